@@ -34,8 +34,8 @@ LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
     AND d.deptype IN ('a', 'i')
 WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl') ORDER BY 1, 2";
 
-pub(crate) const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and USAGE on its \
-    schema, to walbraid's role on the subscriber.";
+pub(crate) const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and \
+    USAGE on its schema, to walbraid's role on the subscriber.";
 
 const EXHAUSTED: &str = "has no usable value left, so the next INSERT would fail. Give it or its \
     column a wider type, or restart it at unused values.";
@@ -152,7 +152,7 @@ pub(crate) async fn read_sequences(
     try_join_all(rows.iter().map(sequence)).await
 }
 
-/// Sets sequences, or in a rehearsal only finds out whether it could. The caller makes that durable.
+/// Sets sequences, or in a rehearsal only tests that it could. The caller makes that durable.
 pub(crate) struct SequenceWriter<'a> {
     pub(crate) subscriber: &'a Session,
     pub(crate) uses: SequenceUses,

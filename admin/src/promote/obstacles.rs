@@ -102,7 +102,8 @@ fn describe_copy(copy: &Progress, ended: &[EndedCopy]) -> CutoverObstacle {
         ),
         None => format!(
             "table {table} lacks rows, because its copy is unfinished ({state}), and its later \
-             changes are parked. Restore it from a backup; `walbraid tail --table` shows the changes."
+             changes are parked. Restore it from a backup; `walbraid tail --table` shows the \
+             changes."
         ),
     };
     CutoverObstacle::new(ObstacleKind::Copy, table.to_string(), text)

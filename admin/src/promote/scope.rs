@@ -22,7 +22,8 @@ WITH relations AS (
 known AS (
     SELECT * FROM relations
     WHERE $4 OR oid IN (SELECT unnest($3::oid[]))
-       OR (nspname, relname) IN (SELECT s::name, n::name FROM unnest($1::text[], $2::text[]) u (s, n)))
+       OR (nspname, relname) IN (SELECT s::name, n::name
+                                 FROM unnest($1::text[], $2::text[]) u (s, n)))
 SELECT oid, nspname::text, relname::text, relkind <> 'm' FROM relations
 WHERE oid IN (SELECT oid FROM known)
    OR oid IN (SELECT pg_partition_root(oid) FROM known WHERE relispartition)

@@ -89,9 +89,12 @@ pub(super) fn refuse_sealed_past(
         return Ok(());
     }
     let time = time.map(|time| format!(", which committed at {}", rfc3339(time)));
-    Err(Stop::new(StopKind::Usage, "the subscriber is already past the target")
-        .detail(format!("It has applied the transaction that ends at {applied}{}.", time.unwrap_or_default()))
-        .hint("Applied transactions cannot be undone. Use a subscriber with a longer delay, or a backup."))
+    let time = time.unwrap_or_default();
+    let detail = format!("It has applied the transaction that ends at {applied}{time}.");
+    let hint = "Applied transactions cannot be undone. Use a subscriber with a longer delay, or a \
+                backup.";
+    let stop = Stop::new(StopKind::Usage, "the subscriber is already past the target");
+    Err(stop.detail(detail).hint(hint))
 }
 
 /// Only a later commit shows that a time has passed, and an idle publisher has none. Its present

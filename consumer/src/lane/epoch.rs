@@ -438,6 +438,7 @@ impl Epoch<'_> {
     fn step(&mut self, event: Event) {
         if let Event::Committed { worker, .. } = &event {
             self.reporter.committed(*worker);
+            self.engine.set_distant(self.pool.is_distant());
         }
         self.handle(Input::Event(event));
     }

@@ -262,6 +262,10 @@ impl WorkerPool {
         }
     }
 
+    pub(crate) fn is_distant(&self) -> bool {
+        self.plan.peers.is_distant()
+    }
+
     /// How many workers there are.
     pub(crate) fn len(&self) -> usize {
         self.members.len()

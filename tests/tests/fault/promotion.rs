@@ -16,7 +16,8 @@ use walbraid_tests::wait::moment;
 
 const TABLES: &str = "
 CREATE TABLE accounts (tenant int PRIMARY KEY, balance bigint NOT NULL DEFAULT 0);
-CREATE TABLE orders (id serial PRIMARY KEY, tenant int, amount int, tx bigint DEFAULT txid_current());
+CREATE TABLE orders (id serial PRIMARY KEY, tenant int, amount int,
+                     tx bigint DEFAULT txid_current());
 CREATE TABLE items (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, tenant int,
                     order_id int REFERENCES orders, tx bigint DEFAULT txid_current());
 CREATE TABLE migrations (id serial PRIMARY KEY, name text, tx bigint DEFAULT txid_current());
@@ -160,7 +161,8 @@ async fn recall_history(bed: &Bed, lsn: &str, committed: &[String]) -> Session {
     publisher
         .run(&format!(
             "CREATE TEMP TABLE history AS
-             SELECT xid::text::bigint AS tx FROM pg_logical_slot_peek_changes('{name}_o', NULL, NULL)
+             SELECT xid::text::bigint AS tx
+             FROM pg_logical_slot_peek_changes('{name}_o', NULL, NULL)
              WHERE starts_with(data, 'COMMIT') AND lsn <= '{lsn}'
              UNION SELECT unnest('{{{committed}}}'::bigint[])"
         ))
@@ -209,8 +211,9 @@ async fn lose_publisher(stack: &Stack, lanes: u32, order: &str, is_rough: bool) 
     let seed = std::env::var("WALBRAID_SEED").map_or(rand::random(), |text| text.parse().unwrap());
     eprintln!("seed {seed}: {lanes} lanes in {order} order, rough: {is_rough}");
     let mut random = StdRng::seed_from_u64(seed);
-    let bed = Bed::on(stack.between(stack, stack)).await;
-    let bed = bed.unwatched("the publisher's own history is the witness");
+    let bed = Bed::on(stack.between(stack, stack))
+        .await
+        .unwatched("the publisher's own history is the witness");
     let mut pipeline = start(&bed, lanes, order).await;
     let mut clients = JoinSet::new();
     for _ in 0..4 {

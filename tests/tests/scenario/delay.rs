@@ -66,12 +66,14 @@ async fn the_guide_recovers_a_dropped_table_from_a_delayed_subscriber() {
     let (client, program) = (Client::find("pg_dump").await, walbraid());
     let variables = [
         ("PROGRAM", program.to_str().unwrap()),
-        ("WALBRAID_CONFIG", pipeline.config.to_str().unwrap()),
+        ("CONFIG", pipeline.config.to_str().unwrap()),
         ("PUBLISHER", &bed.publisher_url),
         ("SUBSCRIBER", &bed.subscriber_url),
     ];
     let follow = async |commands: &str| {
         let script = commands.replace("walbraid ", "\"$PROGRAM\" ");
+        // The harness's variables would override keys of the configuration.
+        let script = format!("unset ${{!WALBRAID_@}}; export WALBRAID_CONFIG=$CONFIG; {script}");
         client.shell(&script, &variables).await.expect(0).stdout
     };
     let found = follow(&read_commands("## Undo a mistake").replace("2026-", "2020-")).await;

@@ -19,6 +19,8 @@ const BURST_RECORDS: u32 = 100;
 /// Transactions that keep a single worker busy, unless two of its units have fewer. More would only
 /// delay a change in the pool's size.
 const QUEUED_MAX: usize = 2_048;
+/// A distant subscriber gets this many times as much, because most of it is only on its way.
+const DISTANT_FACTOR: usize = 4;
 
 /// Tracks how fast records arrive.
 #[derive(Debug, Default)]
@@ -34,12 +36,19 @@ pub(super) struct ArrivalRate {
     pub(super) until_ms: Option<u64>,
     /// The Unix time at which the engine's clock was 0.
     epoch_us: Option<i64>,
+    is_distant: bool,
 }
 
 impl Engine {
     /// Tells the engine the Unix time, so that it knows its lag. Without it no unit waits to fill.
     pub fn set_time(&mut self, now_ms: u64, unix_us: i64) {
         self.filling.epoch_us = Some(unix_us - now_ms as i64 * 1_000);
+    }
+
+    /// Tells the engine whether round trips to the subscriber are long.
+    #[doc(hidden)]
+    pub fn set_distant(&mut self, is_distant: bool) {
+        self.filling.is_distant = is_distant;
     }
 
     /// Counts a record that was buffered. A transaction that cannot be grouped ends a burst.
@@ -77,7 +86,12 @@ impl Engine {
             .iter()
             .map(|entry| entry.unit.transactions.len())
             .sum();
-        if units.len() > 1 && queued >= QUEUED_MAX.min(group.saturating_mul(2)) {
+        let factor = if self.filling.is_distant {
+            DISTANT_FACTOR
+        } else {
+            1
+        };
+        if units.len() > factor && queued >= factor * QUEUED_MAX.min(group.saturating_mul(2)) {
             return None;
         }
         limits.transactions_max = limits.transactions_max.min(group);

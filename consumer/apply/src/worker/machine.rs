@@ -140,7 +140,9 @@ impl Worker {
     /// Tells the worker the shortest round trip to the server so far.
     #[doc(hidden)]
     pub fn set_round_trip(&mut self, round_trip_us: u64) {
-        self.writer.set_distant(round_trip_us >= DISTANT_US);
+        let is_distant = round_trip_us >= DISTANT_US;
+        self.writer.set_distant(is_distant);
+        self.peers.set_distant(is_distant);
     }
 
     /// Queues an order.

@@ -1,8 +1,8 @@
-//! The two counters that the workers of a lane share. They affect only latency and lock timeouts,
-//! so a stale value is harmless.
+//! The values that the workers of a lane share. They affect only speed and lock timeouts, so a
+//! stale value is harmless.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 
 /// State shared by the workers of one lane.
 #[derive(Debug, Default)]
@@ -11,9 +11,20 @@ pub struct Peers {
     busy: AtomicUsize,
     /// Consecutive lock timeouts since the lane's last commit.
     lock_timeouts: AtomicU32,
+    is_distant: AtomicBool,
 }
 
 impl Peers {
+    /// Whether the workers' round trips to the subscriber are long.
+    #[doc(hidden)]
+    pub fn is_distant(&self) -> bool {
+        self.is_distant.load(Relaxed)
+    }
+
+    pub(super) fn set_distant(&self, is_distant: bool) {
+        self.is_distant.store(is_distant, Relaxed);
+    }
+
     pub(super) fn became_busy(&self) {
         self.busy.fetch_add(1, Relaxed);
     }

@@ -49,3 +49,22 @@ fn a_cheap_first_transaction_queues_little_work_for_a_single_worker() {
     let queued = lane.runs.iter().map(|(_, unit)| unit.transactions.len());
     assert!((16..48).contains(&queued.sum::<usize>()));
 }
+
+#[test]
+fn a_distant_subscriber_has_more_work_on_its_way() {
+    let count_queued = |is_distant| {
+        let mut lane = Lane::new(Config {
+            workers: Workers::Auto { most: 8 },
+            ..Config::default()
+        });
+        lane.engine.set_distant(is_distant);
+        for _ in 0..2_000 {
+            lane.transaction();
+        }
+        for _ in 0..8 {
+            lane.commit();
+        }
+        lane.runs.len()
+    };
+    assert!(count_queued(true) >= 2 * count_queued(false));
+}

@@ -89,8 +89,7 @@ impl<'a> Epoch<'a> {
         owned: &OwnedBundle,
     ) -> Result<Self, (Failure, Box<Sql>)> {
         let (taken, ledger) = (&owned.taken, &owned.ledger);
-        let (tell, events) = mpsc::unbounded_channel();
-        let loss = SessionErrorSlot::default();
+        let ((tell, events), loss) = (mpsc::unbounded_channel(), SessionErrorSlot::default());
         let opened = open(lane, retained, &sql, owned, (tell.clone(), loss.clone())).await;
         let (pool, reader, conflicts) = match opened {
             Ok(opened) => opened,
@@ -135,7 +134,6 @@ impl<'a> Epoch<'a> {
             swept: Lsn::INVALID,
             swept_at: Instant::now(),
         };
-        let position = position(lane, taken);
         let mut engine = resume_engine(lane, retained, taken, &pool);
         if flusher.maintenance.conflicts.is_available {
             engine.detect_conflicts();
@@ -155,7 +153,8 @@ impl<'a> Epoch<'a> {
                 conflicts: flusher.maintenance.conflicts.inbox.clone(),
             };
         }
-        let reader = LogReader::new(reader, position, ledger.clone(), retained.mapper.take());
+        let start = position(lane, taken);
+        let reader = LogReader::new(reader, start, ledger.clone(), retained.mapper.take());
         Ok(Self {
             lane,
             retained,

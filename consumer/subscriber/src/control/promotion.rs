@@ -31,7 +31,7 @@ pub struct AppliedHistory {
     pub complete_time: Option<SystemTime>,
     /// The publisher has no further transaction below this LSN.
     pub reached_lsn: Lsn,
-    /// Later transactions that some lanes have applied. `None` if there are some, of unknown number.
+    /// Later transactions that some lanes have applied, or `None` if their number is unknown.
     pub transactions_beyond: Option<i64>,
     /// Whether a target was given, and the topic ended before it.
     pub is_short_of_target: bool,

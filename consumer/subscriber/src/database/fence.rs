@@ -162,8 +162,9 @@ async fn raise(
     owner: Uuid,
     last_epoch: i64,
 ) -> Result<Ownership, Failure> {
-    let sql = "UPDATE walbraid.lanes SET epoch = least(greatest(epoch, $3), $5 - 1) + 1, owner = $4 \
-               WHERE stream = $1 AND lane = $2 AND (epoch < $5 OR $3 = $5) RETURNING id, epoch";
+    let sql = "UPDATE walbraid.lanes SET epoch = least(greatest(epoch, $3), $5 - 1) + 1, \
+               owner = $4 WHERE stream = $1 AND lane = $2 AND (epoch < $5 OR $3 = $5) \
+               RETURNING id, epoch";
     let parameters: &Parameters<'_> = &[
         (&row.stream, Type::TEXT),
         (&row.number(), Type::INT4),

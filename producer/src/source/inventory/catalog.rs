@@ -126,8 +126,8 @@ order by 1, 2";
 
 /// A composite type, or a table whose row type is that of a column or of its elements.
 const IS_COMPOSITE: &str = "(relkind = 'c' or relkind in ('r', 'p') and reltype in (
-    select coalesce(nullif(typelem, 0), atttypid) from pg_attribute join pg_type t on t.oid = atttypid
-     where atttypid >= 16384))";
+    select coalesce(nullif(typelem, 0), atttypid) from pg_attribute
+      join pg_type t on t.oid = atttypid where atttypid >= 16384))";
 
 /// Each type whose values can contain those of an enum or a composite type, with the latter.
 const ENUM_HOLDERS: &str = "

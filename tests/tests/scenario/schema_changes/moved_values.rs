@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::wait::{PATIENCE, until};
 
     const TABLES: &str = "
     CREATE TYPE state AS ENUM ('x', 'y', 'z'); CREATE TYPE pair AS (p int, q int);
@@ -22,7 +23,8 @@ mod long {
         let mut config = bed.config();
         config
             .text("snapshot", "mode", "initial")
-            .text("ddl", "mode", ddl_mode);
+            .text("ddl", "mode", ddl_mode)
+            .set("ddl", "drift_interval_ms", 1_000);
         let mut pipeline = bed.not_set_up(&config);
         let clear = "SELECT 'TRUNCATE ' || string_agg(tablename, ',') FROM pg_tables
                      WHERE schemaname = 'public'";
@@ -58,7 +60,6 @@ mod long {
 
     #[tokio::test]
     async fn a_reused_label_or_attribute_name_brings_a_copy_after_an_unseen_migration() {
-        use walbraid_tests::wait::{PATIENCE, until};
         let bed = Bed::new().await;
         let pipeline = start(&bed, TABLES, "replicate").await;
         bed.publisher()

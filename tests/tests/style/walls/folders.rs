@@ -43,7 +43,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "config options signals text < operator < servers \
+        "config signals text < options < operator < servers \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
     ),
