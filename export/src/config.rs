@@ -12,6 +12,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 
 use crate::listing::is_skipped_work_table;
+use crate::topics::fold_name;
 
 /// Everything that one export is told. Start from [`ExportConfig::new`] and set fields.
 #[derive(Clone, Debug)]
@@ -50,6 +51,12 @@ pub struct ExportConfig {
     pub waits_on_error: bool,
     /// Whether a table whose values changed without events is exported again, instead of marked.
     pub exports_again_on_rewrite: bool,
+    /// The topic of the outbox records that cannot have their own. Without it, they are refused.
+    #[doc(hidden)]
+    pub fallback_topic: Option<String>,
+    /// The most topics that outbox records may be routed to.
+    #[doc(hidden)]
+    pub routed_topics_max: usize,
 }
 
 impl ExportConfig {
@@ -72,6 +79,8 @@ impl ExportConfig {
             transaction_timeout: Duration::from_secs(900),
             waits_on_error: false,
             exports_again_on_rewrite: false,
+            fallback_topic: None,
+            routed_topics_max: 100,
         }
     }
 
@@ -93,6 +102,35 @@ impl ExportConfig {
         (self.include_tables.is_empty() || self.include_tables.iter().any(matches))
             && !self.exclude_tables.iter().any(matches)
             && !is_skipped_work_table(self, table)
+    }
+
+    /// Whether this is an outbox table. It has no topic, and only its inserts are exported.
+    #[doc(hidden)]
+    pub fn is_outbox(&self, table: &TableName) -> bool {
+        self.events
+            .outbox
+            .includes_table(&table.schema, &table.name)
+    }
+
+    /// Whether there are events that no copy of existing rows could replace.
+    pub(crate) fn has_outbox_or_messages(&self) -> bool {
+        !self.events.outbox.tables.is_empty() || !self.events.message_prefixes.is_empty()
+    }
+
+    /// Whether a topic is the stream's or an export's own, or named like another stream's.
+    #[doc(hidden)]
+    pub fn is_reserved_topic(&self, topic: &str) -> bool {
+        let (name, main) = (fold_name(topic), fold_name(&self.source.kafka.topic));
+        let prefix = fold_name(&self.events.topic_prefix);
+        let is_side = |rest: &str| {
+            matches!(rest, "" | "_control" | "_snapshot" | "_subscribers")
+                || rest.starts_with("_export_")
+        };
+        name.strip_prefix(&main).is_some_and(is_side)
+            || matches!(name.strip_prefix(&prefix), Some("_transaction" | "_message"))
+            // Kafka's and the registry's own topics start with an underscore.
+            || name.starts_with('_')
+            || topic.starts_with("walbraid.")
     }
 
     pub(crate) fn side_topics(&self) -> SideTopics {

@@ -1,5 +1,6 @@
 //! Prepares a table for its events: finds its facts, creates its topic and registers its schemas.
 
+mod masks;
 mod registration;
 mod subject;
 mod topic_keys;
@@ -7,13 +8,17 @@ mod topic_keys;
 use std::collections::HashMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use walbraid_debezium::{TableEncoder, TransactionEncoder};
+use walbraid_debezium::{
+    MessageEncoder, OutboxEncoder, TableEncoder, TransactionEncoder, topic_name,
+};
+use walbraid_kafka::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, names};
 
+use self::masks::follow_masks;
 use self::registration::TableRegistration;
 use self::topic_keys::TopicKeyReader;
 use crate::config::ExportConfig;
@@ -114,6 +119,7 @@ impl<'a> EncoderFactory<'a> {
     ) -> Result<TableRegistration<'t>, Failure> {
         let (config, name) = (self.config, TableName::new(&table.schema, &table.name));
         let encoder = TableEncoder::new(table, facts, &config.events).map_err(Failure::Definite)?;
+        follow_masks(state, config, (table, facts)).map_err(Failure::Definite)?;
         self.topics.prepare_topic(state, &name).await?;
         self.check_avro_name(state, &name, &encoder)
             .map_err(Failure::Definite)?;
@@ -192,20 +198,84 @@ impl<'a> EncoderFactory<'a> {
         }
         let mut encoder = TransactionEncoder::new(&self.config.events);
         let schemas = [encoder.key_schema(), encoder.value_schema()];
+        let [key, value] = self.prepare_fixed_topic(encoder.topic(), schemas).await?;
+        encoder.set_schema_ids(key, value);
+        Ok(Some(encoder))
+    }
+
+    /// The encoder of message events, whose topic then exists.
+    pub(crate) async fn build_message_encoder(
+        &mut self,
+        state: &mut ExportState,
+    ) -> Result<MessageEncoder, Failure> {
+        let (events, inventory) = (&self.config.events, state.inventory());
+        let mut encoder = MessageEncoder::new(events, inventory.map_or("", |one| &one.database));
+        let topic = MessageEncoder::name_topic(events);
+        let [key, value] = self
+            .prepare_fixed_topic(&topic, encoder.list_schemas())
+            .await?;
+        encoder.set_schema_ids(key, value);
+        state.add_routed_topic(&topic);
+        Ok(encoder)
+    }
+
+    /// The encoder of an outbox table. Its topics and schemas follow from its rows.
+    pub(crate) fn build_outbox_encoder(
+        &self,
+        state: &mut ExportState,
+        (table, facts): (&Table, &TableFacts),
+    ) -> Result<OutboxEncoder, Stop> {
+        let encoder = OutboxEncoder::new(table, facts, &self.config.events)?;
+        follow_masks(state, self.config, (table, facts))?;
+        state
+            .change_table(&TableName::new(&table.schema, &table.name))
+            .has_events = true;
+        Ok(encoder)
+    }
+
+    /// Creates a topic whose schemas never change, and returns their ids.
+    async fn prepare_fixed_topic(
+        &mut self,
+        topic: &str,
+        schemas: [Option<&str>; 2],
+    ) -> Result<[u32; 2], Failure> {
         let mut ids = [0; 2];
         for ((id, schema), role) in ids.iter_mut().zip(schemas).zip(["key", "value"]) {
             let Some(schema) = schema else { continue };
-            let subject = format!("{}-{role}", encoder.topic());
-            let registered = self.registry.register_checked(&subject, schema).await;
-            *id = registered.map_err(walbraid_kafka::Error::retrying_login)?;
-            self.watch.note_schema(&self.registry, *id).await?;
+            *id = self
+                .register_schema(&format!("{topic}-{role}"), schema)
+                .await?;
         }
-        encoder.set_schema_ids(ids[0], ids[1]);
         self.topics
             .admin
-            .create_event_topic(self.config, encoder.topic())
+            .create_event_topic(self.config, topic)
             .await?;
-        Ok(Some(encoder))
+        Ok(ids)
+    }
+
+    /// Registers a schema that is not a table's, and so cannot be adapted to earlier versions.
+    pub(crate) async fn register_schema(
+        &mut self,
+        subject: &str,
+        schema: &str,
+    ) -> Result<u32, Failure> {
+        let id = match self.registry.register_checked(subject, schema).await {
+            Ok(id) => id,
+            Err(error) if error.code == Some(ErrorCode::SchemaConflict) => {
+                // The registry's own text can quote the member names of a payload.
+                let message =
+                    format!("an event's schema is not compatible with subject \"{subject}\"");
+                return Err(Failure::Definite(
+                    Stop::new(StopKind::RegistryIncompatible, message).hint(
+                        "Once the topic's readers can take it, set the subject's compatibility to \
+                     NONE, and start the exporter again. Nothing is lost meanwhile.",
+                    ),
+                ));
+            }
+            Err(error) => return Err(error.retrying_login().into()),
+        };
+        self.watch.note_schema(&self.registry, id).await?;
+        Ok(id)
     }
 
     fn check_avro_name(
@@ -215,14 +285,13 @@ impl<'a> EncoderFactory<'a> {
         encoder: &TableEncoder,
     ) -> Result<(), Stop> {
         let avro_name = encoder.avro_name();
-        let is_listed = |other| {
+        let is_rival = |other: &TableName| {
             let entry = state.tables().get(other);
             entry.is_some_and(|one| one.listing == TableListing::Listed)
+                && topic_name(&self.config.events, &other.schema, &other.name) != encoder.topic()
         };
         match self.avro_names.insert(avro_name.to_owned(), name.clone()) {
-            Some(other)
-                if other != *name && encoder.value_schema().is_some() && is_listed(&other) =>
-            {
+            Some(other) if encoder.value_schema().is_some() && is_rival(&other) => {
                 let message = format!(
                     "cannot export table {name}: its Avro name \"{avro_name}\" is that of table \
                      {other}"

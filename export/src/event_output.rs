@@ -1,9 +1,12 @@
 //! Encodes one change, and sends its records in the open Kafka transaction.
 
+mod outbox;
+
 use std::sync::Arc;
 
 use walbraid_debezium::{
-    EncodeError, EventBuffer, EventSource, RowChange, TableEncoder, TransactionEncoder,
+    EncodeError, EventBuffer, EventSource, MessageEncoder, OutboxEncoder, RowChange, TableEncoder,
+    TransactionEncoder,
 };
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
@@ -12,24 +15,41 @@ use walbraid_schemas::{Stop, StopKind, Table};
 
 use crate::config::ExportConfig;
 use crate::encoders::EncoderFactory;
+use crate::metrics::ExportMetrics;
 use crate::producer::TransactionalProducer;
 use crate::read_back::read_back_events;
+use crate::routing::OutboxRouter;
 use crate::state::ExportState;
 
 /// A table definition with its encoder.
 pub(crate) struct TableOutput {
     table: Arc<Table>,
     facts: TableFacts,
-    encoder: TableEncoder,
+    encoder: RowEncoder,
     /// Whether an event of this encoder has been read back.
     is_checked: bool,
     /// How many of the factory's changed keys are known not to void the encoder.
     seen_key_changes: usize,
 }
 
+/// The encoder of a table's rows.
+enum RowEncoder {
+    Events(Box<TableEncoder>),
+    Outbox(Box<OutboxEncoder>),
+}
+
+impl From<TableEncoder> for RowEncoder {
+    fn from(encoder: TableEncoder) -> Self {
+        Self::Events(Box::new(encoder))
+    }
+}
+
 impl TableOutput {
     pub(crate) fn list_key_columns(&self) -> Vec<String> {
-        self.encoder.key_columns().map(str::to_owned).collect()
+        match &self.encoder {
+            RowEncoder::Events(encoder) => encoder.key_columns().map(str::to_owned).collect(),
+            RowEncoder::Outbox(_) => Vec::new(),
+        }
     }
 }
 
@@ -38,6 +58,10 @@ pub(crate) struct EventOutput<'a> {
     pub(crate) producer: &'a TransactionalProducer,
     pub(crate) factory: EncoderFactory<'a>,
     config: &'a ExportConfig,
+    metrics: &'a ExportMetrics,
+    router: OutboxRouter<'a>,
+    /// Built at the first message event.
+    messages: Option<MessageEncoder>,
     buffer: EventBuffer,
     metadata: Option<TransactionEncoder>,
     pub(crate) uncommitted_events: u64,
@@ -45,7 +69,7 @@ pub(crate) struct EventOutput<'a> {
 
 impl<'a> EventOutput<'a> {
     pub(crate) async fn new(
-        config: &'a ExportConfig,
+        (config, metrics): (&'a ExportConfig, &'a ExportMetrics),
         producer: &'a TransactionalProducer,
         state: &ExportState,
     ) -> Result<Self, Failure> {
@@ -55,6 +79,9 @@ impl<'a> EventOutput<'a> {
             config,
             producer,
             factory,
+            metrics,
+            router: OutboxRouter::new(config),
+            messages: None,
             buffer: EventBuffer::default(),
             uncommitted_events: 0,
         })
@@ -66,9 +93,23 @@ impl<'a> EventOutput<'a> {
         table: Arc<Table>,
         facts: TableFacts,
     ) -> Result<TableOutput, Failure> {
-        let encoder = self.factory.build_table_encoder(state, &table, &facts);
-        let encoder = encoder.await?;
+        let encoder = if self.is_outbox(&table) {
+            let built = self.factory.build_outbox_encoder(state, (&table, &facts));
+            RowEncoder::Outbox(Box::new(built.map_err(Failure::Definite)?))
+        } else {
+            self.factory
+                .build_table_encoder(state, &table, &facts)
+                .await?
+                .into()
+        };
         Ok(self.wrap_encoder((table, facts), encoder))
+    }
+
+    fn is_outbox(&self, table: &Table) -> bool {
+        self.config
+            .events
+            .outbox
+            .includes_table(&table.schema, &table.name)
     }
 
     /// Like [`Self::build`] for each of several different tables, but much faster.
@@ -77,13 +118,18 @@ impl<'a> EventOutput<'a> {
         state: &mut ExportState,
         tables: Vec<(Arc<Table>, TableFacts)>,
     ) -> Result<Vec<TableOutput>, Failure> {
-        let definitions = Vec::from_iter(tables.iter().map(|(table, facts)| (&**table, facts)));
+        let ordinary = tables.iter().filter(|(table, _)| !self.is_outbox(table));
+        let definitions = Vec::from_iter(ordinary.map(|(table, facts)| (&**table, facts)));
         let encoders = self.factory.build_table_encoders(state, &definitions);
-        let encoders = encoders.await?;
-        let outputs = tables.into_iter().zip(encoders);
-        Ok(Vec::from_iter(
-            outputs.map(|(table, encoder)| self.wrap_encoder(table, encoder)),
-        ))
+        let (mut encoders, mut outputs) = (encoders.await?.into_iter(), Vec::new());
+        for (table, facts) in tables {
+            let encoder = (!self.is_outbox(&table)).then(|| encoders.next()).flatten();
+            outputs.push(match encoder {
+                Some(encoder) => self.wrap_encoder((table, facts), encoder.into()),
+                None => self.build(state, table, facts).await?,
+            });
+        }
+        Ok(outputs)
     }
 
     /// An encoder only for [`Self::count_row`]. It creates no topic and registers no schema.
@@ -93,13 +139,13 @@ impl<'a> EventOutput<'a> {
         facts: TableFacts,
     ) -> Option<TableOutput> {
         let encoder = TableEncoder::new(&table, &facts, &self.config.events).ok()?;
-        Some(self.wrap_encoder((table, facts), encoder))
+        Some(self.wrap_encoder((table, facts), encoder.into()))
     }
 
     fn wrap_encoder(
         &self,
         (table, facts): (Arc<Table>, TableFacts),
-        encoder: TableEncoder,
+        encoder: RowEncoder,
     ) -> TableOutput {
         TableOutput {
             table,
@@ -145,8 +191,10 @@ impl<'a> EventOutput<'a> {
     ) {
         loop {
             self.buffer.clear();
-            let (encoder, metadata) = (&mut output.encoder, self.metadata.as_mut());
-            let encoded = encoder.encode(change, source, metadata, &mut self.buffer);
+            let RowEncoder::Events(encoder) = &mut output.encoder else {
+                return;
+            };
+            let encoded = encoder.encode(change, source, self.metadata.as_mut(), &mut self.buffer);
             let Err(EncodeError::NullInRequired { column }) = encoded else {
                 return;
             };
@@ -175,11 +223,17 @@ impl<'a> EventOutput<'a> {
         loop {
             self.buffer.clear();
             let metadata = self.metadata.as_mut().filter(|_| is_change);
-            let column = match output
-                .encoder
-                .encode(change, source, metadata, &mut self.buffer)
-            {
-                Ok(()) => break,
+            let encoded = match &mut output.encoder {
+                RowEncoder::Events(encoder) => encoder
+                    .encode(change, source, metadata, &mut self.buffer)
+                    .map(|()| None),
+                RowEncoder::Outbox(encoder) => encoder.encode(change),
+            };
+            let column = match encoded {
+                Ok(Some(record)) if is_new => {
+                    return self.write_outbox_record(state, record, source).await;
+                }
+                Ok(_) => break,
                 Err(EncodeError::Refused(stop)) => return Err(Failure::Definite(stop)),
                 Err(EncodeError::NullInRequired { column }) => column,
             };
@@ -190,14 +244,15 @@ impl<'a> EventOutput<'a> {
             }
             Box::pin(self.rebuild_encoder(state, output)).await?;
         }
+        let RowEncoder::Events(encoder) = &output.encoder else {
+            return Ok(());
+        };
         if !std::mem::replace(&mut output.is_checked, true) {
-            read_back_events(&output.encoder, &self.buffer).map_err(Failure::Definite)?;
+            read_back_events(encoder, &self.buffer).map_err(Failure::Definite)?;
         }
         if is_new {
             self.uncommitted_events += self.buffer.len() as u64;
-            self.producer
-                .send(output.encoder.topic(), &self.buffer)
-                .await?;
+            self.producer.send(encoder.topic(), &self.buffer).await?;
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ mod producer;
 mod read_back;
 mod registry_watch;
 mod replay;
+mod routing;
 mod session;
 mod state;
 mod state_topic;

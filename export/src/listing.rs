@@ -92,7 +92,7 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
             divergences.clear();
             let entry = repair.state.change_table(table);
             entry.listing = TableListing::Listed;
-            if may_have_rows && config.exports_existing_rows {
+            if may_have_rows && config.exports_existing_rows && !config.is_outbox(table) {
                 entry.copy = Some(CopyState::request(!entry.has_events || old.is_none()));
                 if entry.has_events
                     && entry.find_key() == Some(&[])
@@ -122,11 +122,26 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
         entry.forget_history();
         if !entry.has_events && entry.hold.is_none() {
             state.remove_table(&table);
+        } else if entry.has_events && is_in_shared_topic(config, &table) {
+            mark_table(
+                state,
+                &table,
+                "it has gone, and a shared topic still has its rows",
+            );
         }
     }
     drop((targets, before));
     state.set_inventory(new);
     settle_renames(state);
+}
+
+/// Whether a route gives the table a topic that other tables can have too.
+pub(crate) fn is_in_shared_topic(config: &ExportConfig, table: &TableName) -> bool {
+    config
+        .events
+        .find_route(&table.schema, &table.name)
+        .is_some()
+        && !config.is_outbox(table)
 }
 
 /// Records why a table's topic may not add up to the table. An earlier reason stays.

@@ -18,6 +18,9 @@ pub(crate) struct ExportMetrics {
     pub(crate) commits: Counter,
     pub(crate) splits: Counter,
     pub(crate) retries: Counter,
+    pub(crate) fallback_events: Counter,
+    pub(crate) skipped_updates: Counter,
+    pub(crate) skipped_messages: Counter,
     pub(crate) exported_lsn: Gauge,
     pub(crate) lag_seconds: Gauge<f64, AtomicU64>,
     pub(crate) tables_pending: Gauge,
@@ -61,6 +64,7 @@ impl ExportMetrics {
         ] {
             registry.register(name, help, counter.clone());
         }
+        metrics.register_outbox(registry);
         for (name, help, gauge) in [
             (
                 "active",
@@ -98,6 +102,15 @@ impl ExportMetrics {
         let help = "Age of the last exported transaction at its Kafka commit; 0 when idle";
         registry.register("lag_seconds", help, metrics.lag_seconds.clone());
         metrics
+    }
+
+    fn register_outbox(&self, registry: &mut Registry) {
+        let help = "Outbox records that went to the fallback topic";
+        registry.register("fallback_events", help, self.fallback_events.clone());
+        let help = "Updates of outbox rows, which give no record";
+        registry.register("skipped_updates", help, self.skipped_updates.clone());
+        let help = "Non-transactional messages with an exported prefix, which are left out";
+        registry.register("skipped_messages", help, self.skipped_messages.clone());
     }
 }
 

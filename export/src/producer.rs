@@ -14,7 +14,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Message};
-use walbraid_debezium::EventBuffer;
+use walbraid_debezium::{EventBuffer, OutboxRecord};
 use walbraid_kafka::client::{self, Client, Verbosity};
 use walbraid_kafka::error::{classify, classify_call};
 use walbraid_reader::error::Failure;
@@ -115,6 +115,23 @@ impl TransactionalProducer {
             self.send_record(record).await?;
         }
         Ok(())
+    }
+
+    /// Adds an outbox record to the transaction.
+    pub(crate) async fn send_outbox(
+        &self,
+        topic: &str,
+        event: &OutboxRecord,
+    ) -> Result<(), Failure> {
+        self.records.fetch_add(1, Ordering::Relaxed);
+        let mut record = BaseRecord::to(topic);
+        (record.key, record.payload) = (event.key.bytes.as_deref(), event.value.bytes.as_deref());
+        let add_header = |all: OwnedHeaders, (key, value): &(String, Option<Vec<u8>>)| {
+            let value = value.as_deref();
+            all.insert(Header { key, value })
+        };
+        record.headers = Some(event.headers.iter().fold(OwnedHeaders::new(), add_header));
+        self.send_record(record).await
     }
 
     async fn send_record(&self, mut record: BaseRecord<'_, [u8], [u8]>) -> Result<(), Failure> {

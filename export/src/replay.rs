@@ -118,7 +118,7 @@ impl<'a> TableReplay<'a> {
     /// A new export starts with all rows. Otherwise only transaction metadata must wait for a
     /// table's first rows, because their snapshot decides which of its changes count.
     fn must_come_first(&self, state: &ExportState) -> bool {
-        let is_new = (state.progress.as_ref()).is_some_and(|one| one.exported_lsn == one.start_lsn);
+        let is_new = (state.progress.as_ref()).is_some_and(|one| one.exported_lsn <= one.start_lsn);
         let mut copies = state.tables().values().filter_map(|one| one.copy.as_ref());
         (is_new || self.context.config.events.has_transaction_metadata)
             && copies.any(|copy| copy.is_first)

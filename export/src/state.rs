@@ -32,6 +32,7 @@ pub(crate) const OWNER_KEY: &str = "owner";
 pub(crate) const STOP_KEY: &str = "stop";
 pub(crate) const REQUEST_PREFIX: &str = "request/";
 const TABLE_PREFIX: &str = "table/";
+const ROUTE_PREFIX: &str = "route/";
 const INVENTORY_PREFIX: &str = "inventory/";
 
 /// Below the lowest `export.message_bytes_max`.
@@ -51,6 +52,8 @@ pub(crate) struct ExportState {
     /// By key, which orders them by time.
     pub(crate) requests: BTreeMap<String, ExportRequest>,
     tables: BTreeMap<TableName, TableState>,
+    /// The topics that have outbox records or message events.
+    routed_topics: BTreeSet<String>,
     /// The inventory that `tables` was last compared with.
     inventory: Option<Inventory>,
     reassembler: Reassembler,
@@ -72,6 +75,11 @@ impl ExportState {
             match parse(key, value)? {
                 Some(state) => self.tables.insert(TableName::new(schema, name), state),
                 None => self.tables.remove(&TableName::new(schema, name)),
+            };
+        } else if let Some(topic) = key.strip_prefix(ROUTE_PREFIX) {
+            match value {
+                Some(_) => self.routed_topics.insert(topic.to_owned()),
+                None => self.routed_topics.remove(topic),
             };
         } else if key.starts_with(INVENTORY_PREFIX) {
             let found = value.and_then(|chunk| self.reassembler.push(ANY_INCARNATION, chunk));
@@ -127,6 +135,24 @@ impl ExportState {
         self.tables.remove(table);
     }
 
+    pub(crate) fn routed_topics(&self) -> &BTreeSet<String> {
+        &self.routed_topics
+    }
+
+    pub(crate) fn add_routed_topic(&mut self, topic: &str) {
+        if self.routed_topics.insert(topic.to_owned()) {
+            self.changed_records
+                .push((format!("{ROUTE_PREFIX}{topic}"), Some(b"{}".into())));
+        }
+    }
+
+    pub(crate) fn remove_routed_topic(&mut self, topic: &str) {
+        if self.routed_topics.remove(topic) {
+            self.changed_records
+                .push((format!("{ROUTE_PREFIX}{topic}"), None));
+        }
+    }
+
     pub(crate) fn inventory(&self) -> Option<&Inventory> {
         self.inventory.as_ref()
     }
@@ -138,6 +164,7 @@ impl ExportState {
                 == (&new.members, &new.publications, new.last_oid)
                 && (old.capture, &old.trails, &old.labels)
                     == (new.capture, &new.trails, &new.labels)
+                && old.database == new.database
         };
         if !self.inventory.as_ref().is_some_and(is_same) {
             let chunks = inventory::chunks(&new, ANY_INCARNATION, INVENTORY_PIECE_BYTES);

@@ -14,7 +14,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio_util::sync::CancellationToken;
-use walbraid_debezium::topic_name;
+use walbraid_debezium::{name_own_topic, topic_name};
 use walbraid_kafka::Error;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_kafka::error::classify_call;
@@ -24,17 +24,19 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::ExportConfig;
-use crate::listing::mark_table;
+use crate::listing::{is_in_shared_topic, mark_table};
 use crate::state::{ExportState, TableListing};
 use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, fold_name, with_privileges};
 
+use names::check_routed_topics;
 pub use names::check_topic_names;
 
 /// The topics of one session.
 pub(crate) struct TableTopics<'a> {
     config: &'a ExportConfig,
     pub(crate) admin: TopicAdmin,
-    /// The table that writes to each topic. The key has `_` for `.`, which Kafka takes as equal.
+    /// The table that has each topic's name as its own. The key has `_` for `.`, which Kafka takes
+    /// as equal.
     owners: HashMap<String, TableName>,
     /// Opened for the first topic that must be looked into.
     reader: Option<Client<Probe>>,
@@ -100,7 +102,8 @@ impl<'a> TableTopics<'a> {
             let listing = state.tables().get(other).map(|one| one.listing);
             listing.is_some_and(|one| one != TableListing::Gone) && self.config.includes(other)
         };
-        check_topic_names(self.config, before.filter(is_current).iter().chain([table]))
+        check_topic_names(self.config, before.filter(is_current).iter().chain([table]))?;
+        check_routed_topics(self.config, table, state.routed_topics())
     }
 
     /// Compares the topics of all current tables with their state. Returns whether one has gone.
@@ -109,10 +112,9 @@ impl<'a> TableTopics<'a> {
         if self.may_read_settings {
             self.may_read_settings = self.admin.check_state_settings(self.config).await?;
         }
-        let current = state
-            .tables()
-            .iter()
-            .filter(|(_, one)| one.listing != TableListing::Gone);
+        let current = state.tables().iter().filter(|(table, one)| {
+            one.listing != TableListing::Gone && !self.config.is_outbox(table)
+        });
         let tables = Vec::from_iter(current.map(|(table, _)| table.clone()));
         self.compare_topics(state, &tables, &HashSet::new()).await
     }
@@ -136,7 +138,14 @@ impl<'a> TableTopics<'a> {
             tokio::time::sleep(RECHECK_DELAY).await;
             topics = self.admin.describe(&names).await?;
         }
-        let (mut has_loss, mut inherited) = (false, HashMap::new());
+        let (mut has_loss, mut inherited) = (false, Vec::new());
+        // The events of a shared topic are expected once the export has compared it for one table.
+        let sharing = state
+            .tables()
+            .iter()
+            .filter(|(table, _)| is_in_shared_topic(config, table));
+        let shared_ids =
+            HashSet::<_>::from_iter(sharing.filter_map(|(_, one)| one.topic_id.clone()));
         for table in tables {
             let (name, before) = (name_topic(config, table), stored(state, table));
             let topic = topics.get(&name);
@@ -150,22 +159,31 @@ impl<'a> TableTopics<'a> {
             entry.topic_id = topic.map(|one| one.id.clone());
             has_loss |= before.is_some();
             if before.is_some() && entry.has_events && !entry.awaits_all_rows() {
-                mark_table(state, table, "its topic was deleted");
+                mark_table(
+                    state,
+                    table,
+                    "its topic was deleted, or its route has changed",
+                );
             } else if before.is_none()
                 && !entry.has_events
                 // An export with a start LSN continues the topics of another program.
                 && config.start_lsn.is_none()
                 && !created.contains(&name)
             {
-                inherited.extend(topic.map(|one| (name, (table, one.partitions))));
+                let topic = topic.filter(|one| !shared_ids.contains(&one.id));
+                inherited.extend(topic.map(|one| (name, one.partitions, table)));
             }
         }
-        let shapes = inherited.iter().map(|(name, one)| (name.clone(), one.1));
+        let shapes = BTreeSet::from_iter(inherited.iter().map(|one| (one.0.clone(), one.1)));
         for name in self.find_written_topics(Vec::from_iter(shapes)).await? {
-            let table = inherited[&name].0;
-            if self.has_committed_record(name).await? {
-                let reason = "its topic has events of an earlier export or table";
-                mark_table(state, table, reason);
+            if self.has_committed_record(name.clone()).await? {
+                for (.., table) in inherited.iter().filter(|one| one.0 == name) {
+                    mark_table(
+                        state,
+                        table,
+                        "its topic has events of an earlier export or table",
+                    );
+                }
             }
         }
         Ok(has_loss)
@@ -291,5 +309,5 @@ fn name_topics(config: &ExportConfig, tables: &[TableName]) -> Vec<String> {
 }
 
 fn fold_topic(config: &ExportConfig, table: &TableName) -> String {
-    fold_name(&name_topic(config, table))
+    fold_name(&name_own_topic(&config.events, &table.schema, &table.name))
 }

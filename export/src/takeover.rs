@@ -38,6 +38,8 @@ pub(crate) async fn open_session<'a>(
         state.clear_stop();
     }
     follow_requests(&mut state);
+    // A reset must not repeat the outbox records that the topic still holds.
+    let is_reset = state.progress.is_none() && !state.routed_topics().is_empty();
     let resumed = resume_reader(config, &mut state).await?;
     let is_new = resumed.is_none();
     let mut reader = match resumed {
@@ -49,14 +51,20 @@ pub(crate) async fn open_session<'a>(
     copies.request_inventory().await?;
     let mut inventory = state.inventory().cloned().unwrap_or_default();
     if is_new {
-        let position = choose_start(config, &reader).await?;
+        let mut position = choose_start(config, &reader).await?;
+        let mut progress = ExportProgress::start(position.to_json(), position.end_lsn());
+        if config.exports_existing_rows && config.has_outbox_or_messages() && !is_reset {
+            position = open_reader(config, Start::Lsn(Lsn::INVALID))
+                .await?
+                .position();
+            progress.position = position.to_json();
+            progress.exported_lsn = position.end_lsn();
+            progress.outbox_lsn = Some(position.end_lsn());
+        }
         inventory = await_inventory(context, &mut reader).await?;
         let (source, options) = (&config.source, &config.source_options);
         reader = TransactionReader::resume(source, options, &position, true).await?;
-        state.progress = Some(ExportProgress::start(
-            position.to_json(),
-            position.end_lsn(),
-        ));
+        state.progress = Some(progress);
     }
     follow_inventory(&mut state, config, inventory);
     let (prefix, lsn) = (&config.events.topic_prefix, reader.position().end_lsn());

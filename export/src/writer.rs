@@ -9,7 +9,7 @@ mod tables;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use walbraid_debezium::{EventSource, RowChange, TransactionEncoder};
+use walbraid_debezium::{EventSource, MessageEncoder, RowChange, TransactionEncoder};
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::table::facts::TableFacts;
@@ -39,9 +39,32 @@ struct OpenTransaction {
     changes: u64,
     /// The events of this many changes were committed earlier. They are encoded only to be counted.
     committed_changes: u64,
+    /// The LSN of the last message that has been sent, now or in an earlier commit.
+    message_lsn: Option<Lsn>,
     has_begun: bool,
     /// It precedes the start of the export, which the topic had not reached at the time.
     is_early: bool,
+    /// It also precedes the start of the outbox records and messages.
+    is_before_outbox: bool,
+}
+
+impl OpenTransaction {
+    /// Writes the BEGIN event before the first other one.
+    async fn write_begin(
+        &mut self,
+        output: &mut EventOutput<'_>,
+        role: ReaderRole,
+    ) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.has_begun, true) {
+            return Ok(());
+        }
+        let is_sent = role == ReaderRole::Main
+            && self.changes >= self.committed_changes
+            && self.message_lsn.is_none();
+        output
+            .write_metadata(&self.source, TransactionEncoder::begin, is_sent)
+            .await
+    }
 }
 
 /// The output of one exporter.
@@ -69,7 +92,7 @@ impl<'a> ExportWriter<'a> {
         state: ExportState,
     ) -> Result<Self, Failure> {
         count_tables(metrics, &state);
-        let output = EventOutput::new(config, producer, &state).await?;
+        let output = EventOutput::new((config, metrics), producer, &state).await?;
         Ok(Self {
             state,
             config,
@@ -120,14 +143,17 @@ impl<'a> ExportWriter<'a> {
         let progress = self.change_progress();
         let split = progress.as_ref().and_then(|progress| progress.split);
         let split = split.filter(|split| split.commit_lsn == commit.commit_lsn);
-        let is_early = progress.is_some_and(|progress| commit.commit_lsn < progress.start_lsn);
+        let (start_lsn, outbox_lsn) =
+            progress.map_or((Lsn::INVALID, None), |one| (one.start_lsn, one.outbox_lsn));
         let previous_end_lsn = self
             .open
             .source
             .end_lsn
             .max(self.open.source.previous_end_lsn);
         self.open = OpenTransaction::default();
-        self.open.is_early = is_early;
+        self.open.is_early = commit.commit_lsn < start_lsn;
+        self.open.is_before_outbox = commit.commit_lsn < outbox_lsn.unwrap_or(start_lsn);
+        self.open.message_lsn = split.and_then(|split| split.message_lsn);
         self.open.committed_changes = split.map_or(0, |split| split.changes);
         let source = &mut self.open.source;
         (source.xid, source.commit_lsn) = (commit.xid, commit.commit_lsn);
@@ -155,13 +181,46 @@ impl<'a> ExportWriter<'a> {
                     (&tables[..], RowChange::Truncate)
                 }
                 Change::Truncate { .. } => (&[][..], RowChange::Truncate),
-                // Producers with different settings write different messages.
-                Change::Message { .. } => continue,
+                Change::Message {
+                    prefix,
+                    content,
+                    lsn,
+                    transactional,
+                } => {
+                    if self.config.events.includes_message(prefix) && !self.open.is_before_outbox {
+                        self.write_message((prefix, content), *lsn, *transactional)
+                            .await?;
+                    }
+                    // Producers with different settings write different messages.
+                    continue;
+                }
             };
             for index in tables {
                 self.write_change(piece, *index as usize, change).await?;
             }
             self.open.changes += 1;
+        }
+        Ok(())
+    }
+
+    async fn write_message(
+        &mut self,
+        message: (&str, &[u8]),
+        lsn: Lsn,
+        is_transactional: bool,
+    ) -> Result<(), Failure> {
+        let is_main = self.role == ReaderRole::Main;
+        if !is_transactional {
+            self.metrics.skipped_messages.inc_by(is_main.into());
+            return Ok(());
+        }
+        self.open.write_begin(&mut self.output, self.role).await?;
+        self.output.count_event(MessageEncoder::COLLECTION);
+        if is_main && Some(lsn) > self.open.message_lsn {
+            self.open.message_lsn = Some(lsn);
+            self.output
+                .write_message(&mut self.state, message, &self.open.source)
+                .await?;
         }
         Ok(())
     }
@@ -178,7 +237,10 @@ impl<'a> ExportWriter<'a> {
                 Failure::definite(StopKind::Undecodable, message)
             })?;
         let (state, open) = (&mut self.state, &mut self.open);
-        if open.is_early {
+        let outbox = &self.config.events.outbox;
+        if open.is_before_outbox
+            || open.is_early && !outbox.includes_table(&table.schema, &table.name)
+        {
             return Ok(());
         }
         let lsn = open.source.commit_lsn;
@@ -188,15 +250,18 @@ impl<'a> ExportWriter<'a> {
         let Some(known) = found.await? else {
             return Ok(());
         };
+        if known.is_outbox && !matches!(change, RowChange::Insert { .. }) {
+            let is_update = matches!(change, RowChange::Update { .. });
+            self.metrics
+                .skipped_updates
+                .inc_by((is_update && self.role == ReaderRole::Main).into());
+            return Ok(());
+        }
         let is_new = open.changes >= open.committed_changes;
-        if !std::mem::replace(&mut open.has_begun, true) {
-            let (begin, is_sent) = (
-                TransactionEncoder::begin,
-                is_new && self.role == ReaderRole::Main,
-            );
+        open.write_begin(&mut self.output, self.role).await?;
+        if known.is_outbox && self.config.events.has_transaction_metadata {
             self.output
-                .write_metadata(&open.source, begin, is_sent)
-                .await?;
+                .count_event(&format!("{}.{}", table.schema, table.name));
         }
         if known.choose_reader(lsn) == self.role {
             let output = known.find_output(state, &mut self.output, table).await?;
@@ -207,6 +272,7 @@ impl<'a> ExportWriter<'a> {
         }
         // Both readers number a transaction's events alike.
         if self.config.events.has_transaction_metadata
+            && !known.is_outbox
             && let Some(counter) = known.find_counter(&self.output, table)
         {
             self.output.count_row(counter, change, &open.source);
@@ -253,11 +319,12 @@ impl<'a> ExportWriter<'a> {
             );
         }
         self.open.committed_changes = self.open.committed_changes.max(changes);
-        let changes = self.open.committed_changes;
+        let (changes, message_lsn) = (self.open.committed_changes, self.open.message_lsn);
         if let Some(progress) = self.change_progress() {
             progress.split = Some(SplitTransaction {
                 commit_lsn,
                 changes,
+                message_lsn,
             });
         }
         self.metrics.splits.inc();

@@ -63,6 +63,9 @@ pub struct Options {
     pub replicates_sequences: bool,
     /// Adds the facts that an export needs, such as keys and defaults, to schemas and copies.
     pub serves_export: bool,
+    /// Stops at a logical message that the publisher cannot send, instead of omitting messages.
+    #[doc(hidden)]
+    pub needs_messages: bool,
     /// The smallest backlog of WAL that is read through SQL instead of the walsender; 0 for none.
     pub catch_up_bytes: u64,
 }

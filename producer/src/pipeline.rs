@@ -186,7 +186,10 @@ impl Producer {
         self.has_logged_in = true;
         let mut claimed = None;
         let ended = self.hold_slot(&preflight, &mut claimed).await;
-        let ended = self.second_look(Some(&preflight.topic), ended).await;
+        let mut ended = self.second_look(Some(&preflight.topic), ended).await;
+        if self.options.needs_messages {
+            ended = ended.map_err(message::forbid_omission);
+        }
         self.settled = match (&ended, &claimed) {
             (Ok(ClaimEnd::Settled(confirmed)), Some(claimed)) => Some(SettledClaim {
                 claim_offset: claimed.number,

@@ -96,6 +96,10 @@ pub struct Inventory {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<(u32, u32, u32)>,
+    /// The name of the publisher's database. Earlier releases leave it out.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub database: String,
 }
 
 impl Inventory {

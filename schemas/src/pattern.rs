@@ -102,6 +102,13 @@ impl Pattern {
     pub fn matches_column(&self, schema: &str, table: &str, column: &str) -> bool {
         self.matches_table(schema, table) && self.column.matches(column)
     }
+
+    /// Whether the table and column parts are given, and have no wildcard.
+    #[doc(hidden)]
+    pub fn names_one_column(&self) -> bool {
+        let mut tokens = self.table.0.iter().chain(&self.column.0);
+        tokens.all(|token| matches!(token, GlobToken::Literal(_)))
+    }
 }
 
 /// Whether `text` matches `glob` as a whole, in which only `*` and `?` are special.

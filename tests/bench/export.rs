@@ -1,6 +1,8 @@
 //! `export`: from the slot to the table topics against Debezium's source connector, the time from a
 //! commit to its event, also beside a table that is exported again, and the exporter's memory.
 
+mod outbox;
+
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -9,6 +11,7 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::committed::CommittedReader;
 use walbraid_tests::connect::{ConnectWorker, ConnectorConfig};
 use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
+use walbraid_tests::session::Session;
 use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::{moment, until};
 
@@ -32,7 +35,14 @@ const MEMORY_CEILING_BYTES: u64 = 256_000_000;
 
 /// Runs one part, or all. Returns `None` for an unknown part.
 pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
-    let parts = ["latency", "again", "large", "tables", "throughput"];
+    let parts = [
+        "latency",
+        "again",
+        "large",
+        "tables",
+        "throughput",
+        "outbox",
+    ];
     let chosen = parts
         .into_iter()
         .filter(|one| part == "all" || part == *one);
@@ -43,15 +53,39 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
             "again" => measure_lag_beside_rows(AGAIN_ROWS * percent / 100).await,
             "large" => measure_large_transaction(LARGE_ROWS * percent / 100).await,
             "tables" => measure_many_tables(TABLES * percent / 100).await,
-            _ => compare_throughput(rounds, TRANSACTIONS * percent / 100).await,
+            "outbox" => {
+                let transactions = TRANSACTIONS * percent / 100;
+                outbox::measure_latency().await
+                    & compare_throughput(Load::Outbox, rounds, transactions).await
+            }
+            _ => compare_throughput(Load::Tables, rounds, TRANSACTIONS * percent / 100).await,
         };
         passed = Some(passed.unwrap_or(true) && is_within);
     }
     passed
 }
 
-async fn set_up(bed: &Bed, snapshot: &str) -> PathBuf {
+/// What the transactions of a throughput comparison do.
+#[derive(Clone, Copy, PartialEq)]
+enum Load {
+    Tables,
+    Outbox,
+}
+
+impl Load {
+    async fn write(self, publisher: &Session, first: u64, last: u64) {
+        match self {
+            Self::Tables => small::sell(publisher, first, last).await,
+            Self::Outbox => outbox::write_events(publisher, first, last).await,
+        }
+    }
+}
+
+async fn set_up(bed: &Bed, snapshot: &str, load: Load) -> PathBuf {
     let mut config = bed.config();
+    if load == Load::Outbox {
+        outbox::configure(&mut config, &bed.name);
+    }
     config.remove_section("subscriber");
     config
         .text("export", "topic_prefix", &bed.name)
@@ -97,13 +131,17 @@ async fn time_backlog(reader: &CommittedReader, before: i64, transactions: u64) 
 }
 
 /// Both read the same WAL, one after the other. Round 0 warms up the JVMs and does not count.
-async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
+async fn compare_throughput(load: Load, rounds: u32, transactions: u64) -> bool {
     let bed = Bed::new().await;
     small::prepare(&bed).await;
     let (publisher, peer) = (bed.publisher().await, format!("{}_debezium", bed.name));
-    let config = set_up(&bed, "never").await;
+    publisher.run(outbox::TABLE).await;
+    let config = set_up(&bed, "never", load).await;
     let worker = ConnectWorker::start_for_benchmark(&bed.stack.addresses).await;
-    let connector = ConnectorConfig::source(&bed, &peer).with("snapshot.mode", "no_data");
+    let mut connector = ConnectorConfig::source(&bed, &peer).with("snapshot.mode", "no_data");
+    if load == Load::Outbox {
+        connector = outbox::add_router(connector, &peer);
+    }
     worker.create_connector(&peer, &connector).await;
     let is_streaming = format!(
         "SELECT count(*) = 1 FROM pg_replication_slots WHERE slot_name = '{peer}' AND active"
@@ -113,7 +151,7 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
     })
     .await;
     let process = Process::start(&config, &["run"]);
-    small::sell(&publisher, 1, 1).await;
+    load.write(&publisher, 1, 1).await;
     wait(&config).await;
     process.terminate().await;
     let topic = Topic {
@@ -130,7 +168,8 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
     let readers = prefixes.map(|prefix| open_reader(&bed, prefix, "sold"));
     let (mut rates, mut written): ([Samples; 2], u64) = (Default::default(), 1);
     for round in 0..=rounds as usize {
-        small::sell(&publisher, written + 1, written + transactions).await;
+        load.write(&publisher, written + 1, written + transactions)
+            .await;
         written += transactions;
         for side in [round % 2, (round + 1) % 2] {
             let before = readers[side].find_stable_offset();
@@ -163,7 +202,11 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
     println!("events/s: walbraid {}, Debezium {}", rates[0], rates[1]);
     println!("Debezium repeated {repeated} events, and used {megabytes} MB");
     let verdict = Verdict {
-        name: "export",
+        name: if load == Load::Outbox {
+            "outbox"
+        } else {
+            "export"
+        },
         ratio: rates[0].over(&rates[1]).median(),
         floor: 3.0,
         target: 6.0,
@@ -173,8 +216,12 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
 }
 
 /// The milliseconds from sending an INSERT into `t` until a `read_committed` reader has its event,
-/// at 200 transactions/s for as long as `period` takes. Each transaction also runs `statement`.
-async fn sample_delays(bed: &Bed, statement: &str, period: impl Future<Output = ()>) -> Samples {
+/// at 200 transactions/s for as long as `period` takes. `insert` gives each transaction's SQL.
+async fn sample_delays(
+    bed: &Bed,
+    insert: fn(usize) -> String,
+    period: impl Future<Output = ()>,
+) -> Samples {
     let (publisher, reader) = (bed.publisher().await, open_reader(bed, &bed.name, "t"));
     reader.read((), |(), _| true).await;
     let (is_over, total) = (Cell::new(false), Cell::new(usize::MAX));
@@ -187,9 +234,7 @@ async fn sample_delays(bed: &Bed, statement: &str, period: impl Future<Output = 
                 total.set(id);
             }
             sent.push(Instant::now());
-            publisher
-                .run(&format!("INSERT INTO t VALUES ({id}); {statement}"))
-                .await;
+            publisher.run(&insert(id)).await;
         }
         sent
     };
@@ -220,7 +265,7 @@ async fn sample_delays(bed: &Bed, statement: &str, period: impl Future<Output = 
 async fn start_sampled_export(bed: &Bed) -> (PathBuf, Process) {
     let publisher = bed.publisher().await;
     publisher.run("CREATE TABLE t (id int PRIMARY KEY)").await;
-    let config = set_up(bed, "never").await;
+    let config = set_up(bed, "never", Load::Tables).await;
     let process = Process::start(&config, &["run"]);
     publisher.run("INSERT INTO t VALUES (0)").await;
     wait(&config).await;
@@ -242,7 +287,9 @@ async fn measure_lag_beside_rows(rows: u64) -> bool {
             .expect(0);
         wait(&config).await;
     };
-    let delays = sample_delays(&bed, "UPDATE large SET at = now() WHERE id = 1", export).await;
+    let insert =
+        |id| format!("INSERT INTO t VALUES ({id}); UPDATE large SET at = now() WHERE id = 1");
+    let delays = sample_delays(&bed, insert, export).await;
     let (seconds, longest) = (began.elapsed().as_secs_f64(), delays.quantile(1.0));
     process.terminate().await;
     let updates = count_events(open_reader(&bed, &bed.name, "t")).await - 1;
@@ -261,11 +308,16 @@ async fn measure_lag_beside_rows(rows: u64) -> bool {
 async fn measure_latency() -> bool {
     let bed = Bed::new().await;
     let (_, process) = start_sampled_export(&bed).await;
-    let delays = sample_delays(&bed, "", moment(LATENCY_TIME)).await;
+    let insert = |id| format!("INSERT INTO t VALUES ({id})");
+    let delays = sample_delays(&bed, insert, moment(LATENCY_TIME)).await;
     process.terminate().await;
+    judge_latency("export", &delays)
+}
+
+fn judge_latency(name: &str, delays: &Samples) -> bool {
     let (median, p99) = (delays.median(), delays.quantile(0.99));
     println!(
-        "export latency: p50 {median:.0} ms (ceiling {LATENCY_CEILING_MS} ms), p99 {p99:.0} ms"
+        "{name} latency: p50 {median:.0} ms (ceiling {LATENCY_CEILING_MS} ms), p99 {p99:.0} ms"
     );
     median < LATENCY_CEILING_MS
 }
@@ -301,7 +353,7 @@ async fn measure_many_tables(tables: u64) -> bool {
 
 /// The exporter's peak while it exports the existing rows, and then the statements.
 async fn measure_memory(bed: &Bed, what: &str, statements: &[String]) -> bool {
-    let (config, began) = (set_up(bed, "initial").await, Instant::now());
+    let (config, began) = (set_up(bed, "initial", Load::Tables).await, Instant::now());
     let (producer, exporter) = (
         Process::start(&config, &["produce"]),
         Process::start(&config, &["export"]),

@@ -3,7 +3,7 @@
 mod compatibility;
 mod keys;
 
-use walbraid_debezium::{EventFormat, TableEncoder};
+use walbraid_debezium::{EventFormat, MaskKind, OutboxEncoder, TableEncoder};
 use walbraid_export::{
     ExportConfig, ExportWatch, check_state_topic, check_topic_collisions, check_transactions,
 };
@@ -68,18 +68,22 @@ async fn check_tables(
     let described = walbraid_producer::describe_tables(publisher, &tables).await?;
     findings.extend(find_unused_patterns(export, &tables, &described));
     for (table, facts) in described {
-        match TableEncoder::new(&table, &facts, &export.events) {
-            Ok(encoder) => {
-                let named = &export.events.key_columns;
-                findings.extend(check_key((&table, &facts), &encoder, named));
-            }
+        let (events, definition) = (&export.events, (&table, &facts));
+        let checked = if events.outbox.includes_table(&table.schema, &table.name) {
+            OutboxEncoder::new(&table, &facts, events).map(|_| None)
+        } else {
+            let encoder = TableEncoder::new(&table, &facts, events);
+            encoder.map(|encoder| check_key(definition, &encoder, &events.key_columns))
+        };
+        match checked {
+            Ok(found) => findings.extend(found),
             Err(stop) => {
                 let subject = format!("export: table {}.{}", table.schema, table.name);
                 findings.push(Finding::error(&subject, stop));
             }
         }
     }
-    if tables.is_empty() {
+    if tables.is_empty() && export.events.message_prefixes.is_empty() {
         let hint = "Check \"export.include_tables\" and \"export.exclude_tables\".";
         findings.push(Finding::warning(
             TABLES,
@@ -113,7 +117,21 @@ fn find_unused_patterns(
         })
     };
     let events = &export.events;
+    let routed = Vec::from_iter(events.routes.iter().map(|route| route.tables.clone()));
+    let [fixed, hashed, truncated] = [0, 1, 2].map(|wanted| {
+        let masks = events.masks.columns.iter().filter(|mask| match mask.kind {
+            MaskKind::Fixed(_) => wanted == 0,
+            MaskKind::Hash => wanted == 1,
+            _ => wanted == 2,
+        });
+        Vec::from_iter(masks.map(|mask| mask.columns.clone()))
+    });
     let lists = [
+        ("outbox_tables", &events.outbox.tables),
+        ("topic_routes", &routed),
+        ("mask_columns", &fixed),
+        ("hash_columns", &hashed),
+        ("truncate_columns", &truncated),
         ("include_tables", &export.include_tables),
         ("include_columns", &events.include_columns),
         ("exclude_columns", &events.exclude_columns),
@@ -123,7 +141,7 @@ fn find_unused_patterns(
     let mut findings = Vec::new();
     for (key, patterns) in lists {
         let selects = |pattern| match key {
-            "include_tables" => selects_table(pattern),
+            "include_tables" | "outbox_tables" | "topic_routes" => selects_table(pattern),
             _ => selects_column(pattern),
         };
         for pattern in patterns.iter().filter(|pattern| !selects(pattern)) {

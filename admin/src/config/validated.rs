@@ -161,6 +161,11 @@ pub(crate) fn validate(
     }
     config.export = export::read_section(&mut check, &config);
     config.producer_options.serves_export = config.export.is_some();
+    if (config.export.iter()).any(|export| !export.events.message_prefixes.is_empty()) {
+        // A streamed message does not say which savepoint it belongs to.
+        config.producer.publisher.streaming = Some(producer::Streaming::Off);
+        config.producer_options.needs_messages = true;
+    }
     if check.violations.is_empty() {
         Ok(config)
     } else {

@@ -3,21 +3,14 @@
 use walbraid_schemas::Value;
 
 use crate::DecimalMode;
-use crate::field_type::{ArrayPlaceholder, ArrayType, FieldType, MONEY_SCALE, TimeUnit};
+use crate::field_type::{ArrayType, FieldType, MONEY_SCALE};
 use crate::float_text::push_float_text;
 use crate::parse::array::{ArrayReader, push_hstore_json};
 use crate::parse::binary::{push_bits, push_hex, read_srid};
 use crate::parse::decimal::{DecimalText, strip_currency};
 use crate::parse::{ValueProblem, parse_number, temporal};
 use crate::row::RowPart;
-use crate::writer::{ValuePresence, ValueSyntax, ValueWriter, push_integer};
-
-/// The text that Debezium writes in place of an unchanged TOAST value.
-const PLACEHOLDER: &[u8] = b"__debezium_unavailable_value";
-/// The version 3 UUID of [`PLACEHOLDER`].
-const UUID_PLACEHOLDER: &[u8] = b"b68a35a7-17ad-35b3-af2a-ae46edb4545a";
-const HSTORE_PLACEHOLDER: &[u8] =
-    br#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;
+use crate::writer::{ValuePresence, ValueSyntax, ValueWriter, format_hex, push_integer};
 
 /// Reusable buffers. Their content has no meaning between calls.
 #[derive(Debug, Default)]
@@ -30,7 +23,7 @@ pub(crate) struct ScratchBuffers {
     pub(crate) hstore: Vec<u8>,
 }
 
-/// Writes a value that is not NULL.
+/// Writes a value that was sent, and is not NULL.
 pub(crate) fn write_value(
     field_type: &FieldType,
     part: RowPart,
@@ -44,8 +37,7 @@ pub(crate) fn write_value(
         (FieldType::Bool, Value::Bool(value)) => writer.write_bool(value),
         (FieldType::Float, Value::Float4(value)) => writer.write_float(value),
         (FieldType::Double, Value::Float8(value)) => writer.write_double(value),
-        (FieldType::Bytea, Value::Bytes(bytes)) => writer.write_bytes(bytes),
-        (_, Value::Unchanged) => write_placeholder(field_type, writer)?,
+        (FieldType::Bytea(mode), Value::Bytes(bytes)) => writer.write_binary(bytes, *mode),
         (FieldType::Text, _) => {
             scratch.converted.clear();
             push_text_form(value, part, &mut scratch.converted)?;
@@ -67,7 +59,7 @@ pub(crate) fn write_text(
     converted.clear();
     match field_type {
         FieldType::Text => writer.write_string(text),
-        FieldType::TextBytes => writer.write_bytes(text),
+        FieldType::TextBytes(mode) => writer.write_binary(text, *mode),
         FieldType::Bool | FieldType::Bit => writer.write_bool(match text {
             b"t" | b"1" => true,
             b"f" | b"0" => false,
@@ -76,12 +68,12 @@ pub(crate) fn write_text(
         FieldType::Int => writer.write_int(parse_number(text)?),
         FieldType::Float => writer.write_float(parse_number(text)?),
         FieldType::Double => writer.write_double(parse_number(text)?),
-        FieldType::Bytea => {
+        FieldType::Bytea(mode) => {
             push_hex(
                 text.strip_prefix(b"\\x").ok_or(ValueProblem::Malformed)?,
                 converted,
             )?;
-            writer.write_bytes(converted);
+            writer.write_binary(converted, *mode);
         }
         FieldType::Bits => {
             push_bits(text, converted)?;
@@ -94,11 +86,19 @@ pub(crate) fn write_text(
             write_decimal(number, *mode, Some(MONEY_SCALE), writer, converted)?;
         }
         FieldType::Date => writer.write_int(temporal::parse_date(text)?),
-        FieldType::Time(unit) => writer.write_int(to_unit(temporal::parse_time(text)?, *unit)?),
+        FieldType::Time(unit) => {
+            writer.write_int(unit.convert_microseconds(temporal::parse_time(text)?)?);
+        }
         FieldType::Timestamp(unit) => {
-            writer.write_int(to_unit(temporal::parse_timestamp(text)?, *unit)?);
+            writer.write_int(unit.convert_microseconds(temporal::parse_timestamp(text)?)?);
         }
         FieldType::Interval => writer.write_int(temporal::parse_interval(text)?),
+        FieldType::IsoDate => writer.write_string(temporal::format_date(text, converted)?),
+        FieldType::IsoTime => writer.write_string(temporal::format_time(text, converted)?),
+        FieldType::IsoTimestamp => {
+            writer.write_string(temporal::format_timestamp(text, converted)?);
+        }
+        FieldType::IsoInterval => writer.write_string(temporal::format_interval(text)?.as_bytes()),
         FieldType::ZonedTime => {
             temporal::push_zoned_time(text, converted)?;
             writer.write_string(converted);
@@ -141,14 +141,6 @@ pub(crate) fn write_text(
         }
     }
     Ok(())
-}
-
-fn to_unit(value_us: i64, unit: TimeUnit) -> Result<i64, ValueProblem> {
-    match unit {
-        TimeUnit::Microsecond => Ok(value_us),
-        TimeUnit::Millisecond if value_us % 1000 == 0 => Ok(value_us / 1000),
-        TimeUnit::Millisecond => Err(ValueProblem::OutOfRange),
-    }
 }
 
 fn write_decimal(
@@ -256,43 +248,12 @@ fn write_array(
     Ok(())
 }
 
-fn write_placeholder(
-    field_type: &FieldType,
-    writer: &mut ValueWriter<'_>,
-) -> Result<(), ValueProblem> {
-    match field_type {
-        FieldType::Text | FieldType::Numeric(DecimalMode::String, _) => {
-            writer.write_string(PLACEHOLDER);
-        }
-        FieldType::Bytea | FieldType::TextBytes => writer.write_bytes(PLACEHOLDER),
-        FieldType::Hstore => writer.write_string(HSTORE_PLACEHOLDER),
-        FieldType::Array(array_type) => {
-            let placeholder = array_type.placeholder.ok_or(ValueProblem::NoPlaceholder)?;
-            let mut array = writer.begin_array();
-            let is_numbers = placeholder == ArrayPlaceholder::Numbers;
-            for &byte in if is_numbers {
-                PLACEHOLDER
-            } else {
-                &PLACEHOLDER[..1]
-            } {
-                writer
-                    .begin_item(&mut array)
-                    .mark_present(array_type.presence);
-                match placeholder {
-                    ArrayPlaceholder::Element => write_placeholder(&array_type.element, writer)?,
-                    ArrayPlaceholder::Numbers => writer.write_int(byte.into()),
-                    ArrayPlaceholder::Uuid => writer.write_string(UUID_PLACEHOLDER),
-                }
-            }
-            writer.end_array(array);
-        }
-        _ => return Err(ValueProblem::NoPlaceholder),
-    }
-    Ok(())
-}
-
 /// Appends PostgreSQL's text form of a value that the topic holds in binary form.
-fn push_text_form(value: Value<'_>, part: RowPart, out: &mut Vec<u8>) -> Result<(), ValueProblem> {
+pub(crate) fn push_text_form(
+    value: Value<'_>,
+    part: RowPart,
+    out: &mut Vec<u8>,
+) -> Result<(), ValueProblem> {
     match value {
         Value::Bool(value) => out.push(if value { b't' } else { b'f' }),
         Value::Int(value) => push_integer(out, value),
@@ -300,8 +261,7 @@ fn push_text_form(value: Value<'_>, part: RowPart, out: &mut Vec<u8>) -> Result<
         Value::Float8(value) => push_float_text(value, 15, part, out),
         Value::Bytes(bytes) => {
             out.extend_from_slice(b"\\x");
-            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-            out.extend(digits.map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+            out.extend_from_slice(format_hex(bytes).as_bytes());
         }
         _ => return Err(ValueProblem::Malformed),
     }

@@ -92,7 +92,7 @@ fn find_literal(expression: &str) -> Option<String> {
 /// The type's zero or empty value, as a conversion and its input.
 pub(crate) fn choose_zero(field_type: &FieldType) -> (&FieldType, &'static str) {
     let text = match field_type {
-        FieldType::Text | FieldType::TextBytes | FieldType::Bits | FieldType::Hstore => "",
+        FieldType::Text | FieldType::TextBytes(_) | FieldType::Bits | FieldType::Hstore => "",
         FieldType::Bool
         | FieldType::Bit
         | FieldType::Int
@@ -100,10 +100,12 @@ pub(crate) fn choose_zero(field_type: &FieldType) -> (&FieldType, &'static str) 
         | FieldType::Double
         | FieldType::Numeric(..)
         | FieldType::Money(_) => "0",
-        FieldType::Bytea => "\\x",
-        FieldType::Date => "1970-01-01",
-        FieldType::Time(_) | FieldType::Interval => "00:00:00",
-        FieldType::Timestamp(_) => "1970-01-01 00:00:00",
+        FieldType::Bytea(_) => "\\x",
+        FieldType::Date | FieldType::IsoDate => "1970-01-01",
+        FieldType::Time(_) | FieldType::IsoTime | FieldType::Interval | FieldType::IsoInterval => {
+            "00:00:00"
+        }
+        FieldType::Timestamp(_) | FieldType::IsoTimestamp => "1970-01-01 00:00:00",
         FieldType::ZonedTime => "00:00:00+00",
         FieldType::ZonedTimestamp(_) => return (&FieldType::Text, "1970-01-01T00:00:00Z"),
         FieldType::Point => "(0,0)",

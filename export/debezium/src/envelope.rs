@@ -1,7 +1,5 @@
 //! The schema of an event's value, and its `source` block.
 
-use walbraid_schemas::Table;
-
 use crate::field_type::enum_schema;
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectSchema, ConnectType};
@@ -14,18 +12,23 @@ const VERSION: &str = "3.6.1.walbraid";
 const SNAPSHOT_MARKS: &str =
     "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
 
-/// The schema of an event whose `before` and `after` have the schema `row`.
-pub(crate) fn envelope_schema(namespace: &str, row: ConnectSchema) -> ConnectSchema {
+/// The schema of the `transaction` block.
+pub(crate) fn block_schema() -> ConnectSchema {
     let block = ConnectType::of_fields([
         ("id", String.required()),
         ("total_order", Int64.required()),
         ("data_collection_order", Int64.required()),
     ]);
+    block.named("event.block").into_optional()
+}
+
+/// The schema of an event whose `before` and `after` have the schema `row`.
+pub(crate) fn envelope_schema(namespace: &str, row: ConnectSchema) -> ConnectSchema {
     let fields = ConnectType::of_fields([
         ("before", row.clone().into_optional()),
         ("after", row.into_optional()),
         ("source", source_schema()),
-        ("transaction", block.named("event.block").into_optional()),
+        ("transaction", block_schema()),
         ("op", String.required()),
         ("ts_ms", Int64.optional()),
         ("ts_us", Int64.optional()),
@@ -37,7 +40,7 @@ pub(crate) fn envelope_schema(namespace: &str, row: ConnectSchema) -> ConnectSch
     }
 }
 
-fn source_schema() -> ConnectSchema {
+pub(crate) fn source_schema() -> ConnectSchema {
     let snapshot = ConnectSchema {
         default: Some(br#""false""#.into()),
         ..enum_schema(SNAPSHOT_MARKS).into_optional()
@@ -73,7 +76,7 @@ pub(crate) struct SourceEncoder {
 impl SourceEncoder {
     pub(crate) fn write_source(
         &self,
-        table: &Table,
+        (schema, table): (&str, &str),
         source: &EventSource,
         writer: &mut ValueWriter<'_>,
         buffer: &mut Vec<u8>,
@@ -111,12 +114,8 @@ impl SourceEncoder {
             .mark_present(Optional)
             .write_string(buffer);
         write_fine_times(source.commit_time_us, writer);
-        writer
-            .begin_field("schema")
-            .write_string(table.schema.as_bytes());
-        writer
-            .begin_field("table")
-            .write_string(table.name.as_bytes());
+        writer.begin_field("schema").write_string(schema.as_bytes());
+        writer.begin_field("table").write_string(table.as_bytes());
         writer
             .begin_field("txId")
             .write_optional_int((source.xid != 0).then_some(source.xid.into()));

@@ -1,12 +1,12 @@
-//! Maps PostgreSQL's types to Debezium's, with its default settings for times, intervals, `bytea`
-//! and `hstore`.
+//! Maps PostgreSQL's types to Debezium's.
 
 use walbraid_schemas::Column;
 use walbraid_schemas::table::facts::{ColumnFacts, TypeFacts};
 
 use crate::schema::{ConnectSchema, ConnectType, DECIMAL, PRECISION};
+use crate::time_type::{TimeUnit, map_date, map_time, map_timestamp};
 use crate::writer::ValuePresence;
-use crate::{DecimalMode, EventSettings, UnknownTypeMode};
+use crate::{BinaryMode, DecimalMode, EventSettings, UnknownTypeMode};
 
 /// How the values of a column are converted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub(crate) enum FieldType {
     /// PostgreSQL's text form, as a string.
     Text,
     /// PostgreSQL's text form, as bytes.
-    TextBytes,
-    Bytea,
+    TextBytes(BinaryMode),
+    Bytea(BinaryMode),
     /// A bit string of one bit, as a boolean.
     Bit,
     Bits,
@@ -29,10 +29,14 @@ pub(crate) enum FieldType {
     Date,
     Time(TimeUnit),
     Timestamp(TimeUnit),
+    IsoDate,
+    IsoTime,
+    IsoTimestamp,
     ZonedTime,
     /// A `timestamptz` with this many digits after the point.
     ZonedTimestamp(u8),
     Interval,
+    IsoInterval,
     Hstore,
     Point,
     Geometry,
@@ -41,10 +45,31 @@ pub(crate) enum FieldType {
     Array(Box<ArrayType>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TimeUnit {
-    Millisecond,
-    Microsecond,
+impl FieldType {
+    /// Makes it refuse a time that it would round, because two keys could become one.
+    pub(crate) fn forbid_rounding(&mut self) {
+        match self {
+            Self::Time(unit) | Self::Timestamp(unit) if *unit == TimeUnit::WholeMillisecond => {
+                *unit = TimeUnit::Millisecond;
+            }
+            Self::Array(array) => array.element.forbid_rounding(),
+            _ => {}
+        }
+    }
+
+    /// The encoding of its bytes in a string, which the schema does not show.
+    pub(crate) fn name_encoding(&self) -> Option<&'static str> {
+        match self {
+            Self::Bytea(mode) | Self::TextBytes(mode) => match mode {
+                BinaryMode::Bytes => None,
+                BinaryMode::Base64 => Some("base64"),
+                BinaryMode::Base64UrlSafe => Some("base64-url-safe"),
+                BinaryMode::Hex => Some("hex"),
+            },
+            Self::Array(array) => array.element.name_encoding(),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +115,7 @@ pub(crate) fn map_column(
     {
         Some(labels) => Some((FieldType::Text, enum_schema(&labels.join(",")))),
         None => match name.strip_prefix("pg_catalog.") {
-            Some(name) => map_built_in(name, modifier, settings.decimals),
+            Some(name) => map_built_in(name, modifier, settings),
             None => map_extension(strip_schema(name)),
         },
     };
@@ -112,7 +137,13 @@ pub(crate) fn map_column(
             Some(map_array(name, mapping, presence))
         }),
     };
-    let bytes = || (FieldType::TextBytes, ConnectType::Bytes.required());
+    let binary = settings.binary;
+    let bytes = || {
+        (
+            FieldType::TextBytes(binary),
+            ConnectType::of_binary(binary).required(),
+        )
+    };
     supported.or_else(|| match (settings.unknown_types, element_name) {
         // The column has since been dropped or altered. Its type could be an enum, which is text.
         _ if facts.is_none() && !column.type_name.starts_with("pg_catalog.") => Some(map_as_text()),
@@ -149,9 +180,14 @@ fn guess_element_name(type_name: &str) -> Option<String> {
     Some(format!("{schema}.{}", name.strip_prefix('_')?))
 }
 
-fn map_built_in(name: &str, modifier: Option<i32>, decimals: DecimalMode) -> Option<TypeMapping> {
+fn map_built_in(
+    name: &str,
+    modifier: Option<i32>,
+    settings: &EventSettings,
+) -> Option<TypeMapping> {
     use ConnectType::{Boolean, Bytes, Double, Float, Int16, Int32, Int64, String};
     let text = |logical_name| (FieldType::Text, String.named(logical_name));
+    let (decimals, binary) = (settings.decimals, settings.binary);
     let precision = modifier.map_or(6, |digits| digits.clamp(0, 6) as u8);
     Some(match name {
         "bool" => (FieldType::Bool, Boolean.required()),
@@ -167,7 +203,10 @@ fn map_built_in(name: &str, modifier: Option<i32>, decimals: DecimalMode) -> Opt
         "uuid" => text("io.debezium.data.Uuid"),
         "xml" => text("io.debezium.data.Xml"),
         "tsvector" => text("io.debezium.data.Tsvector"),
-        "bytea" => (FieldType::Bytea, Bytes.required()),
+        "bytea" => (
+            FieldType::Bytea(binary),
+            ConnectType::of_binary(binary).required(),
+        ),
         "bit" | "varbit" if modifier == Some(1) => (FieldType::Bit, Boolean.required()),
         "bit" | "varbit" => {
             let schema = Bytes.named("io.debezium.data.Bits");
@@ -184,23 +223,9 @@ fn map_built_in(name: &str, modifier: Option<i32>, decimals: DecimalMode) -> Opt
                 choose_decimal_schema(precise, decimals),
             )
         }
-        "date" => (FieldType::Date, Int32.named("io.debezium.time.Date")),
-        "time" if precision <= 3 => (
-            FieldType::Time(TimeUnit::Millisecond),
-            Int32.named("io.debezium.time.Time"),
-        ),
-        "time" => (
-            FieldType::Time(TimeUnit::Microsecond),
-            Int64.named("io.debezium.time.MicroTime"),
-        ),
-        "timestamp" if precision <= 3 => (
-            FieldType::Timestamp(TimeUnit::Millisecond),
-            Int64.named("io.debezium.time.Timestamp"),
-        ),
-        "timestamp" => (
-            FieldType::Timestamp(TimeUnit::Microsecond),
-            Int64.named("io.debezium.time.MicroTimestamp"),
-        ),
+        "date" => map_date(settings.times),
+        "time" => map_time(settings.times, precision),
+        "timestamp" => map_timestamp(settings.times, precision),
         "timetz" => (
             FieldType::ZonedTime,
             String.named("io.debezium.time.ZonedTime"),
@@ -208,6 +233,10 @@ fn map_built_in(name: &str, modifier: Option<i32>, decimals: DecimalMode) -> Opt
         "timestamptz" => (
             FieldType::ZonedTimestamp(precision),
             String.named("io.debezium.time.ZonedTimestamp"),
+        ),
+        "interval" if settings.has_interval_strings => (
+            FieldType::IsoInterval,
+            String.named("io.debezium.time.Interval"),
         ),
         "interval" => (
             FieldType::Interval,
@@ -329,12 +358,11 @@ fn map_array(
         _ => b",",
     };
     let placeholder = match element_name {
-        _ if element == FieldType::TextBytes => Some(ArrayPlaceholder::Element),
-        "pg_catalog.int4" | "pg_catalog.int8" | "pg_catalog.date" => {
-            Some(ArrayPlaceholder::Numbers)
-        }
+        _ if matches!(element, FieldType::TextBytes(_)) => Some(ArrayPlaceholder::Element),
+        "pg_catalog.int4" | "pg_catalog.int8" => Some(ArrayPlaceholder::Numbers),
+        _ if element == FieldType::Date => Some(ArrayPlaceholder::Numbers),
         "pg_catalog.uuid" => Some(ArrayPlaceholder::Uuid),
-        _ => matches!(element, FieldType::Text | FieldType::Bytea)
+        _ => matches!(element, FieldType::Text | FieldType::Bytea(_))
             .then_some(ArrayPlaceholder::Element),
     };
     let array = ArrayType {

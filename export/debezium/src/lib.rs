@@ -16,8 +16,12 @@ mod envelope;
 mod field_type;
 mod float_text;
 mod key;
+mod mask;
+mod message;
 mod names;
+mod outbox;
 mod parse;
+mod placeholder;
 mod refusal;
 mod row;
 mod schema;
@@ -25,6 +29,7 @@ mod settings;
 mod table;
 #[cfg(test)]
 mod tests;
+mod time_type;
 mod transaction;
 mod writer;
 
@@ -34,7 +39,20 @@ pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
 pub use compatibility::{FieldChanges, FieldConflict};
 #[doc(hidden)]
 pub use key::form::{KeyComparison, KeyForm, KeyLoss};
+#[doc(hidden)]
+pub use mask::{ColumnMask, HashAlgorithm, MaskKind, MaskSettings};
+#[doc(hidden)]
+pub use message::MessageEncoder;
 pub use names::topic_name;
+#[doc(hidden)]
+pub use names::{is_legal_topic, name_own_topic};
+#[doc(hidden)]
+pub use outbox::{
+    OutboxEncoder, OutboxPayload, OutboxRecord, OutboxSettings, ROUTE_VARIABLE, RecordPart,
+    route_message,
+};
+#[doc(hidden)]
+pub use settings::{BinaryMode, TimeMode, TopicRoute};
 pub use settings::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
 pub use table::TableEncoder;
 pub use transaction::TransactionEncoder;

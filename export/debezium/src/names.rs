@@ -4,17 +4,36 @@ use walbraid_schemas::Table;
 
 use crate::{EventFormat, EventSettings, NameAdjustment};
 
+/// Kafka's limit on the name of a topic.
+pub(crate) const TOPIC_NAME_MAX_BYTES: usize = 249;
+
 /// The topic of a table. Each character that Kafka does not allow becomes `_`.
 ///
 /// With [`NameAdjustment::AvroUnicode`], a character outside ASCII is escaped instead, so that
 /// such names do not collide. Topics of other tables stay as Debezium names them.
 pub fn topic_name(settings: &EventSettings, schema: &str, table: &str) -> String {
+    let routed = settings.find_route(schema, table);
+    routed.map_or_else(|| name_own_topic(settings, schema, table), str::to_owned)
+}
+
+/// The topic that a table has without a route. It identifies the table in a shared topic's keys.
+pub fn name_own_topic(settings: &EventSettings, schema: &str, table: &str) -> String {
     let mut name = format!("{}.{schema}.{table}", settings.topic_prefix);
     if settings.name_adjustment == NameAdjustment::AvroUnicode {
         name = escape_illegal(&name, |_, c| c.is_ascii());
     }
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    replace_illegal(&name, is_legal)
+    replace_illegal(&name, is_topic_character)
+}
+
+/// Whether Kafka accepts this name for a topic.
+pub fn is_legal_topic(name: &str) -> bool {
+    name.len() <= TOPIC_NAME_MAX_BYTES
+        && !matches!(name, "" | "." | "..")
+        && name.chars().all(is_topic_character)
+}
+
+fn is_topic_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
 }
 
 /// Replaces as Java does, which counts a character outside the Basic Multilingual Plane twice.

@@ -1,11 +1,12 @@
 //! Parsers of PostgreSQL's text forms, under the settings that the producer fixes.
 //!
-//! They accept any bytes without a panic, and allocate nothing but the buffers they are given.
+//! They accept any bytes without a panic. Those of the usual settings allocate nothing.
 
 pub(crate) mod array;
 pub(crate) mod binary;
 pub(crate) mod copy;
 pub(crate) mod decimal;
+pub(crate) mod json;
 pub(crate) mod temporal;
 
 /// Why a value cannot be written to its field.

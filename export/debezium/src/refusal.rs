@@ -2,6 +2,7 @@
 //!
 //! Each identifies the table and names a setting that avoids it. None contains a row value.
 
+use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::row::ReadError;
 use walbraid_schemas::{Column, Stop, StopKind, Table};
 
@@ -135,4 +136,41 @@ pub(crate) fn refuse_flat_truncate(table: &Table) -> Stop {
 
 pub(crate) fn refuse_row(table: &Table, error: &ReadError) -> Stop {
     refuse_table(StopKind::Undecodable, table).detail(format!("A row is not valid: {error}."))
+}
+
+pub(crate) fn refuse_masked_key(table: &Table, column: &Column) -> Stop {
+    refuse_column(StopKind::SubscriberShape, table, column)
+        .detail("It belongs to the key, and truncated or fixed values would not tell rows apart.")
+        .hint("List it in export.hash_columns instead, or choose a key in export.key_columns.")
+}
+
+pub(crate) fn refuse_unused_mask(table: &Table, pattern: &Pattern) -> Stop {
+    refuse_table(StopKind::SubscriberShape, table)
+        .detail(format!(
+            "It has no column that matches the mask '{pattern}'. A renamed or misspelled column \
+             would be exported unmasked."
+        ))
+        .hint("Correct or remove the pattern. If the column may be absent, end the pattern with *.")
+}
+
+pub(crate) fn refuse_salt(table: &Table, cause: &str) -> Stop {
+    refuse_table(StopKind::Usage, table)
+        .detail(format!("Its hashed columns need the salt, but {cause}."))
+        .hint("Correct export.hash_salt_file, and start the exporter again.")
+}
+
+pub(crate) fn refuse_route_field(table: &Table, field: &str) -> Stop {
+    refuse_table(StopKind::SubscriberShape, table)
+        .detail(format!("Its key already has a field \"{field}\"."))
+        .hint("Choose another export.route_key_field.")
+}
+
+pub(crate) fn refuse_outbox_column(table: &Table, column: &str, key: &str) -> Stop {
+    refuse_table(StopKind::SubscriberShape, table)
+        .detail(format!(
+            "It is an outbox table, and has no exported column \"{column}\"."
+        ))
+        .hint(format!(
+            "Set export.{key}, or correct export.outbox_tables."
+        ))
 }

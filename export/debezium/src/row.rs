@@ -6,26 +6,32 @@ use walbraid_schemas::{Column, Identity, Stop, Table, Value};
 use crate::convert::{ScratchBuffers, write_text, write_value};
 use crate::default::{choose_zero, find_default};
 use crate::field_type::{FieldType, map_as_text, map_column};
+use crate::mask::find_length;
 use crate::names::field_name;
 use crate::parse::ValueProblem;
+use crate::placeholder::write_placeholder;
 use crate::schema::{ConnectSchema, ConnectType};
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{EncodeError, EventFormat, EventSettings, FieldChanges, UnknownTypeMode, refusal};
+use crate::{
+    EncodeError, EventFormat, EventSettings, FieldChanges, MaskKind, UnknownTypeMode, refusal,
+};
 
 /// The encoder of one struct.
 #[derive(Debug)]
 pub(crate) struct RowEncoder {
     part: RowPart,
     fields: Box<[FieldEncoder]>,
+    placeholder: Box<str>,
 }
 
+/// The encoder of one column.
 #[derive(Debug)]
-struct FieldEncoder {
+pub(crate) struct FieldEncoder {
     /// The index of the column in the table.
-    column: usize,
+    pub(crate) column: usize,
     name: Box<str>,
-    field_type: FieldType,
-    presence: ValuePresence,
+    pub(crate) field_type: FieldType,
+    pub(crate) presence: ValuePresence,
     /// The encoded value of a NOT NULL column in an old key, which lacks the other columns.
     filler: Option<Box<[u8]>>,
 }
@@ -59,6 +65,9 @@ impl RowEncoder {
             if schemas.iter().any(|(name, _)| **name == *field.name) {
                 return Err(refusal::refuse_field_name(table, column, &field.name));
             }
+            if part == RowPart::Key {
+                field.field_type.forbid_rounding();
+            }
             changes.change_field(&field.name, &mut schema);
             if field.presence != schema.presence() {
                 (field.presence, field.filler) = (schema.presence(), None);
@@ -70,6 +79,7 @@ impl RowEncoder {
             Self {
                 part,
                 fields: fields.into(),
+                placeholder: settings.toast_placeholder.as_str().into(),
             },
             ConnectType::Struct(schemas),
         ))
@@ -102,6 +112,19 @@ impl RowEncoder {
         scratch: &mut ScratchBuffers,
     ) -> Result<(), EncodeError> {
         writer.begin_struct();
+        self.write_fields(table, row, writer, scratch)?;
+        writer.end_struct();
+        Ok(())
+    }
+
+    /// Writes the fields of a struct that the caller begins and ends.
+    pub(crate) fn write_fields(
+        &self,
+        table: &Table,
+        row: &[Value<'_>],
+        writer: &mut ValueWriter<'_>,
+        scratch: &mut ScratchBuffers,
+    ) -> Result<(), EncodeError> {
         for field in &self.fields {
             let column = &table.columns[field.column];
             let refuse = |problem| refusal::refuse_value(table, column, problem);
@@ -120,6 +143,11 @@ impl RowEncoder {
                     });
                 }
                 (Value::Null, presence) => writer.write_null(presence),
+                (Value::Unchanged, presence) => {
+                    let writer = writer.mark_present(presence);
+                    write_placeholder(&self.placeholder, &field.field_type, writer)
+                        .map_err(refuse)?;
+                }
                 (value, presence) => {
                     write_value(
                         &field.field_type,
@@ -132,7 +160,6 @@ impl RowEncoder {
                 }
             }
         }
-        writer.end_struct();
         Ok(())
     }
 }
@@ -149,22 +176,35 @@ pub(crate) fn is_text_column(table: &Table, column: &Column, settings: &EventSet
 
 impl FieldEncoder {
     /// Returns `None` if the settings give the column's type no field.
-    fn new(
+    pub(crate) fn new(
         table: &Table,
         index: usize,
         facts: &TableFacts,
         settings: &EventSettings,
     ) -> Option<(Self, ConnectSchema)> {
         let column = &table.columns[index];
+        let mask = settings
+            .masks
+            .find_mask(&table.schema, &table.name, &column.name);
+        let length = find_length(column, facts);
         let facts = facts.find_column(&column.name);
         let is_required =
             is_identity_key(table, index) || facts.is_some_and(|facts| facts.is_required);
         let facts = facts.filter(|facts| facts.column_type.name == column.type_name);
-        let is_text = is_text_column(table, column, settings);
-        let (field_type, mut schema) = if is_text {
-            map_as_text()
-        } else {
-            map_column(column, facts, settings)?
+        let mapping = map_column(column, facts, settings);
+        // A masked value is text, whatever the column's type.
+        let holds_mask = match (&mapping, mask) {
+            (_, None) | (Some((FieldType::Bytea(_), _)), Some(MaskKind::Truncated(_))) => true,
+            (Some((FieldType::Text, schema)), _) => schema.name.is_none(),
+            _ => false,
+        };
+        let is_text = is_text_column(table, column, settings) || !holds_mask;
+        let (field_type, mut schema) = if is_text { map_as_text() } else { mapping? };
+        schema = match mask {
+            None => schema,
+            Some(MaskKind::Truncated(limit)) if length.is_some_and(|own| own <= limit) => schema,
+            Some(MaskKind::Truncated(limit)) => schema.with_parameter("truncateLength", limit),
+            Some(_) => schema.with_parameter("masked", true),
         };
         let can_have_default = !is_text && !matches!(schema.base, ConnectType::Struct(_));
         let default = facts.filter(|_| can_have_default).and_then(find_default);

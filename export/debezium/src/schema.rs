@@ -10,8 +10,8 @@ pub(crate) mod parsed;
 
 use std::ops::Range;
 
-use crate::EventFormat;
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
+use crate::{BinaryMode, EventFormat, EventSettings};
 
 /// The type of a [`ConnectSchema`].
 #[derive(Clone, Debug)]
@@ -52,6 +52,13 @@ pub(crate) const JSON_HEAD: &str = r#"{"schema":"#;
 pub(crate) const JSON_MIDDLE: &str = r#","payload":"#;
 
 impl ConnectType {
+    pub(crate) fn of_binary(mode: BinaryMode) -> Self {
+        match mode {
+            BinaryMode::Bytes => Self::Bytes,
+            _ => Self::String,
+        }
+    }
+
     pub(crate) fn required(self) -> ConnectSchema {
         ConnectSchema {
             base: self,
@@ -130,39 +137,61 @@ pub(crate) enum RecordFrame {
     Avro { schema: Box<str>, id: u32 },
     /// An object holds the schema and then the payload. `head` is its text up to the payload.
     Json { head: Box<str> },
+    /// The JSON payload stands alone. The schema is only compared with later ones.
+    Bare { schema: Box<str> },
+}
+
+/// The kind of a [`RecordFrame`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FrameKind {
+    Avro,
+    Json,
+    Bare,
+}
+
+impl From<&EventSettings> for FrameKind {
+    fn from(settings: &EventSettings) -> Self {
+        match settings.format {
+            EventFormat::Avro => Self::Avro,
+            EventFormat::Json if settings.is_bare_json() => Self::Bare,
+            EventFormat::Json => Self::Json,
+        }
+    }
 }
 
 impl RecordFrame {
-    pub(crate) fn new(schema: &ConnectSchema, format: EventFormat) -> Self {
+    pub(crate) fn new(schema: &ConnectSchema, kind: FrameKind) -> Self {
         let mut text = Vec::new();
         let mut writer = ValueWriter {
             syntax: ValueSyntax::Json,
             out: &mut text,
         };
-        match format {
-            EventFormat::Avro => avro::write_schema(schema, &mut writer),
-            EventFormat::Json => json::write_schema(schema, None, &mut writer),
+        match kind {
+            FrameKind::Avro => avro::write_schema(schema, &mut writer),
+            FrameKind::Json | FrameKind::Bare => json::write_schema(schema, None, &mut writer),
         }
-        let id = (format == EventFormat::Avro).then_some(0);
-        Self::of_text(&String::from_utf8_lossy(&text), id)
+        Self::of_text(&String::from_utf8_lossy(&text), kind)
     }
 
-    /// The frame of an Avro schema with its id, or of a JSON schema.
-    pub(crate) fn of_text(schema: &str, id: Option<u32>) -> Self {
-        match id {
-            Some(id) => Self::Avro {
+    /// The frame of a schema's text. An Avro frame still needs its id.
+    pub(crate) fn of_text(schema: &str, kind: FrameKind) -> Self {
+        match kind {
+            FrameKind::Avro => Self::Avro {
                 schema: schema.into(),
-                id,
+                id: 0,
             },
-            None => Self::Json {
+            FrameKind::Json => Self::Json {
                 head: format!("{JSON_HEAD}{schema}{JSON_MIDDLE}").into(),
+            },
+            FrameKind::Bare => Self::Bare {
+                schema: schema.into(),
             },
         }
     }
 
     pub(crate) fn schema_text(&self) -> &str {
         match self {
-            Self::Avro { schema, .. } => schema,
+            Self::Avro { schema, .. } | Self::Bare { schema } => schema,
             Self::Json { head } => &head[JSON_HEAD.len()..head.len() - JSON_MIDDLE.len()],
         }
     }
@@ -170,7 +199,7 @@ impl RecordFrame {
     pub(crate) fn avro_schema(&self) -> Option<&str> {
         match self {
             Self::Avro { schema, .. } => Some(schema),
-            Self::Json { .. } => None,
+            Self::Json { .. } | Self::Bare { .. } => None,
         }
     }
 
@@ -204,6 +233,10 @@ impl RecordFrame {
                 })?;
                 out.push(b'}');
             }
+            Self::Bare { .. } => write_payload(&mut ValueWriter {
+                syntax: ValueSyntax::Json,
+                out,
+            })?,
         }
         Ok(start..out.len())
     }

@@ -1,6 +1,8 @@
 //! The settings that shape events. Each field is one key of the `[export]` section.
 
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::pattern::{Pattern, matches_glob};
+
+use crate::{MaskSettings, OutboxSettings};
 
 /// The settings that shape events. The defaults are Debezium's, except for `unknown_types`.
 ///
@@ -39,6 +41,45 @@ pub struct EventSettings {
     pub text_columns: Vec<Pattern>,
     /// `export.name_adjustment`: how characters that Avro does not allow in a name are written.
     pub name_adjustment: NameAdjustment,
+    /// `export.json_schemas`: whether JSON has `schema` and `payload`. Default: true.
+    #[doc(hidden)]
+    pub has_json_schemas: bool,
+    /// `export.times`: the representation of `date`, `time` and `timestamp`.
+    #[doc(hidden)]
+    pub times: TimeMode,
+    /// `export.intervals`: whether an interval is an ISO 8601 string, instead of microseconds.
+    #[doc(hidden)]
+    pub has_interval_strings: bool,
+    /// `export.binary`: the representation of bytes.
+    #[doc(hidden)]
+    pub binary: BinaryMode,
+    /// `export.toast_placeholder`: the text in place of an unchanged TOAST value.
+    #[doc(hidden)]
+    pub toast_placeholder: String,
+    /// The columns whose values are hidden.
+    #[doc(hidden)]
+    pub masks: MaskSettings,
+    /// `export.topic_routes`: the first match gives a table another topic.
+    #[doc(hidden)]
+    pub routes: Vec<TopicRoute>,
+    /// `export.route_key_field`: the last field of a routed table's key.
+    #[doc(hidden)]
+    pub route_key_field: String,
+    /// The outbox tables, and the form of their records.
+    #[doc(hidden)]
+    pub outbox: OutboxSettings,
+    /// `export.message_prefixes`: the logical messages that are exported.
+    #[doc(hidden)]
+    pub message_prefixes: Vec<String>,
+}
+
+/// A topic that the matching tables share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicRoute {
+    /// The tables.
+    pub tables: Pattern,
+    /// The topic's whole name.
+    pub topic: String,
 }
 
 impl Default for EventSettings {
@@ -57,6 +98,16 @@ impl Default for EventSettings {
             key_columns: Vec::new(),
             text_columns: Vec::new(),
             name_adjustment: NameAdjustment::default(),
+            has_json_schemas: true,
+            times: TimeMode::default(),
+            has_interval_strings: false,
+            binary: BinaryMode::default(),
+            toast_placeholder: "__debezium_unavailable_value".to_owned(),
+            masks: MaskSettings::default(),
+            routes: Vec::new(),
+            route_key_field: "__dbz__physicalTableIdentifier".to_owned(),
+            outbox: OutboxSettings::default(),
+            message_prefixes: Vec::new(),
         }
     }
 }
@@ -69,6 +120,25 @@ impl EventSettings {
         let mut included = self.include_columns.iter();
         let is_filtered = included.clone().any(|one| one.matches_table(schema, table));
         (!is_filtered || included.any(matches)) && !self.exclude_columns.iter().any(matches)
+    }
+
+    /// The shared topic of a table, if it has one.
+    #[doc(hidden)]
+    pub fn find_route(&self, schema: &str, table: &str) -> Option<&str> {
+        let mut routes = self.routes.iter();
+        let found = routes.find(|route| route.tables.matches_table(schema, table));
+        found.map(|route| route.topic.as_str())
+    }
+
+    /// Whether logical messages with this prefix are exported. Those of walbraid never are.
+    #[doc(hidden)]
+    pub fn includes_message(&self, prefix: &str) -> bool {
+        let mut globs = self.message_prefixes.iter();
+        globs.any(|glob| matches_glob(glob, prefix)) && !prefix.starts_with("walbraid.")
+    }
+
+    pub(crate) fn is_bare_json(&self) -> bool {
+        self.format == EventFormat::Json && !self.has_json_schemas
     }
 }
 
@@ -120,4 +190,38 @@ pub enum NameAdjustment {
     Avro,
     /// `"avro_unicode"`: `_u` and the hexadecimal code, also for an underscore, and also in JSON.
     AvroUnicode,
+}
+
+/// The representation of dates and times without a zone, as Debezium's `time.precision.mode`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TimeMode {
+    /// Milliseconds or microseconds, as the column's precision needs.
+    #[default]
+    Adaptive,
+    /// The same, but `time` always in microseconds.
+    AdaptiveTimeMicroseconds,
+    /// Kafka Connect's types, which drop microseconds.
+    Connect,
+    /// ISO 8601 strings.
+    IsoString,
+    /// Always microseconds.
+    Microseconds,
+    /// Always nanoseconds.
+    Nanoseconds,
+}
+
+/// The representation of bytes, as Debezium's `binary.handling.mode`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BinaryMode {
+    /// The format's own bytes.
+    #[default]
+    Bytes,
+    /// A string in Base64.
+    Base64,
+    /// A string in Base64's alphabet for URLs.
+    Base64UrlSafe,
+    /// A string of hexadecimal digits.
+    Hex,
 }

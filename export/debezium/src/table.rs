@@ -8,8 +8,9 @@ use walbraid_schemas::{OldKind, Stop, Table, Value, row};
 use crate::buffer::EventEntry;
 use crate::envelope::{SourceEncoder, envelope_schema, write_fine_times};
 use crate::key::choose_key;
-use crate::key::form::{FormEncoder, TableKey};
-use crate::names::{schema_namespace, topic_name};
+use crate::key::form::{FormEncoder, RouteField, TableKey};
+use crate::mask::RowMasker;
+use crate::names::{TOPIC_NAME_MAX_BYTES, name_own_topic, schema_namespace, topic_name};
 use crate::parse::ValueProblem;
 use crate::parse::copy::convert_line;
 use crate::row::{RowEncoder, RowPart};
@@ -22,8 +23,6 @@ use crate::{
     KeyLoss, OldRow, RowChange, TransactionEncoder, refusal,
 };
 
-/// Kafka's limit on the name of a topic.
-const TOPIC_NAME_MAX_BYTES: usize = 249;
 const NEW_KEY_HEADER: &str = "__debezium.newkey";
 const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
@@ -39,6 +38,7 @@ pub struct TableEncoder {
     /// The forms of the topic's keys, oldest first. Without any, the key is written as Debezium's.
     key_forms: Vec<FormEncoder>,
     key_columns: Vec<usize>,
+    masker: RowMasker,
     row: RowEncoder,
     value_frame: RecordFrame,
     source: SourceEncoder,
@@ -73,7 +73,7 @@ impl TableEncoder {
             ..fields.required()
         };
         let build_frame = |schema: &ConnectSchema| {
-            let frame = RecordFrame::new(schema, settings.format);
+            let frame = RecordFrame::new(schema, settings.into());
             match frame.avro_schema().map(apache_avro::Schema::parse_str) {
                 Some(Err(error)) => Err(refusal::refuse_avro_schema(table, &error)),
                 _ => Ok(frame),
@@ -84,14 +84,15 @@ impl TableEncoder {
             None
         } else {
             let part = (RowPart::Key, &FieldChanges::default());
-            let (key, fields) = RowEncoder::new(table, facts, settings, part, &key_columns)?;
+            let (key, mut fields) = RowEncoder::new(table, facts, settings, part, &key_columns)?;
+            let route_field = add_route_field(table, settings, &mut fields)?;
             let schema = name_struct(fields, "Key");
             let frame = build_frame(&schema)?;
             Some(TableKey::new(
                 (table, facts),
                 settings,
                 (key, frame),
-                schema,
+                (schema, route_field),
             ))
         };
         let columns = choose_value_columns(table, settings);
@@ -109,6 +110,7 @@ impl TableEncoder {
                 topic_prefix: settings.topic_prefix.as_str().into(),
                 database: facts.database.as_str().into(),
             },
+            masker: RowMasker::new((table, facts), settings, &key_columns)?,
             has_truncates: settings.has_truncates,
             has_tombstones: settings.has_tombstones,
             is_flattened: settings.is_flattened,
@@ -232,14 +234,6 @@ impl TableEncoder {
         Ok(())
     }
 
-    fn read_row<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Value<'a>>, Stop> {
-        let mut values = Vec::with_capacity(self.table.columns.len());
-        for value in row::Reader::new(&self.table, bytes) {
-            values.push(value.map_err(|error| refusal::refuse_row(&self.table, &error))?);
-        }
-        Ok(values)
-    }
-
     /// Fails if `is_missing` holds for a column of the key.
     fn require_key(&self, is_missing: impl Fn(usize) -> bool) -> Result<(), Stop> {
         let Some(key) = &self.key else {
@@ -253,6 +247,34 @@ impl TableEncoder {
             None => Ok(()),
         }
     }
+}
+
+pub(crate) fn read_row<'a>(table: &Table, bytes: &'a [u8]) -> Result<Vec<Value<'a>>, Stop> {
+    let mut values = Vec::with_capacity(table.columns.len());
+    for value in row::Reader::new(table, bytes) {
+        values.push(value.map_err(|error| refusal::refuse_row(table, &error))?);
+    }
+    Ok(values)
+}
+
+/// Adds the field that keeps the keys of a shared topic's tables apart.
+fn add_route_field(
+    table: &Table,
+    settings: &EventSettings,
+    key: &mut ConnectType,
+) -> Result<Option<RouteField>, Stop> {
+    let (Some(_), ConnectType::Struct(fields)) =
+        (settings.find_route(&table.schema, &table.name), key)
+    else {
+        return Ok(None);
+    };
+    let name = settings.route_key_field.clone();
+    if fields.iter().any(|(own, _)| *own == name) {
+        return Err(refusal::refuse_route_field(table, &name));
+    }
+    fields.push((name.clone(), ConnectType::String.required()));
+    let value = name_own_topic(settings, &table.schema, &table.name);
+    Ok(Some(RouteField { name, value }))
 }
 
 fn choose_value_columns(table: &Table, settings: &EventSettings) -> Vec<usize> {
@@ -276,6 +298,7 @@ type RowValues<'r> = &'r [Value<'r>];
 impl ChangeWriter<'_> {
     fn write_change(&mut self, change: RowChange<'_>) -> Result<(), EncodeError> {
         let encoder = self.encoder;
+        let read = |bytes| read_row(&encoder.table, bytes);
         match change {
             RowChange::Read { line } => {
                 let mut row = std::mem::take(&mut self.out.copied_row);
@@ -285,14 +308,15 @@ impl ChangeWriter<'_> {
                     &mut self.out.scratch.element,
                     &mut row,
                 )?;
-                self.write_new_row("r", &encoder.read_row(&row)?)?;
+                self.write_new_row("r", read_row(&encoder.table, &row)?)?;
                 self.out.copied_row = row;
                 Ok(())
             }
-            RowChange::Insert { new } => self.write_new_row("c", &encoder.read_row(new)?),
-            RowChange::Update { old, new } => self.write_update(old, encoder.read_row(new)?),
+            RowChange::Insert { new } => self.write_new_row("c", read(new)?),
+            RowChange::Update { old, new } => self.write_update(old, read(new)?),
             RowChange::Delete { old } => {
-                let old = encoder.read_row(&old.row)?;
+                let mut texts = Vec::new();
+                let old = encoder.masker.mask_row(read(&old.row)?, &mut texts);
                 let key = self.write_key(&old)?;
                 self.write_delete(
                     &old,
@@ -310,7 +334,9 @@ impl ChangeWriter<'_> {
         }
     }
 
-    fn write_new_row(&mut self, op: &str, new: RowValues<'_>) -> Result<(), EncodeError> {
+    fn write_new_row(&mut self, op: &str, new: Vec<Value<'_>>) -> Result<(), EncodeError> {
+        let mut texts = Vec::new();
+        let new = &self.encoder.masker.mask_row(new, &mut texts);
         let key = self.write_key(new)?;
         self.write_event(
             op,
@@ -334,14 +360,17 @@ impl ChangeWriter<'_> {
             encoder.require_key(|index| !encoder.table.columns[index].key)?;
         }
         let Some(old) = old else {
-            return self.write_new_row("u", &new);
+            return self.write_new_row("u", new);
         };
-        let old = encoder.read_row(&old.row)?;
+        let old = read_row(&encoder.table, &old.row)?;
         for (new, old) in new.iter_mut().zip(&old) {
             if *new == Value::Unchanged && !matches!(old, Value::Null | Value::NotSent) {
                 *new = *old;
             }
         }
+        let (mut old_texts, mut new_texts) = (Vec::new(), Vec::new());
+        let old = encoder.masker.mask_row(old, &mut old_texts);
+        let new = encoder.masker.mask_row(new, &mut new_texts);
         let (old_key, new_key) = (self.write_key(&old)?, self.write_key(&new)?);
         let [old_bytes, new_bytes] =
             [&old_key, &new_key].map(|key| key.clone().map(|key| &self.out.bytes[key]));
@@ -401,7 +430,7 @@ impl ChangeWriter<'_> {
             return Ok(Some(written));
         }
         // If no form holds the key, this finds the column and the cause.
-        let write = |writer: &mut ValueWriter<'_>| key.row.write_row(table, row, writer, scratch);
+        let write = |writer: &mut ValueWriter<'_>| key.write_key((table, row), writer, scratch);
         let written = key.frame.write_record(bytes, write)?;
         if !forms.is_empty() {
             let column = &table.columns[self.encoder.key_columns[0]];
@@ -470,9 +499,12 @@ impl ChangeWriter<'_> {
                     }
                 }
                 let buffer = &mut scratch.converted;
-                encoder
-                    .source
-                    .write_source(table, source, writer.begin_field("source"), buffer);
+                encoder.source.write_source(
+                    (&table.schema, &table.name),
+                    source,
+                    writer.begin_field("source"),
+                    buffer,
+                );
                 writer.begin_field("transaction");
                 match order {
                     Some(order) => order.write_block(source, writer.mark_present(Optional), buffer),

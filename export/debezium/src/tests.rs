@@ -6,6 +6,8 @@
 
 mod events;
 mod keys;
+mod masks;
+mod outbox;
 mod random;
 mod schemas;
 mod values;

@@ -51,7 +51,7 @@ impl TransactionEncoder {
         ]);
         let frame = |fields: ConnectType, name| {
             let name = format!("io.debezium.connector.common.TransactionMetadata{name}");
-            RecordFrame::new(&fields.named(&name), settings.format)
+            RecordFrame::new(&fields.named(&name), settings.into())
         };
         Self {
             topic: format!("{}.transaction", settings.topic_prefix).into(),
@@ -159,6 +159,14 @@ impl TransactionEncoder {
             value: Some(value),
             header: None,
         });
+    }
+
+    /// Counts an event that has no `transaction` block.
+    #[doc(hidden)]
+    pub fn count_event(&mut self, collection: &str) {
+        let mut order = self.read_order(collection);
+        order.advance();
+        self.store_order(collection, order);
     }
 
     /// The place of the transaction's last event, and of the table's.

@@ -3,10 +3,10 @@
 use std::io::Write;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use walbraid_schemas::text::name_non_finite;
 
-use crate::EventFormat;
+use crate::{BinaryMode, EventFormat};
 
 /// A way to write values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,6 +159,16 @@ impl ValueWriter<'_> {
         }
     }
 
+    /// Writes bytes as they are, or as the string that `mode` asks for.
+    pub(crate) fn write_binary(&mut self, bytes: &[u8], mode: BinaryMode) {
+        match mode {
+            BinaryMode::Bytes => self.write_bytes(bytes),
+            BinaryMode::Base64 => self.write_string(STANDARD.encode(bytes).as_bytes()),
+            BinaryMode::Base64UrlSafe => self.write_string(URL_SAFE.encode(bytes).as_bytes()),
+            BinaryMode::Hex => self.write_string(format_hex(bytes).as_bytes()),
+        }
+    }
+
     pub(crate) fn begin_struct(&mut self) {
         if !self.is_avro() {
             self.out.push(b'{');
@@ -230,6 +240,12 @@ fn push_varint(out: &mut Vec<u8>, value: i64) {
         rest >>= 7;
     }
     out.push(rest as u8);
+}
+
+/// Two lowercase digits for each byte.
+pub(crate) fn format_hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    String::from_iter(digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])))
 }
 
 pub(crate) fn push_integer(out: &mut Vec<u8>, value: i64) {

@@ -60,7 +60,12 @@ impl TableRepair<'_> {
         if entry.listing == TableListing::Unlisted {
             return self.defer_repair(table, divergence);
         }
-        if !self.has_read_rows(entry) {
+        if self.config.is_outbox(table) {
+            // Only its inserts are events, and exporting its rows would repeat them.
+            if divergence.may_add_rows && entry.has_events {
+                mark_after_events(self.state, table, &divergence.reason);
+            }
+        } else if !self.has_read_rows(entry) {
             // The snapshot of a requested copy can precede the change.
             if divergence.may_add_rows || entry.copy.is_some() {
                 self.state.change_table(table).request_rows();

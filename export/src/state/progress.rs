@@ -16,6 +16,9 @@ pub(crate) struct ExportProgress {
     pub(crate) position: String,
     /// The export consists of the transactions that end above this LSN.
     pub(crate) start_lsn: Lsn,
+    /// Outbox records and messages start at this earlier LSN, because no copy includes them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outbox_lsn: Option<Lsn>,
     /// Every transaction that ends up to this LSN has been exported.
     pub(crate) exported_lsn: Lsn,
     /// The commit time of the last transaction, in microseconds since 1970.
@@ -81,4 +84,8 @@ pub(crate) struct PendingPrepare {
 pub(crate) struct SplitTransaction {
     pub(crate) commit_lsn: Lsn,
     pub(crate) changes: u64,
+    /// The LSN of the last exported message. Messages are not counted, because a producer may leave
+    /// some out when it writes the transaction again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) message_lsn: Option<Lsn>,
 }

@@ -63,6 +63,9 @@ pub(crate) struct TableState {
     /// of the catalog, which may not have been in force at the time.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_assumed_key: bool,
+    /// The table's OID, number and name of each column that its last events had masked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) masked_columns: Vec<(u32, i16, String)>,
 }
 
 impl TableState {

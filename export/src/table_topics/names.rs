@@ -1,12 +1,13 @@
 //! Checks that each table can have a topic of its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use walbraid_debezium::{NameAdjustment, topic_name};
+use walbraid_debezium::{NameAdjustment, name_own_topic, topic_name};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::ExportConfig;
+use crate::listing::is_in_shared_topic;
 use crate::topics::{COLLISION_DETAIL, fold_name};
 
 const HINT: &str = "List the table in \"export.exclude_tables\". To export it, rename it \
@@ -14,7 +15,8 @@ const HINT: &str = "List the table in \"export.exclude_tables\". To export it, r
 const UNICODE_HINT: &str = " Alternatively, set export.name_adjustment = \"avro_unicode\".";
 
 /// Fails if two tables would share a topic, or a table would use one of the stream's own. Kafka
-/// also refuses two names that differ only in `.` and `_`.
+/// also refuses two names that differ only in `.` and `_`. Tables with a route need distinct names
+/// too, because their keys hold them.
 pub fn check_topic_names<'a>(
     config: &ExportConfig,
     tables: impl IntoIterator<Item = &'a TableName>,
@@ -25,12 +27,17 @@ pub fn check_topic_names<'a>(
     let own = own.into_iter().chain([config.state_topic()]);
     let mut owners: BTreeMap<String, Option<&TableName>> =
         own.map(|name| (fold_name(&name), None)).collect();
-    for table in tables {
-        let topic = topic_name(&config.events, &table.schema, &table.name);
+    for table in tables.into_iter().filter(|table| !config.is_outbox(table)) {
+        let topic = name_own_topic(&config.events, &table.schema, &table.name);
+        let mut routes = config.events.routes.iter();
+        let is_route = routes.any(|route| fold_name(&route.topic) == fold_name(&topic));
         let owner = owners.insert(fold_name(&topic), Some(table));
         let problem = match owner {
             Some(Some(other)) if other != table => format!("collides with that of table {other}"),
             Some(None) => "is one of the stream's own".to_owned(),
+            _ if is_route && !is_in_shared_topic(config, table) => {
+                "is that of other tables in \"export.topic_routes\"".to_owned()
+            }
             _ if topic.len() > NAME_BYTES_MAX => "has a name of over 249 characters".to_owned(),
             _ => continue,
         };
@@ -44,4 +51,19 @@ pub fn check_topic_names<'a>(
         return Err(stop.hint(format!("{HINT}{alternative}")));
     }
     Ok(())
+}
+
+/// Fails if outbox records have been routed to a table's topic before the table had it.
+pub(super) fn check_routed_topics(
+    config: &ExportConfig,
+    table: &TableName,
+    routed: &BTreeSet<String>,
+) -> Result<(), Stop> {
+    let topic = topic_name(&config.events, &table.schema, &table.name);
+    if !routed.contains(&topic) {
+        return Ok(());
+    }
+    let message = format!("cannot export table {table}: its topic \"{topic}\" has outbox records");
+    let hint = "Give the table another topic in \"export.topic_routes\", or exclude it.";
+    Err(Stop::new(StopKind::TopicMismatch, message).hint(hint))
 }

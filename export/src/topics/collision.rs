@@ -34,7 +34,13 @@ pub async fn check_topic_collisions(
 ) -> Result<(), Stop> {
     let events = &config.events;
     let name = |table: &TableName| topic_name(events, &table.schema, &table.name);
-    let mut topics = Vec::from_iter(tables.iter().map(name));
+    let mut topics = Vec::from_iter(
+        tables
+            .iter()
+            .filter(|table| !config.is_outbox(table))
+            .map(name),
+    );
+    topics.extend(config.fallback_topic.clone());
     topics.push(config.state_topic());
     if events.has_transaction_metadata {
         topics.push(TransactionEncoder::new(events).topic().to_owned());

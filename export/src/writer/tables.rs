@@ -11,7 +11,7 @@ use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Change, Identity, Lsn, Table, TableRef};
+use walbraid_schemas::{Change, Identity, Lsn, StopKind, Table, TableRef};
 
 use super::ReaderRole;
 use crate::config::ExportConfig;
@@ -29,6 +29,7 @@ const TABLES_MAX: usize = 10_000;
 pub(super) struct StreamTable {
     name: TableName,
     is_included: bool,
+    pub(super) is_outbox: bool,
     /// Changes that commit below this LSN are dropped.
     copied_lsn: Lsn,
     /// Changes that commit at or above this LSN are left to the replay.
@@ -220,6 +221,7 @@ impl<'a> StreamTables<'a> {
             let name = TableName::new(&table.schema, &table.name);
             let mut known = StreamTable {
                 is_included: self.config.includes(&name),
+                is_outbox: self.config.is_outbox(&name),
                 name,
                 ..StreamTable::default()
             };
@@ -231,10 +233,16 @@ impl<'a> StreamTables<'a> {
                 match Box::pin(events.factory.find_facts(reference.schema_id, table)).await {
                     // Excluding a table must get the export past any error of it.
                     Err(Failure::Definite(_)) if !known.is_included => TableFacts::default(),
+                    // An outbox starts before the export, and needs no key.
+                    Err(Failure::Definite(stop))
+                        if known.is_outbox && stop.kind == StopKind::NotSetUp =>
+                    {
+                        TableFacts::default()
+                    }
                     found => found?,
                 };
-            known.is_included =
-                known.is_included && complete_key(state, self.config, table, &mut facts);
+            known.is_included = known.is_included
+                && (known.is_outbox || complete_key(state, self.config, table, &mut facts));
             known.facts = Some(Box::new(facts));
         }
         Ok((known.is_included && lsn >= known.copied_lsn).then_some(known))

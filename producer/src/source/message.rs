@@ -38,6 +38,17 @@ fn unsendable(cause: &str) -> ProducerFailure {
     ProducerFailure::UnsendableMessage(Stop::new(StopKind::Undecodable, message))
 }
 
+/// Makes such a message stop a producer whose export would lose the messages around it.
+pub(crate) fn forbid_omission(failure: ProducerFailure) -> ProducerFailure {
+    let ProducerFailure::UnsendableMessage(stop) = failure else {
+        return failure;
+    };
+    ProducerFailure::Definite(stop.hint(
+        "Run the producer once without \"export.message_prefixes\". It then leaves out all \
+         messages up to the end of the WAL, and logs that range. They are not exported.",
+    ))
+}
+
 /// Whether a claim ended at such a message.
 pub(crate) fn is_unsendable(failure: &ProducerFailure) -> bool {
     matches!(failure, ProducerFailure::UnsendableMessage(_))

@@ -3,6 +3,7 @@
 //! The tests of one run share a Kafka Connect worker while they overlap.
 
 mod difference;
+mod settings;
 pub(crate) mod topics;
 
 mod long {
@@ -78,7 +79,7 @@ mod long {
                     .with("field.name.adjustment.mode", "avro")
             };
             for (key, value) in settings {
-                config = config.with(key, value);
+                config = config.with(key, &value.replace("PREFIX", &bed.name));
             }
             let worker = share_worker(bed).await;
             worker.create_connector(&name, &config).await;
@@ -110,15 +111,36 @@ mod long {
         }
     }
 
+    /// The tables, the changes with one transaction on each line, and the fewest events they give.
+    pub(super) type Workload = (&'static str, &'static str, usize);
+
+    pub(super) const ALL_TYPES: Workload = (
+        concat!(
+            include_str!("debezium/types.sql"),
+            include_str!("debezium/tables.sql"),
+            "SELECT fill(0)"
+        ),
+        include_str!("debezium/changes.sql"),
+        120,
+    );
+
+    async fn compare(format: &str, ours: &[(&str, &str)], theirs: &[(&str, &str)]) {
+        compare_workload(ALL_TYPES, format, ours, theirs).await;
+    }
+
     /// Has both programs export the same rows and changes, and compares all their topics.
     ///
     /// `ours` holds keys of `[export]` with TOML values, and `theirs` the connector's equivalents.
-    async fn compare(format: &str, ours: &[(&str, &str)], theirs: &[(&str, &str)]) {
+    /// In both, `PREFIX` stands for the topic prefix.
+    pub(super) async fn compare_workload(
+        (tables, changes, events_min): Workload,
+        format: &str,
+        ours: &[(&str, &str)],
+        theirs: &[(&str, &str)],
+    ) {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
-        publisher.run(include_str!("debezium/types.sql")).await;
-        publisher.run(include_str!("debezium/tables.sql")).await;
-        publisher.run("SELECT fill(0)").await;
+        publisher.run(tables).await;
         let our_topics = EventTopics::new(&bed, &bed.name);
         let their_topics = EventTopics::new(&bed, &format!("dbz_{}", bed.name));
 
@@ -136,25 +158,24 @@ mod long {
         let mut config = configure_export(&bed, format);
         config.text("export", "unknown_types", "omit");
         for (key, value) in ours {
-            config.set("export", key, value);
+            config.set("export", key, value.replace("PREFIX", &bed.name));
         }
         let (pipeline, mut process) = start_export(&bed, &config).await;
         process.expect_in_log(event("no_replica_identity"));
         process.expect_in_log(event("export_incomplete").with("export.truncates"));
 
-        for line in include_str!("debezium/changes.sql").lines() {
+        let (changes, last) = changes.trim_end().rsplit_once('\n').unwrap();
+        for line in changes.lines() {
             publisher.run(line).await;
         }
-        debezium
-            .pass("INSERT INTO by_default VALUES (99, 'end', 0)")
-            .await;
+        debezium.pass(last).await;
         pipeline.catch_up().await;
         process.terminate().await;
         debezium.worker.stop_connector(&debezium.name).await;
 
         let (ours, theirs) = (our_topics.read().await, their_topics.read().await);
         assert!(
-            theirs.len() > 120,
+            theirs.len() >= events_min,
             "Debezium wrote only {} events",
             theirs.len()
         );

@@ -7,8 +7,10 @@ mod catch_up;
 mod exactly_once;
 mod keys;
 mod migrations;
+mod outbox;
 mod reader;
 mod refusals;
+mod routes_and_masks;
 mod services;
 mod whole;
 

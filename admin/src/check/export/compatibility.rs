@@ -23,7 +23,7 @@ pub(super) async fn check_levels(
     let (source, options) = (&export.source, &export.source_options.registry);
     let registry = RegistryClient::new(&source.registry, options, &source.kafka.topic)?;
     let mut subjects = Vec::new();
-    for table in tables {
+    for table in tables.iter().filter(|table| !export.is_outbox(table)) {
         let topic = topic_name(&export.events, &table.schema, &table.name);
         subjects.extend(["key", "value"].map(|role| format!("{topic}-{role}")));
     }

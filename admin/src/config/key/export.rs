@@ -4,6 +4,15 @@ use super::ConfigKeyKind::{Choice, Flag, List, Text};
 use super::KeyPresence::{Default, Optional};
 use super::{ConfigKey, DAY_MS, KIB, MIB, int, key};
 
+const TIME_MODES: &[&str] = &[
+    "adaptive",
+    "adaptive_time_microseconds",
+    "connect",
+    "isostring",
+    "microseconds",
+    "nanoseconds",
+];
+
 /// The keys, in the order of the documentation.
 pub(super) const KEYS: &[ConfigKey] = &[
     key("export.topic_prefix", Text, Optional, ""),
@@ -13,6 +22,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         Default("avro"),
         "",
     ),
+    key("export.json_schemas", Flag, Default("true"), ""),
     key(
         "export.snapshot",
         Choice(&["initial", "never"]),
@@ -30,6 +40,25 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "export.decimals",
         Choice(&["precise", "double", "string"]),
         Default("precise"),
+        "",
+    ),
+    key("export.times", Choice(TIME_MODES), Default("adaptive"), ""),
+    key(
+        "export.intervals",
+        Choice(&["numeric", "string"]),
+        Default("numeric"),
+        "",
+    ),
+    key(
+        "export.binary",
+        Choice(&["bytes", "base64", "base64-url-safe", "hex"]),
+        Default("bytes"),
+        "",
+    ),
+    key(
+        "export.toast_placeholder",
+        Text,
+        Default("__debezium_unavailable_value"),
         "",
     ),
     key(
@@ -78,6 +107,68 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "export.on_rewrite",
         Choice(&["mark", "again"]),
         Default("mark"),
+        "",
+    ),
+    key("export.truncate_columns", List, Optional, ""),
+    key("export.mask_columns", List, Optional, ""),
+    key("export.hash_columns", List, Optional, ""),
+    key("export.hash_salt", Text, Optional, ""),
+    key("export.hash_salt_file", Text, Optional, ""),
+    key(
+        "export.hash_algorithm",
+        Choice(&["sha256", "sha512", "md5"]),
+        Default("sha256"),
+        "",
+    ),
+    key("export.hash_version", int(1, 2), Default("2"), ""),
+    key("export.topic_routes", List, Optional, ""),
+    key(
+        "export.route_key_field",
+        Text,
+        Default("__dbz__physicalTableIdentifier"),
+        "",
+    ),
+    key("export.message_prefixes", List, Optional, ""),
+    key(
+        "export.messages",
+        Choice(&["events", "outbox"]),
+        Default("events"),
+        "",
+    ),
+    key("export.outbox_tables", List, Optional, ""),
+    key(
+        "export.outbox_topic",
+        Text,
+        Default("outbox.event.{route}"),
+        "",
+    ),
+    key(
+        "export.outbox_route_column",
+        Text,
+        Default("aggregatetype"),
+        "",
+    ),
+    key("export.outbox_key_column", Text, Default("aggregateid"), ""),
+    key("export.outbox_id_column", Text, Default("id"), ""),
+    key("export.outbox_payload_column", Text, Default("payload"), ""),
+    key("export.outbox_headers", List, Optional, ""),
+    key(
+        "export.outbox_key",
+        Choice(&["field", "raw"]),
+        Default("field"),
+        "",
+    ),
+    key(
+        "export.outbox_payload",
+        Choice(&["field", "expanded", "raw"]),
+        Default("field"),
+        "",
+    ),
+    key("export.outbox_fallback_topic", Text, Optional, ""),
+    key(
+        "export.outbox_topics_max",
+        int(1, 10_000),
+        Default("100"),
         "",
     ),
 ];

@@ -1,15 +1,22 @@
 //! Validates the `[export]` section.
 
+mod masks;
+mod topics;
+
 use std::time::Duration;
 
-use walbraid_debezium::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
+use walbraid_debezium::{
+    BinaryMode, DecimalMode, EventFormat, EventSettings, NameAdjustment, TimeMode, UnknownTypeMode,
+};
 use walbraid_export::ExportConfig;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::pattern::{Pattern, PatternError};
 
 use super::{Config, ConfigValidator};
 
 const PREFIX: &str = "export.topic_prefix";
+const SCHEMAS: &str = "export.json_schemas";
+const PLACEHOLDER: &str = "export.toast_placeholder";
 const START: &str = "export.start_lsn";
 const TIMEOUT: &str = "export.transaction_timeout_ms";
 const TOPIC_BYTES_MAX: usize = 249;
@@ -59,6 +66,7 @@ pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Opti
         );
         check.refuse(Some(PREFIX), message, None);
     }
+    topics::read_topics(check, &mut export);
     Some(export)
 }
 
@@ -68,6 +76,13 @@ fn read_events(check: &mut ConfigValidator) -> EventSettings {
     if check.text("export.format") == "json" {
         events.format = EventFormat::Json;
     }
+    events.has_json_schemas = check.flag(SCHEMAS);
+    if !events.has_json_schemas && events.format != EventFormat::Json {
+        let message = format!("\"{SCHEMAS}\" = false needs \"export.format\" = \"json\"");
+        check.refuse(Some(SCHEMAS), message, None);
+    }
+    read_value_modes(check, &mut events);
+    events.masks = masks::read_masks(check);
     events.decimals = match check.text("export.decimals").as_str() {
         "double" => DecimalMode::Double,
         "string" => DecimalMode::String,
@@ -91,6 +106,55 @@ fn read_events(check: &mut ConfigValidator) -> EventSettings {
     events.key_columns = check.patterns("export.key_columns", Pattern::of_columns);
     events.text_columns = check.patterns("export.text_columns", Pattern::of_columns);
     events
+}
+
+fn read_value_modes(check: &mut ConfigValidator, events: &mut EventSettings) {
+    events.times = match check.text("export.times").as_str() {
+        "adaptive_time_microseconds" => TimeMode::AdaptiveTimeMicroseconds,
+        "connect" => TimeMode::Connect,
+        "isostring" => TimeMode::IsoString,
+        "microseconds" => TimeMode::Microseconds,
+        "nanoseconds" => TimeMode::Nanoseconds,
+        _ => TimeMode::Adaptive,
+    };
+    events.has_interval_strings = check.text("export.intervals") == "string";
+    events.binary = match check.text("export.binary").as_str() {
+        "base64" => BinaryMode::Base64,
+        "base64-url-safe" => BinaryMode::Base64UrlSafe,
+        "hex" => BinaryMode::Hex,
+        _ => BinaryMode::Bytes,
+    };
+    events.toast_placeholder = check.text(PLACEHOLDER);
+    if events.toast_placeholder.starts_with("hex:") {
+        let message = format!("key \"{PLACEHOLDER}\" does not support Debezium's \"hex:\" form");
+        check.refuse(
+            Some(PLACEHOLDER),
+            message,
+            Some("Write the placeholder as text."),
+        );
+    }
+}
+
+/// The items `PATTERN=VALUE` of a list. `read` gives `None` for a value that is not as `wanted`.
+fn read_pairs<T>(
+    check: &mut ConfigValidator,
+    (key, wanted): (&str, &str),
+    parse: fn(&str) -> Result<Pattern, PatternError>,
+    read: impl Fn(&str) -> Option<T>,
+) -> Vec<(Pattern, T)> {
+    let mut pairs = Vec::new();
+    for item in check.list(key) {
+        let parts = item.rsplit_once('=');
+        match parts.and_then(|(left, right)| parse(left.trim()).ok().zip(read(right.trim()))) {
+            Some(pair) => pairs.push(pair),
+            None => {
+                let message = format!("key \"{key}\" has invalid item '{item}'");
+                let hint = format!("Write a pattern, \"=\" and {wanted}.");
+                check.refuse(Some(key), message, Some(&hint));
+            }
+        }
+    }
+    pairs
 }
 
 /// Debezium stores an LSN as a decimal number, so that form is accepted too.
@@ -147,12 +211,46 @@ mod tests {
     }
 
     #[test]
+    fn exported_messages_turn_streaming_off_and_the_salt_is_not_printed() {
+        let settings = [
+            "export.topic_prefix=shop",
+            "export.message_prefixes=a",
+            "export.hash_salt=pepper",
+            "publisher.streaming=on",
+        ];
+        let config = read(&settings, ServerSides::PUBLISHER).unwrap();
+        let streaming = config.producer.publisher.streaming;
+        assert_eq!(streaming, Some(walbraid_producer::config::Streaming::Off));
+        assert!(!format!("{config:?}").contains("pepper"));
+    }
+
+    #[test]
     fn settings_that_would_lose_changes_or_name_no_topic_are_refused() {
         for (setting, expected) in [
             ("export.topic_prefix=a/b", "must consist of letters"),
             ("export.start_lsn=0/1", "needs \"export.snapshot\""),
             ("export.start_lsn=soon", "must be an LSN"),
             ("export.commit_interval_ms=10000", "at least 20 times"),
+            ("export.json_schemas=false", "needs \"export.format\""),
+            ("export.mask_columns=t.c", "invalid item 't.c'"),
+            (
+                "export.hash_columns=s.t.c",
+                "needs one of \"export.hash_salt\"",
+            ),
+            ("export.topic_routes=t*=a b", "invalid item"),
+            ("export.topic_routes=t*=shop.transaction", "another purpose"),
+            (
+                "export.outbox_fallback_topic=__consumer_offsets",
+                "another purpose",
+            ),
+            (
+                "export.outbox_topic=a.${routedByValue}",
+                "no legal topic name",
+            ),
+            (
+                "export.messages=outbox",
+                "needs \"export.message_prefixes\"",
+            ),
             ("publisher.origin=none", "changes of other nodes"),
         ] {
             let settings = [

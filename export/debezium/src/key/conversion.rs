@@ -9,9 +9,10 @@ use walbraid_schemas::Value;
 
 use crate::DecimalMode;
 use crate::convert::{ScratchBuffers, write_text, write_value};
-use crate::field_type::{FieldType, TimeUnit, unpack_numeric};
+use crate::field_type::{FieldType, unpack_numeric};
 use crate::row::RowPart;
 use crate::schema::parsed::ParsedType;
+use crate::time_type::TimeUnit;
 use crate::writer::{ValueWriter, push_integer};
 
 /// The properties of a column that shape its values, whether or not its schema shows them.
@@ -22,6 +23,9 @@ pub(crate) struct ColumnType {
     pub(crate) is_enum: bool,
     /// Whether the column is in `export.text_columns`.
     pub(crate) is_text: bool,
+    /// Identifies its hash function and salt, or the encoding of its bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encoding: Option<String>,
 }
 
 /// A group of types between which PostgreSQL's casts keep the value.

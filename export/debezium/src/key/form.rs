@@ -14,11 +14,12 @@ use walbraid_schemas::{Table, Value};
 use super::conversion::{ColumnType, KeyConversion};
 use crate::convert::ScratchBuffers;
 use crate::field_type::{FieldType, find_modifier};
+use crate::parse::json::{JsonKind, JsonNode};
 use crate::row::{RowEncoder, is_text_column};
 use crate::schema::parsed::{ParsedField, parse_fields};
-use crate::schema::{ConnectSchema, ConnectType, JSON_HEAD, JSON_MIDDLE, RecordFrame};
-use crate::writer::{ValuePresence, ValueWriter};
-use crate::{EventFormat, EventSettings, FieldChanges};
+use crate::schema::{ConnectSchema, ConnectType, FrameKind, JSON_HEAD, JSON_MIDDLE, RecordFrame};
+use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
+use crate::{EncodeError, EventSettings, FieldChanges};
 
 /// A schema that keys of a topic have, and the columns that its fields stand for. It is stored.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -29,6 +30,9 @@ pub struct KeyForm {
     pub id: Option<u32>,
     /// One for each field, or none if the form was found in the topic.
     columns: Vec<KeyColumn>,
+    /// Whether the keys are JSON without their schema.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_bare: bool,
 }
 
 /// A column of a key when it was last seen.
@@ -51,11 +55,16 @@ impl KeyForm {
             schema,
             id: Some(id),
             columns: Vec::new(),
+            is_bare: false,
         }
     }
 
-    /// The form of a key that `JsonConverter` wrote with its schema.
+    /// The form of a key that `JsonConverter` wrote.
     pub fn of_json(key: &[u8]) -> Option<Self> {
+        Self::read_schema(key).or_else(|| Self::infer_schema(key))
+    }
+
+    fn read_schema(key: &[u8]) -> Option<Self> {
         let rest = key.strip_prefix(JSON_HEAD.as_bytes())?;
         let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
         values.next()?.ok()?;
@@ -64,7 +73,39 @@ impl KeyForm {
             schema: String::from_utf8(schema.to_vec()).ok()?,
             id: None,
             columns: Vec::new(),
+            is_bare: false,
         })
+    }
+
+    /// The form of a key without a schema, which shows only its fields' names and JSON types.
+    fn infer_schema(key: &[u8]) -> Option<Self> {
+        let JsonKind::Object(members) = JsonNode::parse(str::from_utf8(key).ok()?)?.kind else {
+            return None;
+        };
+        let fields = members.iter().map(|(name, value)| {
+            let base = match value.kind {
+                JsonKind::Number => "double",
+                JsonKind::Bool(_) => "boolean",
+                JsonKind::String(_) | JsonKind::Null => "string",
+                JsonKind::Array(_) => "array",
+                JsonKind::Object(_) => "struct",
+            };
+            serde_json::json!({"type": base, "field": name})
+        });
+        Some(Self {
+            schema: serde_json::json!({"fields": Vec::from_iter(fields)}).to_string(),
+            id: None,
+            columns: Vec::new(),
+            is_bare: true,
+        })
+    }
+
+    fn find_kind(&self) -> FrameKind {
+        match self.id {
+            Some(_) => FrameKind::Avro,
+            None if self.is_bare => FrameKind::Bare,
+            None => FrameKind::Json,
+        }
     }
 
     /// Whether both give each key the same bytes, provided that one registry has both.
@@ -111,8 +152,39 @@ pub(crate) struct TableKey {
     pub(crate) row: RowEncoder,
     pub(crate) frame: RecordFrame,
     schema: ConnectSchema,
-    format: EventFormat,
+    kind: FrameKind,
     fields: Vec<TableKeyField>,
+    route_field: Option<RouteField>,
+}
+
+/// The last field of a key in a shared topic, which identifies the table.
+#[derive(Clone, Debug)]
+pub(crate) struct RouteField {
+    pub(crate) name: String,
+    pub(crate) value: String,
+}
+
+/// Ends a key's struct. A header has no route field.
+fn end_key(route_field: Option<&RouteField>, writer: &mut ValueWriter<'_>) {
+    if let Some(field) = route_field.filter(|_| writer.syntax != ValueSyntax::Header) {
+        writer
+            .begin_field(&field.name)
+            .write_string(field.value.as_bytes());
+    }
+    writer.end_struct();
+}
+
+/// The JSON types of a schema's fields, with their names.
+fn list_json_types(schema: &str) -> Vec<(String, String)> {
+    let describe = |field: ParsedField| {
+        let base = match field.field_type.base.as_str() {
+            "int16" | "int32" | "int64" | "float" => "double",
+            "bytes" => "string",
+            other => other,
+        };
+        (field.name, base.to_owned())
+    };
+    Vec::from_iter(parse_fields(schema).into_iter().flatten().map(describe))
 }
 
 #[derive(Debug)]
@@ -123,6 +195,7 @@ struct TableKeyField {
     address: Option<(u32, i16)>,
     column_type: ColumnType,
     field_type: FieldType,
+    is_hashed: bool,
     parsed: ParsedField,
 }
 
@@ -131,6 +204,7 @@ struct TableKeyField {
 pub(crate) struct FormEncoder {
     pub(crate) frame: RecordFrame,
     fields: Vec<FormField>,
+    route_field: Option<RouteField>,
     /// Whether it holds every key of the table.
     pub(crate) is_total: bool,
 }
@@ -149,13 +223,17 @@ impl TableKey {
         (table, facts): (&Table, &TableFacts),
         settings: &EventSettings,
         (row, frame): (RowEncoder, RecordFrame),
-        schema: ConnectSchema,
+        (schema, route_field): (ConnectSchema, Option<RouteField>),
     ) -> Self {
         let parsed = parse_fields(frame.schema_text()).unwrap_or_default();
         let describe = |((index, field_type), parsed): ((usize, &FieldType), ParsedField)| {
             let column = &table.columns[index];
             let found = facts.find_column(&column.name);
             let of_type = found.filter(|one| one.column_type.name == column.type_name);
+            let mask = settings
+                .masks
+                .find_mask(&table.schema, &table.name, &column.name);
+            let hash = mask.map(|_| settings.masks.identify_hash());
             TableKeyField {
                 index,
                 name: column.name.clone(),
@@ -164,19 +242,35 @@ impl TableKey {
                     name: column.type_name.clone(),
                     modifier: find_modifier(column, of_type),
                     is_enum: of_type.is_some_and(|one| one.column_type.labels.is_some()),
-                    is_text: is_text_column(table, column, settings),
+                    is_text: is_text_column(table, column, settings) || hash.is_some(),
+                    encoding: hash.or(field_type.name_encoding().map(str::to_owned)),
                 },
                 field_type: field_type.clone(),
+                is_hashed: mask.is_some(),
                 parsed,
             }
         };
         Self {
             fields: row.list_conversions().zip(parsed).map(describe).collect(),
-            format: settings.format,
+            kind: settings.into(),
+            route_field,
             row,
             frame,
             schema,
         }
+    }
+
+    /// Writes a key as Debezium does.
+    pub(crate) fn write_key(
+        &self,
+        (table, row): (&Table, &[Value<'_>]),
+        writer: &mut ValueWriter<'_>,
+        scratch: &mut ScratchBuffers,
+    ) -> Result<(), EncodeError> {
+        writer.begin_struct();
+        self.row.write_fields(table, row, writer, scratch)?;
+        end_key(self.route_field.as_ref(), writer);
+        Ok(())
     }
 
     /// Removes the forms that cannot hold existing keys, and notes the columns in the others.
@@ -217,11 +311,12 @@ impl TableKey {
             labels: own.parsed.labels.clone(),
             first_type: Some(own.column_type.clone()),
         };
-        let frame = RecordFrame::new(&schema, self.format);
+        let frame = RecordFrame::new(&schema, self.kind);
         KeyForm {
             schema: frame.schema_text().to_owned(),
             id: frame.avro_schema().map(|_| 0),
             columns: self.fields.iter().map(describe).collect(),
+            is_bare: self.kind == FrameKind::Bare,
         }
     }
 
@@ -234,12 +329,25 @@ impl TableKey {
         let mut report = |found| {
             loss.get_or_insert(found);
         };
-        if form.id.is_some() != (self.format == EventFormat::Avro) {
+        if form.find_kind() != self.kind {
             report(KeyLoss::Format);
             return None;
         }
-        let parsed = parse_fields(&form.schema).unwrap_or_default();
-        let is_from_topic = form.columns.is_empty();
+        let (is_from_topic, own_schema) = (form.columns.is_empty(), self.frame.schema_text());
+        if is_from_topic && form.is_bare {
+            if list_json_types(&form.schema) != list_json_types(own_schema) {
+                report(KeyLoss::Columns);
+                return None;
+            }
+            own_schema.clone_into(&mut form.schema);
+        }
+        let mut parsed = parse_fields(&form.schema).unwrap_or_default();
+        if let Some(own) = &self.route_field
+            && parsed.pop_if(|last| last.name == own.name).is_none()
+        {
+            report(KeyLoss::Columns);
+            return None;
+        }
         form.columns.resize_with(parsed.len(), KeyColumn::default);
         let (mut fields, mut is_total) = (Vec::<FormField>::new(), true);
         for (old, column) in parsed.into_iter().zip(&mut form.columns) {
@@ -255,13 +363,20 @@ impl TableKey {
                 column.first_type = is_same_field.then(|| own.column_type.clone());
             }
             let was = column.first_type.as_ref();
-            let conversion = if is_same_field && was == Some(&own.column_type) {
+            let encoding = was.and_then(|was| was.encoding.as_ref());
+            let conversion = if encoding != own.column_type.encoding.as_ref()
+                || is_from_topic && own.is_hashed
+            {
+                None
+            } else if is_same_field && was == Some(&own.column_type) {
                 Some(KeyConversion::unchanged(&own.field_type))
             } else {
                 let new = (&own.parsed.field_type, &own.column_type);
                 KeyConversion::choose((&old.field_type, was), new)
             };
-            let Some(conversion) = conversion else {
+            // Without a schema, a number in a second unit or scale could equal an earlier key.
+            let is_ambiguous = form.is_bare && old.field_type.logical_name.is_some();
+            let Some(conversion) = conversion.filter(|one| one.is_total || !is_ambiguous) else {
                 report(KeyLoss::Type(own.name.clone()));
                 return None;
             };
@@ -282,9 +397,12 @@ impl TableKey {
             report(KeyLoss::Columns);
             return None;
         }
+        let mut frame = RecordFrame::of_text(&form.schema, self.kind);
+        frame.set_schema_id(form.id.unwrap_or(0));
         Some(FormEncoder {
-            frame: RecordFrame::of_text(&form.schema, form.id),
+            frame,
             fields,
+            route_field: self.route_field.clone(),
             is_total,
         })
     }
@@ -359,7 +477,7 @@ impl FormEncoder {
                 }
             }
         }
-        writer.end_struct();
+        end_key(self.route_field.as_ref(), writer);
         Some(())
     }
 }

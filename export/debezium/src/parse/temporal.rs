@@ -2,7 +2,7 @@
 
 use walbraid_schemas::text::temporal::{CivilDate, DAY_US, SECOND_US, TemporalCursor, is_infinite};
 
-use super::ValueProblem;
+use super::{ValueProblem, parse_number};
 use crate::writer::push_digits;
 
 /// Debezium counts a month as a twelfth of 365.25 days.
@@ -77,21 +77,77 @@ pub(crate) fn push_zoned_timestamp(
         out.extend_from_slice(text);
         return Ok(());
     }
-    let ((year, month, day), time_us) = parse_all(text, |cursor| {
+    let (date, time_us) = parse_all(text, |cursor| {
         let timestamp = cursor.take_timestamp()?;
         (cursor.take_offset()? == 0).then_some(timestamp)
     })?;
+    push_date(date, b'T', out);
+    push_utc_time(time_us, precision, out);
+    Ok(())
+}
+
+/// A `date` in ISO 8601, with `Z`. Like the next two functions, it needs an empty buffer.
+pub(crate) fn format_date<'o>(text: &[u8], out: &'o mut Vec<u8>) -> Result<&'o [u8], ValueProblem> {
+    if is_infinite(text) {
+        return Err(ValueProblem::OutOfRange);
+    }
+    push_date(parse_all(text, TemporalCursor::take_date)?, b'Z', out);
+    Ok(out)
+}
+
+pub(crate) fn format_time<'o>(text: &[u8], out: &'o mut Vec<u8>) -> Result<&'o [u8], ValueProblem> {
+    push_utc_time(parse_time(text)?, 0, out);
+    Ok(out)
+}
+
+pub(crate) fn format_timestamp<'o>(
+    text: &[u8],
+    out: &'o mut Vec<u8>,
+) -> Result<&'o [u8], ValueProblem> {
+    if is_infinite(text) {
+        return Err(ValueProblem::OutOfRange);
+    }
+    let (date, time_us) = parse_all(text, TemporalCursor::take_timestamp)?;
+    push_date(date, b'T', out);
+    push_utc_time(time_us, 0, out);
+    Ok(out)
+}
+
+/// An `interval` in ISO 8601, with all six parts, each with its own sign.
+pub(crate) fn format_interval(text: &[u8]) -> Result<String, ValueProblem> {
+    if is_infinite(text) {
+        return Err(ValueProblem::OutOfRange);
+    }
+    let measure = |text: &str| parse_all(text.as_bytes(), |cursor| cursor.take_interval(MONTH_US));
+    let text = str::from_utf8(text).map_err(|_| ValueProblem::Malformed)?;
+    measure(text)?;
+    let (mut words, mut counts, mut time_us) = (text.split(' '), [0_i64; 3], 0);
+    while let Some(number) = words.next() {
+        match words.next().and_then(|unit| unit.bytes().next()) {
+            Some(b'y') => counts[0] = parse_number(number.as_bytes())?,
+            Some(b'm') => counts[1] = parse_number(number.as_bytes())?,
+            Some(_) => counts[2] = parse_number(number.as_bytes())?,
+            None => time_us = measure(number)?,
+        }
+    }
+    let ([years, months, days], minute_us) = (counts, i128::from(60 * SECOND_US));
+    let (hours, minutes) = (time_us / minute_us / 60, time_us / minute_us % 60);
+    let seconds = (time_us % minute_us) as f64 / 1e6;
+    Ok(format!(
+        "P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S"
+    ))
+}
+
+fn push_date((year, month, day): CivilDate, end: u8, out: &mut Vec<u8>) {
     match year {
         ..0 => out.push(b'-'),
         10_000.. => out.push(b'+'),
         _ => {}
     }
-    for (number, width, after) in [(year, 4, b'-'), (month, 2, b'-'), (day, 2, b'T')] {
+    for (number, width, after) in [(year, 4, b'-'), (month, 2, b'-'), (day, 2, end)] {
         push_digits(out, number.unsigned_abs(), width);
         out.push(after);
     }
-    push_utc_time(time_us, precision, out);
-    Ok(())
 }
 
 /// Appends a time of day with at least `precision` digits after the point.

@@ -48,7 +48,8 @@ impl<'s> AvroSchemaWriter<'_, '_, 's> {
             ConnectType::Array(_) => ("array", false),
             ConnectType::Struct(_) => ("record", false),
         };
-        if is_plain && schema.name.is_none() && schema.default.is_none() {
+        let has_properties = schema.name.is_some() || !schema.parameters.is_empty();
+        if is_plain && !has_properties && schema.default.is_none() {
             return self.writer.write_string(type_name.as_bytes());
         }
         if self.defined.contains(&full_name) {
@@ -132,9 +133,15 @@ impl<'s> AvroSchemaWriter<'_, '_, 's> {
         if matches!(schema.base, ConnectType::Int16) {
             self.write_member("connect.type", "int16");
         }
-        if is_decimal {
-            self.write_member("logicalType", "decimal");
-        }
+        let name = schema.name.as_deref().unwrap_or_default();
+        let logical_type = match name.strip_prefix("org.apache.kafka.connect.data.") {
+            Some("Decimal") => "decimal",
+            Some("Date") => "date",
+            Some("Time") => "time-millis",
+            Some("Timestamp") => "timestamp-millis",
+            _ => return,
+        };
+        self.write_member("logicalType", logical_type);
     }
 
     fn write_member(&mut self, name: &str, value: &str) {

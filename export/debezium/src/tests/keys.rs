@@ -78,6 +78,66 @@ const UUID: &str = "0a0a0a0a-0a0a-0a0a-0a0a-0a0a0a0a0a0a";
 const STAMP: &str = "2024-01-01 00:00:00.5";
 
 #[test]
+fn settings_that_change_the_bytes_of_keys_are_noticed() {
+    let hashed = |salt: &str| {
+        of_type("text").with_settings(|s| {
+            let columns = parse_patterns(&["t"]).remove(0);
+            s.masks.columns = vec![ColumnMask {
+                columns,
+                kind: MaskKind::Hash,
+            }];
+            s.masks.salt = Ok(salt.to_owned());
+        })
+    };
+    let binary = |mode| of_type("bytea").with_settings(|s| s.binary = mode);
+    let routed = of_type("text").with_settings(|s| {
+        let tables = parse_patterns(&["t"]).remove(0);
+        s.routes = vec![TopicRoute {
+            tables,
+            topic: "all".into(),
+        }];
+    });
+    for (before, after) in [
+        (of_type("text"), hashed("a")),
+        (hashed("a"), hashed("b")),
+        (hashed("a"), of_type("text")),
+        (binary(BinaryMode::Base64), binary(BinaryMode::Hex)),
+        (binary(BinaryMode::Hex), binary(BinaryMode::Bytes)),
+        (of_type("text"), routed.clone()),
+        (routed, of_type("text")),
+    ] {
+        for mut topic in TopicCase::of_each_format() {
+            let keys = [&before, &before].map(|case| topic.write_key(case, &["\\x01"]));
+            assert!(topic.loss.is_none() && keys[0] == keys[1]);
+            topic.write_key(&after, &["\\x01"]);
+            assert!(topic.loss.is_some(), "{:?}", after.settings);
+        }
+    }
+}
+
+#[test]
+fn keys_without_a_schema_are_continued_only_in_the_same_form() {
+    let bare = |case: TableCase| case.with_settings(|s| s.has_json_schemas = false);
+    for (next, value, loss) in [
+        (bare(of_type("int8")), "7", None),
+        (bare(of_type("text")), "7", Some(KeyLoss::Columns)),
+        (
+            bare(keyed("other", "int4", -1)),
+            "7",
+            Some(KeyLoss::Columns),
+        ),
+        (of_type("int4"), "7", Some(KeyLoss::Format)),
+    ] {
+        let [_, mut topic] = TopicCase::of_each_format();
+        let key = topic.write_key(&bare(of_type("int4")), &["7"]);
+        assert_eq!(key, br#"{"id":7}"#);
+        topic.forget_columns(&key);
+        assert_eq!(topic.write_key(&next, &[value]) == key, loss.is_none());
+        assert_eq!(topic.loss, loss);
+    }
+}
+
+#[test]
 fn a_float_key_in_text_form_keeps_its_released_digits() {
     let case = of_type("float8").with_settings(|s| s.text_columns = parse_patterns(&["t"]));
     for mut topic in TopicCase::of_each_format() {

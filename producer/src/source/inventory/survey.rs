@@ -46,6 +46,10 @@ pub(super) async fn take(
     let known: HashMap<u32, &Member> = known.map(|member| (member.oid, member)).collect();
     let mut inventory = Inventory::default();
     inventory.taken = catalog.taken;
+    inventory.database = sql
+        .query_one("select current_database()::text", &[])
+        .await?
+        .try_get(0)?;
     inventory.capture = catalog.capture;
     inventory.trails.clone_from(&catalog.trails);
     inventory.last_oid = catalog.tables.last_key_value().map_or(0, |(oid, _)| *oid);

@@ -15,3 +15,4 @@ UPDATE toasted SET id = 2; UPDATE toasted_full SET id = 2;
 DELETE FROM toasted; DELETE FROM toasted_full;
 TRUNCATE by_full, keyless;
 SELECT on_each('INSERT INTO %I VALUES (30, ''last'', 30)');
+INSERT INTO by_default VALUES (99, 'end', 0);

@@ -49,6 +49,9 @@ fn remove_known_differences(event: &mut DecodedEvent) -> bool {
     event
         .headers
         .retain(|(name, _)| !name.starts_with("__debezium.context."));
+    if event.topic.starts_with("outbox.") {
+        return true;
+    }
     let value = &mut event.value;
     if value.is_null() {
         // Debezium's flattened delete in JSON has a schema, and its keyless table has tombstones.
@@ -64,15 +67,16 @@ fn remove_known_differences(event: &mut DecodedEvent) -> bool {
         }
         return true;
     }
-    let schema: Value = serde_json::from_str(&event.schema).unwrap();
+    let schema: Value = serde_json::from_str(&event.schema).unwrap_or_default();
     if value.get("op").is_none() {
         adjust_row(value, &schema);
         return true;
     }
     let before = &schema["fields"][0];
     let row_schema = before["type"].get(1).unwrap_or(before);
-    adjust_row(&mut value["before"], row_schema);
-    adjust_row(&mut value["after"], row_schema);
+    for name in ["before", "after"] {
+        adjust_row(&mut value[name], row_schema);
+    }
     for name in ["ts_ms", "ts_us", "ts_ns"] {
         keep_type(&mut value[name]);
     }
@@ -81,6 +85,10 @@ fn remove_known_differences(event: &mut DecodedEvent) -> bool {
     }
     let is_copied = value["op"] == "r";
     let source = &mut value["source"];
+    if source["snapshot"].is_null() {
+        // Debezium leaves it to the converter to write the default.
+        source["snapshot"] = "false".into();
+    }
     for name in ["version", "lsn", "sequence"] {
         keep_type(&mut source[name]);
     }
@@ -99,7 +107,11 @@ fn adjust_row(row: &mut Value, schema: &Value) {
     let Some(row) = row.as_object_mut() else {
         return;
     };
-    for field in schema["fields"].as_array().unwrap() {
+    if let Some(Value::String(text)) = row.get("c_hstore_wide") {
+        // The keys are in another order.
+        row["c_hstore_wide"] = serde_json::from_str(text).unwrap();
+    }
+    for field in schema["fields"].as_array().into_iter().flatten() {
         let name = field
             .get("field")
             .unwrap_or(&field["name"])
@@ -109,9 +121,6 @@ fn adjust_row(row: &mut Value, schema: &Value) {
         if value.is_null() {
             // Kafka Connect's converters replace NULL with the field's default.
             *value = field["default"].clone();
-        } else if name == "c_hstore_wide" {
-            // The keys are in another order.
-            *value = serde_json::from_str(value.as_str().unwrap()).unwrap();
         }
     }
 }

@@ -103,16 +103,7 @@ impl EventReader {
                     let (text, schema) = &self.schemas[&id];
                     (text.clone(), decode_avro(schema, datum))
                 }
-                Some(json) => {
-                    let text = std::str::from_utf8(json)
-                        .unwrap()
-                        .strip_prefix(r#"{"schema":"#);
-                    let (schema, _) = text.unwrap().split_once(r#","payload":"#).unwrap();
-                    (
-                        schema.to_owned(),
-                        serde_json::from_slice::<Value>(json).unwrap()["payload"].take(),
-                    )
-                }
+                Some(other) => decode_json(other),
             };
             let headers = record
                 .headers()
@@ -121,7 +112,7 @@ impl EventReader {
                 .map(|header| {
                     (
                         header.key.to_owned(),
-                        String::from_utf8_lossy(header.value.unwrap()).into(),
+                        String::from_utf8_lossy(header.value.unwrap_or(b"(null)")).into(),
                     )
                 });
             events.push(DecodedEvent {
@@ -227,6 +218,19 @@ impl TopicPrefix {
             }
         }
         records
+    }
+}
+
+/// The schema is empty for JSON without one, and `raw` for any other text.
+fn decode_json(bytes: &[u8]) -> (String, Value) {
+    let text = String::from_utf8_lossy(bytes);
+    let parts = text
+        .strip_prefix(r#"{"schema":"#)
+        .and_then(|rest| rest.split_once(r#","payload":"#));
+    match (parts, text.parse::<Value>()) {
+        (Some((schema, _)), Ok(mut value)) => (schema.to_owned(), value["payload"].take()),
+        (_, Ok(value)) => (String::new(), value),
+        (_, Err(_)) => ("raw".to_owned(), text.into()),
     }
 }
 

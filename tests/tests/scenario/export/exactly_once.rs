@@ -1,6 +1,7 @@
 //! A `read_committed` reader sees each transaction once and whole, whatever happens to processes.
 
 mod long {
+    use std::collections::BTreeMap;
     use std::time::Duration;
 
     use rand::rngs::StdRng;
@@ -12,6 +13,7 @@ mod long {
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
+    use crate::export::outbox::{OUTBOX, emit, read_outbox, with_outbox};
     use crate::export::{TABLE, alone, events, read_more, start, status, topic, wait};
 
     fn insert(first: u32, rows: u32, value: &str) -> String {
@@ -53,6 +55,8 @@ mod long {
         /// The number of rows after each transaction.
         boundaries: Vec<usize>,
         next_id: u32,
+        /// The numbers of the outbox events of each key.
+        outbox: BTreeMap<String, Vec<u64>>,
     }
 
     impl History {
@@ -66,8 +70,17 @@ mod long {
             };
             let first = self.next_id + 1;
             self.next_id += rows;
+            let (key, number) = (format!("k{}", random.random_range(0..7)), u64::from(first));
+            let route = if key.as_str() < "k3" { "a" } else { "b" };
+            let event = if random.random_bool(0.3) {
+                emit(route, &key, number)
+            } else {
+                format!(
+                    "INSERT INTO outbox VALUES ({number}, '{route}', '{key}', '{number}'); DELETE FROM outbox"
+                )
+            };
             let work = format!(
-                "BEGIN; {}; UPDATE counter SET n = n + 1",
+                "BEGIN; {}; UPDATE counter SET n = n + 1; {event}",
                 insert(first, rows, &format!("'a', repeat('x', {width})"))
             );
             let (is_prepared, commits) = (random.random_bool(0.2), random.random_bool(0.85));
@@ -85,6 +98,10 @@ mod long {
                 self.rows
                     .extend((first..first + rows).map(|id| format!("c {id} a")));
                 self.boundaries.push(self.rows.len());
+                self.outbox
+                    .entry(format!("{route} {key}"))
+                    .or_default()
+                    .push(number);
             }
         }
     }
@@ -97,7 +114,9 @@ mod long {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
         publisher
-            .run(&format!("{TABLE}; ALTER TABLE t ADD padding text"))
+            .run(&format!(
+                "{TABLE}; ALTER TABLE t ADD padding text; {OUTBOX}"
+            ))
             .await;
         publisher
             .run("CREATE TABLE counter (id int PRIMARY KEY, n int)")
@@ -105,7 +124,7 @@ mod long {
         publisher
             .run("INSERT INTO counter VALUES (1, 0); INSERT INTO t VALUES (0, 'a')")
             .await;
-        let mut config = alone(&bed);
+        let mut config = with_outbox(alone(&bed), &bed);
         config
             .set("kafka", "partitions", 2)
             .text("lanes", "key", "id");
@@ -150,6 +169,7 @@ mod long {
         }
         wait(&pipeline).await;
         assert_eq!(events(&bed, "t").await, history.rows);
+        assert_eq!(read_outbox(&bed).await, history.outbox);
         let counts = (1..history.boundaries.len()).map(|n| format!("u 1 {n}"));
         let counts = Vec::from_iter(["r 1 0".to_owned()].into_iter().chain(counts));
         assert_eq!(events(&bed, "counter").await, counts);

@@ -227,7 +227,7 @@ mod long {
         let expected = [
             "back: some changes were published under another name",
             "computed: it got a column whose values were computed for its existing rows",
-            "deleted: its topic was deleted",
+            "deleted: its topic was deleted, or its route has changed",
             "keyed: its key changed from (id) to (k)",
             "old_name: its topic has events of an earlier export or table",
         ];

@@ -1,0 +1,241 @@
+//! Hides the values of columns.
+//!
+//! A row is masked before anything is written from it, so that no key, header, `before` or outbox
+//! record can have the original.
+
+use std::fmt;
+
+use md5::Md5;
+use sha2::{Digest, Sha256, Sha512};
+use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Column, Stop, Table, Value};
+
+use crate::convert::push_text_form;
+use crate::field_type::find_modifier;
+use crate::row::RowPart;
+use crate::writer::format_hex;
+use crate::{EventSettings, refusal};
+
+/// The masked columns, and the hash function.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MaskSettings {
+    /// The first match applies.
+    pub columns: Vec<ColumnMask>,
+    /// `export.hash_algorithm`.
+    pub algorithm: HashAlgorithm,
+    /// `export.hash_version` = 1: whether the hash is of Java's serialization of the string.
+    pub hashes_serialization: bool,
+    /// The secret salt, or why there is none.
+    pub salt: Result<String, String>,
+}
+
+impl Default for MaskSettings {
+    fn default() -> Self {
+        Self {
+            columns: Vec::new(),
+            algorithm: HashAlgorithm::Sha256,
+            hashes_serialization: false,
+            salt: Err("none is set".to_owned()),
+        }
+    }
+}
+
+impl fmt::Debug for MaskSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut settings = f.debug_struct("MaskSettings");
+        settings
+            .field("columns", &self.columns)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The mask of the matching columns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ColumnMask {
+    /// The columns.
+    pub columns: Pattern,
+    /// Their treatment.
+    pub kind: MaskKind,
+}
+
+/// A way to hide a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MaskKind {
+    /// This many asterisks, also for NULL.
+    Fixed(usize),
+    /// The salted hash, in hexadecimal digits.
+    Hash,
+    /// At most this many UTF-16 units, or bytes of a `bytea`.
+    Truncated(usize),
+}
+
+/// A hash function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HashAlgorithm {
+    /// SHA-256.
+    Sha256,
+    /// SHA-512.
+    Sha512,
+    /// MD5.
+    Md5,
+}
+
+impl MaskSettings {
+    /// The mask of a column, if it has one.
+    pub fn find_mask(&self, schema: &str, table: &str, column: &str) -> Option<MaskKind> {
+        let mut masks = self.columns.iter();
+        let found = masks.find(|mask| mask.columns.matches_column(schema, table, column));
+        found.map(|mask| mask.kind)
+    }
+
+    /// A text that differs between settings that give different hashes.
+    pub(crate) fn identify_hash(&self) -> String {
+        self.hash_text("walbraid")[..16].to_owned()
+    }
+
+    fn hash_text(&self, text: &str) -> String {
+        let mut input = Vec::from(self.salt.as_deref().unwrap_or_default());
+        if self.hashes_serialization {
+            push_java_string(text, &mut input);
+        } else {
+            input.extend_from_slice(text.as_bytes());
+        }
+        match self.algorithm {
+            HashAlgorithm::Sha256 => format_hex(&Sha256::digest(input)),
+            HashAlgorithm::Sha512 => format_hex(&Sha512::digest(input)),
+            HashAlgorithm::Md5 => format_hex(&Md5::digest(input)),
+        }
+    }
+}
+
+/// Appends what Java's `ObjectOutputStream` writes for a string: a header, and modified UTF-8.
+fn push_java_string(text: &str, out: &mut Vec<u8>) {
+    let mut encoded = Vec::with_capacity(text.len());
+    for unit in text.encode_utf16() {
+        let continue_at = |shift: u16| 0x80 | (unit >> shift & 0x3f) as u8;
+        match unit {
+            1..0x80 => encoded.push(unit as u8),
+            0 | 0x80..0x800 => encoded.extend([0xc0 | (unit >> 6) as u8, continue_at(0)]),
+            _ => encoded.extend([0xe0 | (unit >> 12) as u8, continue_at(6), continue_at(0)]),
+        }
+    }
+    out.extend([0xac, 0xed, 0, 5]);
+    match u16::try_from(encoded.len()) {
+        Ok(length) => out.extend([0x74].into_iter().chain(length.to_be_bytes())),
+        Err(_) => out.extend(
+            [0x7c]
+                .into_iter()
+                .chain((encoded.len() as u64).to_be_bytes()),
+        ),
+    }
+    out.append(&mut encoded);
+}
+
+/// The declared length of a `varchar` or `char` column.
+pub(crate) fn find_length(column: &Column, facts: &TableFacts) -> Option<usize> {
+    let has_length = matches!(
+        &*column.type_name,
+        "pg_catalog.varchar" | "pg_catalog.bpchar"
+    );
+    let modifier = find_modifier(column, facts.find_column(&column.name)).filter(|_| has_length)?;
+    usize::try_from(modifier - 4).ok()
+}
+
+/// The masks of one table.
+#[derive(Debug)]
+pub(crate) struct RowMasker {
+    settings: MaskSettings,
+    /// Each column's index and mask, and the length to which its hash is cut.
+    columns: Vec<(usize, MaskKind, usize)>,
+}
+
+impl RowMasker {
+    /// `key` has the columns that must tell rows apart.
+    pub(crate) fn new(
+        (table, facts): (&Table, &TableFacts),
+        settings: &EventSettings,
+        key: &[usize],
+    ) -> Result<Self, Stop> {
+        let (masks, schema, name) = (&settings.masks, &*table.schema, &*table.name);
+        for ColumnMask { columns, .. } in &masks.columns {
+            let matches = |one: &Column| columns.matches_column(schema, name, &one.name);
+            if columns.names_one_column()
+                && columns.matches_table(schema, name)
+                && !table.columns.iter().any(matches)
+            {
+                return Err(refusal::refuse_unused_mask(table, columns));
+            }
+        }
+        let mut columns = Vec::new();
+        for (index, column) in table.columns.iter().enumerate() {
+            let Some(kind) = masks.find_mask(schema, name, &column.name) else {
+                continue;
+            };
+            let is_key = key.contains(&index);
+            match (kind, &masks.salt) {
+                (MaskKind::Hash, Err(cause)) => return Err(refusal::refuse_salt(table, cause)),
+                (MaskKind::Fixed(_) | MaskKind::Truncated(_), _) if is_key => {
+                    return Err(refusal::refuse_masked_key(table, column));
+                }
+                _ => {}
+            }
+            let length = find_length(column, facts).filter(|_| !is_key);
+            columns.push((index, kind, length.unwrap_or(usize::MAX)));
+        }
+        let settings = masks.clone();
+        Ok(Self { settings, columns })
+    }
+
+    /// Masks a row. `texts` keeps the new values.
+    pub(crate) fn mask_row<'r>(
+        &self,
+        mut row: Vec<Value<'r>>,
+        texts: &'r mut Vec<Option<String>>,
+    ) -> Vec<Value<'r>> {
+        for &(index, kind, hash_length) in &self.columns {
+            texts.push(match (kind, &mut row[index]) {
+                (MaskKind::Fixed(length), _) => Some("*".repeat(length)),
+                (_, Value::Null | Value::NotSent | Value::Unchanged) => None,
+                (MaskKind::Truncated(length), Value::Bytes(bytes)) => {
+                    *bytes = &bytes[..length.min(bytes.len())];
+                    None
+                }
+                (MaskKind::Truncated(length), value) => Some(cut_text(read_text(*value), length)),
+                (MaskKind::Hash, value) => Some(cut_text(
+                    self.settings.hash_text(&read_text(*value)),
+                    hash_length,
+                )),
+            });
+        }
+        for ((index, ..), text) in self.columns.iter().zip(&*texts) {
+            row[*index] = text.as_deref().map_or(row[*index], Value::Text);
+        }
+        row
+    }
+}
+
+fn read_text(value: Value<'_>) -> String {
+    if let Value::Text(text) = value {
+        return text.to_owned();
+    }
+    let mut text = Vec::new();
+    // Every other value that was sent has a text form.
+    let _ = push_text_form(value, RowPart::Key, &mut text);
+    String::from_utf8(text).unwrap_or_default()
+}
+
+/// Counts as Java does, but keeps no half of a character.
+fn cut_text(mut text: String, units_max: usize) -> String {
+    let mut units = 0;
+    let mut characters = text.char_indices();
+    let beyond = characters.find(|(_, character)| {
+        units += character.len_utf16();
+        units > units_max
+    });
+    text.truncate(beyond.map_or(text.len(), |(place, _)| place));
+    text
+}

@@ -1,0 +1,68 @@
+//! Keeps a masked column from escaping its pattern when it or its table is renamed.
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Stop, StopKind, Table};
+
+use crate::config::ExportConfig;
+use crate::state::ExportState;
+
+/// Fails if a column is unmasked although its earlier name still has a mask. Otherwise it records
+/// the table's masked columns.
+pub(super) fn follow_masks(
+    state: &mut ExportState,
+    config: &ExportConfig,
+    (table, facts): (&Table, &TableFacts),
+) -> Result<(), Stop> {
+    let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
+    if events.masks.columns.is_empty() {
+        return Ok(());
+    }
+    let is_masked = |table: &TableName, column: &str| {
+        events
+            .masks
+            .find_mask(&table.schema, &table.name, column)
+            .is_some()
+    };
+    // Each column that had a mask, and would have one under its earlier names.
+    let mut earlier = Vec::new();
+    for (former_table, entry) in state.tables() {
+        let columns = entry.masked_columns.iter();
+        let own = columns.filter(|(oid, _, column)| {
+            (*oid == facts.oid || !facts.is_known && *former_table == name)
+                && is_masked(former_table, column)
+        });
+        earlier.extend(own.map(|(_, number, column)| (*number, former_table, column)));
+    }
+    let mut masked = Vec::new();
+    for column in &table.columns {
+        let number = facts.find_column(&column.name).and_then(|one| one.number);
+        if is_masked(&name, &column.name) {
+            masked.extend(number.map(|number| (facts.oid, number, column.name.clone())));
+            continue;
+        }
+        // The catalog has no number for a column that has since been renamed again, or dropped.
+        let is_absent = |former: &str| table.columns.iter().all(|one| one.name != former);
+        let mut candidates = earlier.iter();
+        let found = candidates
+            .find(|(own, _, former)| number.map_or(is_absent(former), |number| number == *own));
+        if let Some((_, former_table, former)) = found
+            && events.includes_column(&table.schema, &table.name, &column.name)
+        {
+            let message = format!(
+                "cannot export column \"{}\" of table {name} without a mask",
+                column.name
+            );
+            return Err(Stop::new(StopKind::SubscriberShape, message)
+                .detail(format!(
+                    "It had one as column \"{former}\" of table {former_table}."
+                ))
+                .hint("Add a mask for the new name, or remove the one for the earlier name."));
+        }
+    }
+    let before = state.tables().get(&name).map(|one| &one.masked_columns);
+    if !masked.is_empty() && before != Some(&masked) {
+        state.change_table(&name).masked_columns = masked;
+    }
+    Ok(())
+}

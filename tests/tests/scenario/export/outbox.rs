@@ -1,0 +1,218 @@
+//! Outbox tables and logical messages: which events appear, and where users' text may route them.
+
+use std::collections::BTreeMap;
+
+use walbraid_tests::bed::Bed;
+use walbraid_tests::config::Config;
+
+use super::{alone, read_marks, start, wait};
+use crate::debezium::topics::EventReader;
+
+pub(super) const OUTBOX: &str = "CREATE TABLE outbox (id int8 PRIMARY KEY, aggregatetype text, aggregateid text, payload jsonb)";
+
+/// Routes the table and the messages with prefix `app` to topics `<bed>.outbox.*`.
+pub(super) fn with_outbox(mut config: Config, bed: &Bed) -> Config {
+    config
+        .text("export", "outbox_tables", "public.outbox")
+        .text(
+            "export",
+            "outbox_topic",
+            &format!("{}.outbox.{{route}}", bed.name),
+        )
+        .text("export", "outbox_key", "raw")
+        .text("export", "outbox_payload", "raw")
+        .text("export", "message_prefixes", "app")
+        .text("export", "messages", "outbox");
+    config
+}
+
+pub(super) fn emit(route: &str, key: &str, number: u64) -> String {
+    let content = serde_json::json!({"id": number, "aggregatetype": route, "aggregateid": key, "payload": number});
+    format!("SELECT pg_logical_emit_message(true, 'app', '{content}')")
+}
+
+fn insert(route: &str, number: u64) -> String {
+    format!("INSERT INTO outbox VALUES ({number}, {route}, 'k', '{number}')")
+}
+
+/// The payloads of each topic and key, in their order. Each equals its record's `id` header.
+pub(super) async fn read_outbox(bed: &Bed) -> BTreeMap<String, Vec<u64>> {
+    let (prefix, mut found) = (
+        format!("{}.outbox.", bed.name),
+        BTreeMap::<_, Vec<_>>::new(),
+    );
+    for event in EventReader::new(bed.topic.kafka.clone(), prefix, "")
+        .read_new()
+        .await
+    {
+        assert_eq!(event.headers[0], ("id".to_owned(), event.value.to_string()));
+        let key = String::from_utf8(event.key.unwrap()).unwrap();
+        found
+            .entry(format!("{} {key}", event.topic))
+            .or_default()
+            .push(event.value.as_u64().unwrap());
+    }
+    found
+}
+
+#[tokio::test]
+async fn each_insert_since_setup_is_an_event_and_existing_rows_only_on_request() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    publisher
+        .run(&format!("{OUTBOX}; {}", insert("'a'", 1)))
+        .await;
+    let mut config = with_outbox(alone(&bed), &bed);
+    let mut pipeline = bed
+        .set_up(config.text("export", "on_rewrite", "again"))
+        .await;
+    pipeline.run(&["check"]).await.expect(0);
+    pipeline.start_producer();
+    publisher
+        .run(&format!(
+            "{}; DELETE FROM outbox WHERE id = 2",
+            insert("'a'", 2)
+        ))
+        .await;
+    publisher.run(&emit("a", "k", 3)).await;
+    crate::promotion::await_topic(&bed).await;
+
+    let exporter = start(&pipeline, "export");
+    wait(&pipeline).await;
+    assert_eq!(read_outbox(&bed).await["a k"], [2, 3]);
+    pipeline
+        .run(&["export", "--again", "outbox"])
+        .await
+        .expect(0);
+    wait(&pipeline).await;
+    for sql in [
+        "UPDATE outbox SET payload = '9'",
+        "ALTER TABLE outbox ADD at timestamptz DEFAULT clock_timestamp()",
+        "TRUNCATE outbox",
+        &insert("'a'", 4),
+    ] {
+        publisher.run(sql).await;
+    }
+    wait(&pipeline).await;
+    assert_eq!(read_outbox(&bed).await["a k"], [2, 3, 1, 4]);
+    assert_eq!(read_marks(&pipeline).await, BTreeMap::new());
+    exporter.terminate().await;
+    pipeline.terminate().await;
+}
+
+mod long {
+    use walbraid_tests::log::event;
+    use walbraid_tests::process::run;
+
+    use super::*;
+    use crate::export::{TABLE, events, with_subscriber};
+
+    #[tokio::test]
+    async fn a_routing_value_cannot_name_an_illegal_or_own_topic_or_too_many() {
+        let bed = Bed::new().await;
+        let (publisher, name) = (bed.publisher().await, &bed.name);
+        publisher
+            .run(&format!("{OUTBOX}; {TABLE}; INSERT INTO t VALUES (1, 'a')"))
+            .await;
+        let mut config = with_outbox(alone(&bed), &bed);
+        config
+            .text("export", "outbox_topic", "{route}")
+            .set("export", "outbox_topics_max", 2);
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        let routes = [
+            format!("'{name}.outbox.a_b'"),
+            "'secret value'".to_owned(),
+            "NULL".to_owned(),
+            format!("'{}'", bed.topic.name),
+            format!("'{}_control'", bed.topic.name),
+            format!("'{}.export.{name}'", bed.topic.name),
+            format!("'{name}.public.t'"),
+            "repeat('x', 250)".to_owned(),
+            format!("'{name}.outbox.a.b'"),
+            format!("'{name}.outbox.c'"),
+            format!("'{name}.outbox.d'"),
+        ];
+        for (number, route) in (0..).zip(&routes) {
+            publisher.run(&insert(route, number)).await;
+        }
+        let stop = run(&pipeline.config, &["export"]).await;
+        assert!(
+            stop.code != 0 && stop.stderr.contains("outbox_fallback_topic"),
+            "{}",
+            stop.stderr
+        );
+        assert!(!stop.stderr.contains("secret"), "{}", stop.stderr);
+
+        let fallback = format!("{name}.outbox.rest");
+        bed.write(
+            config.text("export", "outbox_fallback_topic", &fallback),
+            "walbraid",
+        );
+        // The second exporter must remember the topics of the first.
+        for last in [11, 12] {
+            let mut exporter = start(&pipeline, "export");
+            exporter.expect_in_log(event("export_fallback_used"));
+            publisher
+                .run(&insert(&format!("'{name}.outbox.e'"), last))
+                .await;
+            wait(&pipeline).await;
+            exporter.terminate().await;
+        }
+        let expected = [
+            ("a_b k", vec![0]),
+            ("c k", vec![9]),
+            ("rest k", vec![1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12]),
+        ];
+        assert_eq!(
+            read_outbox(&bed).await,
+            expected.map(|(key, all)| (key.to_owned(), all)).into()
+        );
+        assert_eq!(events(&bed, "t").await, ["r 1 a"]);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn only_committed_messages_appear_and_the_subscriber_ignores_them() {
+        let bed = Bed::new().await;
+        bed.both(&format!("{OUTBOX}; {TABLE}")).await;
+        let publisher = bed.publisher().await;
+        let small = format!(
+            "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
+            bed.name
+        );
+        publisher.run(&small).await;
+        let mut config = with_outbox(with_subscriber(&bed), &bed);
+        config
+            .text("publisher", "streaming", "on")
+            .set("publisher", "two_phase", true);
+        let pipeline = bed.set_up(&config).await;
+        let process = start(&pipeline, "run");
+        wait(&pipeline).await;
+        let fill =
+            |from: u32| format!("INSERT INTO t SELECT generate_series({from}, {from} + 4999)");
+        let [m1, m2, m3, m4, m5, m6] = [1, 2, 3, 4, 5, 6].map(|number| emit("a", "k", number));
+        let gid = &bed.name;
+        for sql in [
+            format!(
+                "BEGIN; {m1}; {}; SAVEPOINT s; {m2}; {}; ROLLBACK TO s; {m3}; COMMIT",
+                fill(0),
+                fill(5000)
+            ),
+            format!("BEGIN; {m4}; ROLLBACK"),
+            m4.replace("true", "false"),
+            m4.replace("'app'", "'other'"),
+            format!("BEGIN; {m4}; PREPARE TRANSACTION '{gid}'"),
+            format!("ROLLBACK PREPARED '{gid}'"),
+            format!("BEGIN; {m6}; PREPARE TRANSACTION '{gid}'"),
+            m5,
+            format!("COMMIT PREPARED '{gid}'"),
+        ] {
+            publisher.run(&sql).await;
+        }
+        wait(&pipeline).await;
+        assert_eq!(read_outbox(&bed).await["a k"], [1, 3, 5, 6]);
+        bed.assert_equal().await;
+        process.terminate().await;
+    }
+}

@@ -1,0 +1,114 @@
+//! Shared topics and masked columns, while tables come, go and are renamed.
+
+mod long {
+    use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
+
+    use crate::debezium::topics::EventTopics;
+    use crate::export::{alone, read_marks, start, start_marking, wait};
+
+    #[tokio::test]
+    async fn a_new_table_joins_a_shared_topic_and_a_dropped_one_is_marked() {
+        let bed = Bed::new().await;
+        let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
+        let create = |name| {
+            format!("CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1)")
+        };
+        publisher
+            .run(&format!("{}; {}", create("t_a"), create("t_b")))
+            .await;
+        let mut config = alone(&bed);
+        config.text("export", "format", "avro").text(
+            "export",
+            "topic_routes",
+            &format!("t_*={}.all", bed.name),
+        );
+        let pipeline = bed.set_up(&config).await;
+        pipeline.run(&["check"]).await.expect(0);
+        let process = start_marking(&pipeline, "run");
+        wait(&pipeline).await;
+        publisher.run(&create("t_c")).await;
+        publisher
+            .run("ALTER TABLE t_a ALTER id TYPE bigint; DELETE FROM t_a")
+            .await;
+        wait(&pipeline).await;
+        assert!(
+            read_marks(&pipeline)
+                .await
+                .keys()
+                .all(|table| table == "t_a")
+        );
+        let mut rows = std::collections::BTreeMap::new();
+        for event in topics.read().await {
+            assert_eq!(event.topic, "all");
+            rows.insert(
+                event.key,
+                event.value["source"]["table"].as_str().map(str::to_owned),
+            );
+        }
+        assert_eq!(Vec::from_iter(rows.into_values().flatten()), ["t_b", "t_c"]);
+
+        publisher.run("DROP TABLE t_b").await;
+        wait(&pipeline).await;
+        assert!(read_marks(&pipeline).await["t_b"].contains("shared topic"));
+        pipeline
+            .run(&["export", "--clear-mark", "t_b"])
+            .await
+            .expect(0);
+        wait(&pipeline).await;
+        assert!(!read_marks(&pipeline).await.contains_key("t_b"));
+        process.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_renamed_column_or_table_does_not_escape_its_mask() {
+        let bed = Bed::new().await;
+        let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
+        publisher
+            .run("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (0, 'secret')")
+            .await;
+        let mut config = alone(&bed);
+        let mut patterns = vec!["public.t*.v=3"];
+        let mut pipeline = bed
+            .set_up(config.text("export", "mask_columns", patterns[0]))
+            .await;
+        pipeline.start_producer();
+        for (sql, pattern) in [
+            (
+                "ALTER TABLE t RENAME v TO w; INSERT INTO t VALUES (1, 'secret')",
+                "public.t.w=3",
+            ),
+            (
+                "ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (2, 'secret')",
+                "public.u.w=3",
+            ),
+        ] {
+            let mut exporter = start_marking(&pipeline, "export");
+            wait(&pipeline).await;
+            publisher.run(sql).await;
+            exporter.expect_in_log(event("export_stopped"));
+            assert!(exporter.stops(26).await.contains("without a mask"));
+            patterns.push(pattern);
+            bed.write(
+                config.set("export", "mask_columns", format!("{patterns:?}")),
+                "walbraid",
+            );
+        }
+        let mut exporter = start(&pipeline, "export");
+        exporter.expect_in_log(event("export_incomplete"));
+        wait(&pipeline).await;
+        let events = topics.read().await;
+        assert!(
+            events
+                .iter()
+                .any(|one| one.topic == "public.u" && one.value["after"]["w"] == "***")
+        );
+        assert!(
+            events
+                .iter()
+                .all(|one| !one.value.to_string().contains("secret"))
+        );
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+}
