@@ -81,6 +81,14 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
     (findings, set_up)
 }
 
+async fn find_promotion(config: &Config) -> Option<Finding> {
+    let sql = session::subscriber(config, "walbraid check").await.ok()?;
+    let is_promoted = walbraid_subscriber::control::promotion::is_promoted(&sql, &config.stream);
+    let message = "the subscriber has been promoted, so nothing is replicated to it";
+    let hint = "Run \"walbraid teardown\" when you no longer need the topic.";
+    (is_promoted.await.ok()?).then(|| Finding::warning("subscriber: promotion", message, hint))
+}
+
 /// Runs the Kafka checks whose prerequisites have passed.
 async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) {
     let has_kafka = has_passed(findings, CheckId::KafkaConnection);
@@ -91,6 +99,9 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     }
     if has_kafka && config.sides.subscriber {
         findings.push(access::group(config).await);
+    }
+    if has_passed(findings, CheckId::SubscriberConnection) && set_up == SetUp::Yes {
+        findings.extend(Box::pin(find_promotion(config)).await);
     }
     copies::check(config, set_up, has_kafka, findings).await;
     Box::pin(export::check(config, has_kafka, findings)).await;

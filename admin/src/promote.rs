@@ -19,13 +19,14 @@ pub mod target;
 use tokio_util::sync::CancellationToken;
 use walbraid_consumer::pipeline::sole::{EndedCopy, SoleConsumer};
 use walbraid_producer::log::survey::inspect_all;
-use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
+use walbraid_reader::log::release::{ApplyLimit, ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::control::promotion::{self, AppliedHistory};
 
 use self::history::{HistoryAudit, SubscriberStream};
 use self::scope::PromotionScope;
+use self::sequences::SequenceMargins;
 use crate::config::Config;
 use crate::cutover::materialized_views::{self, ViewList};
 use crate::cutover::obstacle::CutoverObstacle;
@@ -50,6 +51,8 @@ pub struct PromotionReport {
 struct PromoteCommand<'a> {
     stream: SubscriberStream,
     options: &'a PromoteArgs,
+    /// `--until`, or that of an interrupted promotion.
+    target: Option<ApplyLimit>,
     operator: &'a dyn Operator,
 }
 
@@ -70,9 +73,10 @@ pub async fn promote(
     prepared::refuse_contradiction(options)?;
     let run = Box::pin(async {
         let stream = SubscriberStream::open(config, APPLICATION).await?;
-        let command = PromoteCommand {
+        let mut command = PromoteCommand {
             stream,
             options,
+            target: options.until,
             operator,
         };
         command.run(report).await
@@ -91,7 +95,7 @@ pub async fn promote(
 }
 
 impl PromoteCommand<'_> {
-    async fn run(&self, report: &mut PromotionReport) -> Result<(), Stop> {
+    async fn run(&mut self, report: &mut PromotionReport) -> Result<(), Stop> {
         let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
         promotion::require_rights(sql).await?;
         let mut sealed = promotion::read(sql, name).await?;
@@ -103,6 +107,13 @@ impl PromoteCommand<'_> {
             promotion::begin(sql, name).await?;
             // Another promotion may have ended before this one got the lock.
             sealed = promotion::read(sql, name).await?;
+            if sealed.is_none() {
+                self.target = promotion::keep_target(sql, name, self.target).await?;
+            }
+            if self.target != self.options.until {
+                self.operator
+                    .report("target    that of the interrupted promotion still applies");
+            }
         }
         if let Some(sealed) = &sealed {
             self.operator
@@ -143,10 +154,11 @@ impl PromoteCommand<'_> {
         if needs_lost_publisher {
             publisher::await_last_record(&stream.config, ends).await?;
         }
-        match options.until {
-            Some(limit) => target::refuse_past(stream, limit).await,
-            None => Ok(()),
-        }
+        let Some(limit) = options.until else {
+            return Ok(());
+        };
+        target::refuse_future(&stream.config, limit).await?;
+        target::refuse_past(stream, limit).await
     }
 
     /// Everything after the fence.
@@ -191,7 +203,7 @@ impl PromoteCommand<'_> {
             complete_lsn: stream.read_positions().await?.find_floor(),
             ..ReleaseRule::default()
         };
-        if let Some(limit) = self.options.until {
+        if let Some(limit) = self.target {
             // A consumer may have passed the target since the first check.
             target::refuse_past(stream, limit).await?;
             rule.limit = target::bound_by_publisher(&stream.config, limit).await;
@@ -210,8 +222,7 @@ impl PromoteCommand<'_> {
             if has_more && readings < READINGS_MAX {
                 continue;
             }
-            history.is_short_of_target =
-                self.options.until.is_some() && end != Some(ReadingEnd::Limit);
+            history.is_short_of_target = self.target.is_some() && end != Some(ReadingEnd::Limit);
             self.operator.report(match end {
                 _ if has_more => "applied   the topic, which is still growing",
                 Some(ReadingEnd::Limit) => "applied   every transaction before the target",
@@ -230,9 +241,20 @@ impl PromoteCommand<'_> {
     ) -> Result<(), Stop> {
         let (stream, operator, found) = (&self.stream, self.operator, &mut report.obstacles);
         found.extend(report.history.iter().flat_map(obstacles::describe_gaps));
-        found.extend(prepared::list_obstacles(stream, self.options).await?);
+        found.extend(prepared::list_obstacles(stream, self.options, self.target.is_some()).await?);
+        let (config, sql) = (&stream.config, &stream.sql);
         let scope = PromotionScope::read(stream).await?;
-        found.extend(obstacles::find_stored(stream, &scope, copies).await?);
+        let views = ViewList::of_subscriber(sql, &scope.relations).await?;
+        let copies = report.history.is_some().then_some(copies);
+        found.extend(obstacles::find_stored(stream, (&scope, &views), copies).await?);
+        let excluded = &config.consumer_options.exclude_tables;
+        if !excluded.is_empty() {
+            let patterns = Vec::from_iter(excluded.iter().map(ToString::to_string)).join(", ");
+            operator.report(&format!(
+                "note      the tables in \"consumer.exclude_tables\" were not replicated: \
+                 {patterns}"
+            ));
+        }
         if !stream.config.consumer_options.replicates_ddl {
             operator.report(
                 "note      DDL is not replicated, so the schema is as you last changed it here",
@@ -240,12 +262,14 @@ impl PromoteCommand<'_> {
         }
         // One flush at the end replaces one for each sequence.
         self.set_synchronous_commit("off").await?;
-        let reads_topic = !is_rehearsal && !self.options.without_kafka;
-        let margins = sequences::SequenceMargins::measure(stream, reads_topic, operator).await;
+        let margins = match is_rehearsal {
+            true => SequenceMargins::of_rehearsal(),
+            false => {
+                SequenceMargins::measure(stream, !self.options.without_kafka, operator).await?
+            }
+        };
         found.extend(sequences::advance(stream, &scope, &margins, is_rehearsal, operator).await?);
         self.set_synchronous_commit("on").await?;
-        let (config, sql) = (&stream.config, &stream.sql);
-        let views = ViewList::of_subscriber(sql, &scope.relations).await?;
         found
             .extend(materialized_views::refresh(config, sql, views, is_rehearsal, operator).await?);
         Ok(())

@@ -12,6 +12,7 @@ pub mod export;
 pub(crate) mod fan_out;
 pub(crate) mod keyless;
 pub mod out_of_sync;
+pub mod partitions;
 pub(crate) mod progress;
 pub(crate) mod recovery;
 pub(crate) mod refusal;

@@ -159,7 +159,7 @@ pub(crate) fn mark_table(state: &mut ExportState, table: &TableName, reason: &st
 
 /// Makes the export start again, and marks the tables that have events.
 pub(crate) fn reset_state(state: &mut ExportState) {
-    state.progress = None;
+    state.reset_progress();
     state.forget_inventory();
     for table in Vec::from_iter(state.tables().keys().cloned()) {
         let entry = state.change_table(&table);

@@ -31,6 +31,7 @@ pub(crate) const PROGRESS_KEY: &str = "progress";
 pub(crate) const OWNER_KEY: &str = "owner";
 pub(crate) const STOP_KEY: &str = "stop";
 pub(crate) const REQUEST_PREFIX: &str = "request/";
+const RESET_KEY: &str = "reset";
 const TABLE_PREFIX: &str = "table/";
 const ROUTE_PREFIX: &str = "route/";
 const INVENTORY_PREFIX: &str = "inventory/";
@@ -48,6 +49,8 @@ pub(crate) type StateRecord = (String, Option<Vec<u8>>);
 pub(crate) struct ExportState {
     /// `None` before the export has started.
     pub(crate) progress: Option<ExportProgress>,
+    /// The progress before the last reset, from which outbox records and messages continue.
+    pub(crate) before_reset: Option<ExportProgress>,
     pub(crate) stop: Option<ExportStop>,
     /// By key, which orders them by time.
     pub(crate) requests: BTreeMap<String, ExportRequest>,
@@ -69,6 +72,8 @@ impl ExportState {
             if self.progress.as_ref().is_some_and(|one| !one.is_readable()) {
                 return Err(unreadable(key));
             }
+        } else if key == RESET_KEY {
+            self.before_reset = parse(key, value)?;
         } else if let Some(name) = key.strip_prefix(TABLE_PREFIX) {
             let (schema, name): (String, String) =
                 serde_json::from_str(name).map_err(|_| unreadable(key))?;
@@ -101,6 +106,15 @@ impl ExportState {
             };
         }
         Ok(())
+    }
+
+    /// Discards the progress, so that the export starts like a new one.
+    pub(crate) fn reset_progress(&mut self) {
+        if let Some(progress) = self.progress.take() {
+            self.changed_records
+                .push((RESET_KEY.to_owned(), Some(encode(&progress))));
+            self.before_reset = Some(progress);
+        }
     }
 
     /// The progress that all tables have made.

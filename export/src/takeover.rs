@@ -38,8 +38,6 @@ pub(crate) async fn open_session<'a>(
         state.clear_stop();
     }
     follow_requests(&mut state);
-    // A reset must not repeat the outbox records that the topic still holds.
-    let is_reset = state.progress.is_none() && !state.routed_topics().is_empty();
     let resumed = resume_reader(config, &mut state).await?;
     let is_new = resumed.is_none();
     let mut reader = match resumed {
@@ -51,16 +49,12 @@ pub(crate) async fn open_session<'a>(
     copies.request_inventory().await?;
     let mut inventory = state.inventory().cloned().unwrap_or_default();
     if is_new {
-        let mut position = choose_start(config, &reader).await?;
+        let position = choose_start(config, &reader).await?;
         let mut progress = ExportProgress::start(position.to_json(), position.end_lsn());
-        if config.exports_existing_rows && config.has_outbox_or_messages() && !is_reset {
-            position = open_reader(config, Start::Lsn(Lsn::INVALID))
-                .await?
-                .position();
-            progress.position = position.to_json();
-            progress.exported_lsn = position.end_lsn();
-            progress.outbox_lsn = Some(position.end_lsn());
-        }
+        let position = match config.has_outbox_or_messages() {
+            true => start_outbox(config, &state, &mut progress, position).await?,
+            false => position,
+        };
         inventory = await_inventory(context, &mut reader).await?;
         let (source, options) = (&config.source, &config.source_options);
         reader = TransactionReader::resume(source, options, &position, true).await?;
@@ -141,6 +135,29 @@ async fn choose_start(
         }
         opened => opened.map(|reader| reader.position()),
     }
+}
+
+/// Outbox records and messages continue where they were before a reset, or else start with the
+/// topic. Returns the reader's position, which for the other tables alone would be `position`.
+async fn start_outbox(
+    config: &ExportConfig,
+    state: &ExportState,
+    progress: &mut ExportProgress,
+    mut position: ReadPosition,
+) -> Result<ReadPosition, Failure> {
+    let earlier = state.before_reset.as_ref().filter(|earlier| {
+        ReadPosition::from_json(&earlier.position)
+            .is_ok_and(|own| own.incarnation() == position.incarnation())
+    });
+    if config.exports_existing_rows {
+        position = open_reader(config, Start::Lsn(Lsn::INVALID))
+            .await?
+            .position();
+        (progress.position, progress.exported_lsn) = (position.to_json(), position.end_lsn());
+    }
+    let exported_lsn = earlier.map(|one| one.exported_lsn.max(one.outbox_lsn.unwrap_or_default()));
+    progress.outbox_lsn = exported_lsn.max(Some(position.end_lsn()));
+    Ok(position)
 }
 
 /// The first inventory that was taken after the reader's start. Changes are read and discarded.

@@ -44,7 +44,7 @@ struct OpenTransaction {
     has_begun: bool,
     /// It precedes the start of the export, which the topic had not reached at the time.
     is_early: bool,
-    /// It also precedes the start of the outbox records and messages.
+    /// It precedes the start of the outbox records and messages.
     is_before_outbox: bool,
 }
 
@@ -238,9 +238,11 @@ impl<'a> ExportWriter<'a> {
             })?;
         let (state, open) = (&mut self.state, &mut self.open);
         let outbox = &self.config.events.outbox;
-        if open.is_before_outbox
-            || open.is_early && !outbox.includes_table(&table.schema, &table.name)
-        {
+        let is_early = match outbox.includes_table(&table.schema, &table.name) {
+            true => open.is_before_outbox,
+            false => open.is_early,
+        };
+        if is_early {
             return Ok(());
         }
         let lsn = open.source.commit_lsn;

@@ -1,6 +1,9 @@
 //! Refreshes the subscriber's materialized views, for `cutover` and `promote`.
 
+use std::collections::HashMap;
+
 use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use walbraid_schemas::{Stop, quote};
 
@@ -21,7 +24,7 @@ WITH RECURSIVE reads (view, relation) AS (
     JOIN pg_rewrite r ON r.ev_class = s.relation AND r.ev_type = '1'
     JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
      AND d.refclassid = 'pg_class'::regclass)
-SELECT n.nspname, c.relname, c.oid = ANY ($1)
+SELECT n.nspname, c.relname, c.oid = ANY ($1), format('%I.%I', n.nspname, c.relname)
 FROM reads s JOIN pg_class c ON c.oid = s.view JOIN pg_namespace n ON n.oid = c.relnamespace
 GROUP BY 1, 2, c.oid HAVING bool_or(s.relation = ANY ($1)) ORDER BY count(*), c.oid";
 
@@ -34,6 +37,12 @@ SELECT has_schema_privilege(n.oid, 'USAGE')
        format('GRANT %s TO %I', c.relowner::regrole, current_user)
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind = 'm'";
+
+/// The other materialized views that the open transaction has read, also through functions.
+const READ_VIEWS: &str = "
+SELECT DISTINCT format('%I.%I', n.nspname, c.relname) FROM pg_locks l
+JOIN pg_class c ON c.oid = l.relation JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE l.pid = pg_backend_pid() AND c.relkind = 'm' AND c.oid <> $1::text::regclass";
 
 /// A view's rows can depend on the time zone and the search path, so those keep their defaults.
 const SETTINGS: &[(&str, &str)] = &[
@@ -59,6 +68,20 @@ impl ViewList {
         let views = subscriber.query(VIEWS, &[&scope, &true]).await;
         views.or_stop("subscriber").map(Self)
     }
+
+    /// Whether it has the view with this type and identity, as an event trigger gives them.
+    pub(crate) fn includes(&self, object: &str) -> bool {
+        let identify = |view: &Row| format!("materialized view {}", view.get::<_, &str>(3));
+        self.0.iter().any(|view| identify(view) == object)
+    }
+}
+
+/// The result of one REFRESH.
+enum RefreshOutcome {
+    /// It has read these other views.
+    Done(Vec<String>),
+    /// The server's reason, and whether that was a view without data.
+    Refused(String, bool),
 }
 
 /// Returns the views that are missing or cannot be refreshed. A rehearsal checks only privileges.
@@ -69,8 +92,8 @@ pub(crate) async fn refresh(
     is_rehearsal: bool,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
-    let mut obstacles = Vec::new();
-    for view in views.0 {
+    let (mut problems, mut due) = (Vec::new(), Vec::new());
+    for view in &views.0 {
         let (schema, name): (&str, &str) = (view.get(0), view.get(1));
         if config.consumer_options.excludes(schema, name) {
             continue;
@@ -84,24 +107,72 @@ pub(crate) async fn refresh(
                 "cannot be refreshed by this role. On the subscriber, run: {};",
                 target.get::<_, &str>(1)
             )),
-            Some(_) if !is_rehearsal => execute(config, &view, operator).await?,
+            Some(_) if !is_rehearsal => {
+                due.push(view);
+                None
+            }
             _ => None,
         };
-        let name = quote::readable(schema, name);
-        obstacles.extend(problem.map(|problem| {
-            let text = format!("materialized view {name} {problem}");
-            CutoverObstacle::new(ObstacleKind::MaterializedView, &name, text)
-        }));
+        problems.extend(problem.map(|problem| (view, problem)));
     }
-    Ok(obstacles)
+    for (view, outcome) in due.iter().zip(refresh_all(config, &due).await?) {
+        match outcome {
+            RefreshOutcome::Done(_) => {
+                operator.report(&format!(
+                    "refreshed {}",
+                    quote::readable(view.get(0), view.get(1))
+                ));
+            }
+            RefreshOutcome::Refused(problem, _) => problems.push((view, problem)),
+        }
+    }
+    let describe = |(view, problem): (&Row, String)| {
+        let name = quote::readable(view.get(0), view.get(1));
+        let text = format!("materialized view {name} {problem}");
+        CutoverObstacle::new(ObstacleKind::MaterializedView, &name, text)
+    };
+    Ok(problems.into_iter().map(describe).collect())
+}
+
+/// The catalog does not show what a function reads. So a view is refreshed again if it has read one
+/// that was refreshed later. Only a cycle needs more passes than there are views.
+async fn refresh_all(config: &Config, views: &[&Row]) -> Result<Vec<RefreshOutcome>, Stop> {
+    let (mut outcomes, mut attempted_at) = (Vec::new(), vec![0; views.len()]);
+    let (mut clock, mut refreshed_at) = (0, HashMap::<&str, usize>::new());
+    for _ in 0..views.len() {
+        let before = clock;
+        for (index, view) in views.iter().enumerate() {
+            let is_later = |name: &String| refreshed_at.get(&**name) > Some(&attempted_at[index]);
+            let is_due = match outcomes.get(index) {
+                None => true,
+                Some(RefreshOutcome::Done(read)) => read.iter().any(is_later),
+                Some(RefreshOutcome::Refused(_, lacks_data)) => {
+                    *lacks_data && clock > attempted_at[index]
+                }
+            };
+            if !is_due {
+                continue;
+            }
+            let outcome = execute(config, view).await?;
+            if matches!(outcome, RefreshOutcome::Done(_)) {
+                clock += 1;
+                refreshed_at.insert(view.get(3), clock);
+            }
+            attempted_at[index] = clock;
+            match outcomes.get_mut(index) {
+                Some(earlier) => *earlier = outcome,
+                None => outcomes.push(outcome),
+            }
+        }
+        if clock == before {
+            break;
+        }
+    }
+    Ok(outcomes)
 }
 
 /// Refreshes one view, or describes why the server refused.
-async fn execute(
-    config: &Config,
-    view: &Row,
-    operator: &dyn Operator,
-) -> Result<Option<String>, Stop> {
+async fn execute(config: &Config, view: &Row) -> Result<RefreshOutcome, Stop> {
     let connect = config.consumer.subscriber.connect.clone();
     let connect = connect.with_default_application_name("walbraid refresh");
     let session = walbraid_wire::sql(&connect, SETTINGS).await;
@@ -109,7 +180,7 @@ async fn execute(
     let name = quote::qualified(view.get(0), view.get(1));
     let refresh = format!("REFRESH MATERIALIZED VIEW {name}");
     let result = session
-        .batch_execute(&format!("{refresh}; ANALYZE {name}"))
+        .batch_execute(&format!("BEGIN; {refresh}; ANALYZE {name}"))
         .await;
     if let Some(error) = result.as_ref().err().and_then(|error| error.as_db_error()) {
         // Data exceptions and a function's own errors can quote row values.
@@ -119,16 +190,24 @@ async fn execute(
             }
             _ => error.message().to_owned(),
         };
-        return Ok(Some(format!(
+        let problem = format!(
             "could not be refreshed: {reason}. Fix the cause, so that this succeeds on the \
              subscriber: {refresh};"
-        )));
+        );
+        let lacks_data = *error.code() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        return Ok(RefreshOutcome::Refused(problem, lacks_data));
     }
     result.or_stop("subscriber")?;
+    let read = session
+        .query(READ_VIEWS, &[&name])
+        .await
+        .or_stop("subscriber")?;
+    session
+        .batch_execute("COMMIT")
+        .await
+        .or_stop("subscriber")?;
     session.close().await.or_stop("subscriber")?;
-    operator.report(&format!(
-        "refreshed {}",
-        quote::readable(view.get(0), view.get(1))
-    ));
-    Ok(None)
+    Ok(RefreshOutcome::Done(
+        read.iter().map(|row| row.get(0)).collect(),
+    ))
 }

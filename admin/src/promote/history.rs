@@ -43,6 +43,10 @@ fn find_reached(lane: &LaneStatus) -> Lsn {
 }
 
 impl LanePositions {
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Every transaction up to here is applied.
     pub(super) fn find_floor(&self) -> Lsn {
         self.0.iter().map(find_reached).min().unwrap_or_default()

@@ -8,6 +8,7 @@ use walbraid_subscriber::out_of_sync;
 
 use super::history::SubscriberStream;
 use super::scope::PromotionScope;
+use crate::cutover::materialized_views::ViewList;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::unfinished::{describe_deferred, find_invalid_indexes};
 use crate::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
@@ -43,10 +44,11 @@ pub(super) fn describe_gaps(history: &AppliedHistory) -> Vec<CutoverObstacle> {
 }
 
 /// Unfinished copies, marks, deferred statements, invalid indexes, reports and unreplicated data.
+/// `ended` is `None` before the topic has been applied.
 pub(super) async fn find_stored(
     stream: &SubscriberStream,
-    scope: &PromotionScope,
-    ended: &[EndedCopy],
+    (scope, views): (&PromotionScope, &ViewList),
+    ended: Option<&[EndedCopy]>,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let (sql, config) = (&stream.sql, &stream.config);
     let copies = table_sync::read(sql, &config.stream).await?;
@@ -79,7 +81,9 @@ pub(super) async fn find_stored(
             .map(describe),
     );
     found.extend(find_invalid_indexes(sql, &scope.relations).await?);
-    for report in reports::read(config, sql).await? {
+    let mut reports = reports::read(config, sql).await?;
+    reports.retain(|report| !(report.is_refresh() && views.includes(&report.object)));
+    for report in reports {
         let text = format!("{report}. Make that change here if the application needs it.");
         found.push(CutoverObstacle::new(
             ObstacleKind::Report,
@@ -91,14 +95,18 @@ pub(super) async fn find_stored(
     Ok(found)
 }
 
-fn describe_copy(copy: &Progress, ended: &[EndedCopy]) -> CutoverObstacle {
+fn describe_copy(copy: &Progress, ended: Option<&[EndedCopy]>) -> CutoverObstacle {
     let (table, state) = (&copy.table, copy.state.name());
-    let attempt = ended.iter().find(|one| one.table == *table);
+    let attempt = ended.into_iter().flatten().find(|one| one.table == *table);
     let text = match attempt.and_then(|one| one.error.as_ref()) {
         Some(stop) => format!(
             "the parked changes of table {table} cannot be applied: {}. Fix the cause, and repeat \
              the command.",
             stop.message
+        ),
+        None if ended.is_none() => format!(
+            "the copy of table {table} is unfinished ({state}). A promotion finishes it only if \
+             its rows have been loaded."
         ),
         None => format!(
             "table {table} lacks rows, because its copy is unfinished ({state}), and its later \

@@ -70,14 +70,20 @@ pub(super) async fn decide(
 pub(super) async fn list_obstacles(
     stream: &SubscriberStream,
     options: &PromoteArgs,
+    has_target: bool,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let mut pending = list_pending(&stream.sql, &stream.config.stream).await?;
     pending.retain(|one| !options.check || list_decided(options).all(|gid| *gid != one.gid));
+    let advice = if has_target {
+        "had not ended at the target. It may be the mistake, so look at it with `walbraid tail`"
+    } else {
+        "its outcome is unknown. Ask its transaction manager"
+    };
     let describe = |one: PendingTransaction| {
         let (time, word) = (rfc3339(one.prepared_at), shell_word(&one.gid));
         let text = format!(
-            "transaction {:?} was prepared at {time}, and its outcome is unknown. Ask its \
-             transaction manager, and add --commit-prepared={word} or --rollback-prepared={word}",
+            "transaction {:?} was prepared at {time}, and {advice}, and add \
+             --commit-prepared={word} or --rollback-prepared={word}",
             one.gid
         );
         CutoverObstacle::new(ObstacleKind::Prepared, one.gid, text)

@@ -1,7 +1,8 @@
 //! Sets the sequences beyond every value that the lost publisher may have given out.
 //!
-//! A sequence continues after its own value and its rows, plus a margin. The margin covers the time
-//! since the last poll, and the lost transactions, whose ids other systems may have seen.
+//! A sequence continues after its own value and its rows, plus a margin for the lost
+//! transactions, whose ids other systems may have seen. If no column shows its values, each change
+//! since the last poll counts as one value.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -31,27 +32,52 @@ const MARGINS_LEFT: i128 = 100;
 const UNKNOWN_VALUE: &str = "has no known value: no column shows it, and \"sequences.mode\" is not \
     \"replicate\". Set it with setval() beyond every value that was used.";
 
-/// How fast the sequences moved on the publisher, in values per second.
-#[derive(Default)]
-pub(super) struct SequenceMargins(BTreeMap<SequenceName, f64>);
+const UNPOLLED: &str = "may be behind the rows: no column shows its value, and that may have moved \
+    since the last poll. Set it with setval() beyond every value that was used.";
+
+/// What the topic shows of the sequences' movement.
+pub(super) struct SequenceMargins {
+    /// Values per second.
+    rates: BTreeMap<SequenceName, f64>,
+    /// The applied changes since the last poll, if they could be counted.
+    unpolled_changes: Option<u64>,
+}
 
 impl SequenceMargins {
+    /// The margins of a promotion that has nothing to add to the polled values.
+    pub(super) fn of_rehearsal() -> Self {
+        Self {
+            rates: BTreeMap::new(),
+            unpolled_changes: Some(0),
+        }
+    }
+
     /// Reads the last polls from the topic. Without them, every margin is the smallest.
     pub(super) async fn measure(
         stream: &SubscriberStream,
         reads_topic: bool,
         operator: &dyn Operator,
-    ) -> Self {
+    ) -> Result<Self, Stop> {
+        let mut margins = Self {
+            rates: BTreeMap::new(),
+            unpolled_changes: None,
+        };
         if !reads_topic || !stream.config.consumer_options.replicates_sequences {
-            return Self::default();
+            return Ok(margins);
         }
-        let survey = stream.survey_topic(1);
-        let rates = tokio::time::timeout(2 * PATIENCE, survey.measure_sequence_rates()).await;
-        Self(rates.ok().and_then(Result::ok).unwrap_or_else(|| {
+        let lanes = stream.read_positions().await?;
+        let (survey, newest) = (stream.survey_topic(lanes.count()), lanes.find_newest());
+        let end_lsn = newest.map(|lane| lane.applied_lsn).unwrap_or_default();
+        let read = async {
+            margins.rates = survey.measure_sequence_rates().await.ok()?;
+            margins.unpolled_changes = Some(survey.count_unpolled_changes(end_lsn).await.ok()?);
+            Some(())
+        };
+        if tokio::time::timeout(4 * PATIENCE, read).await != Ok(Some(())) {
             operator
-                .report("warning   the rates of the sequences could not be read from the topic");
-            BTreeMap::new()
-        }))
+                .report("warning   the polls of the sequences could not be read from the topic");
+        }
+        Ok(margins)
     }
 
     /// The wanted margin, in steps of `increment`.
@@ -61,7 +87,7 @@ impl SequenceMargins {
                 && (polled.name == sequence.name
                     || polled.owner.is_some() && polled.owner == sequence.owner)
         };
-        let rates = self.0.iter().filter(|(polled, _)| is_same(polled));
+        let rates = self.rates.iter().filter(|(polled, _)| is_same(polled));
         let rate = rates.map(|(_, rate)| *rate).fold(0.0, f64::max);
         let steps = (rate * MARGIN_SECONDS / increment.unsigned_abs() as f64).ceil();
         MARGIN_STEPS.max(steps as i128)
@@ -153,7 +179,19 @@ async fn advance_sequence(
     let last = i128::from(uses.find_last_row(sql, oid, own).await?);
     let (own, increment) = (i128::from(own), i128::from(state.increment));
     // Whole steps keep the remainder of an interleaved sequence.
-    let last = last - (last - own) % increment;
+    let mut last = last - (last - own) % increment;
+    let mut unpolled_steps = 0;
+    if !uses.feeds_column(oid) {
+        let Some(changes) = margins.unpolled_changes else {
+            return Ok(refuse(UNPOLLED));
+        };
+        let beyond = last.saturating_add(i128::from(changes).saturating_mul(increment));
+        if is_allowed(beyond).await? {
+            (last, unpolled_steps) = (beyond, changes.into());
+        } else if !state.cycles {
+            return Ok(refuse(UNPOLLED));
+        }
+    }
     let mut steps = margins
         .count_steps(sequence, state.increment)
         .min(u64::MAX.into());
@@ -169,6 +207,6 @@ async fn advance_sequence(
     };
     Ok(SequenceOutcome {
         problem: writer.follow(sequence, source).await?,
-        margin_steps: steps,
+        margin_steps: steps + unpolled_steps,
     })
 }

@@ -1,5 +1,7 @@
 //! The target of `--until`, and `walbraid consume --until`.
 
+use std::time::SystemTime;
+
 use tokio_util::sync::CancellationToken;
 use walbraid_consumer::pipeline::sole::SoleConsumer;
 use walbraid_producer::inspect;
@@ -46,11 +48,10 @@ pub async fn consume_until(
     let copies = CopyProgress::read(&stream.sql, &config.stream).await?;
     let unfinished = Vec::from_iter(copies.unfinished().iter().map(|one| &one.table));
     if !unfinished.is_empty() {
-        tracing::warn!(
-            event = "tables_not_at_target",
-            "tables are not at the target, because their copies are unfinished: {}",
-            list(&unfinished)
-        );
+        let message = format!("these tables are not at the target: {}", list(&unfinished));
+        return Err(Stop::new(StopKind::PipelineStopped, message)
+            .detail("Their copies are unfinished, or from after the target.")
+            .hint("Restore these tables from a backup, not from this subscriber."));
     }
     let positions = stream.read_positions().await?;
     let lsn = positions.find_newest().map(|lane| lane.applied_lsn);
@@ -61,6 +62,24 @@ pub async fn consume_until(
         "applied every transaction before the target"
     );
     Ok(())
+}
+
+/// Fails if the target has not happened yet. A fence for it would only end replication.
+pub(super) async fn refuse_future(config: &Config, limit: ApplyLimit) -> Result<(), Stop> {
+    let read_position = async || {
+        let publisher = session::primary(config, APPLICATION).await.ok()?;
+        inspect::wal_position(&publisher).await.ok()
+    };
+    let position = tokio::time::timeout(PATIENCE, read_position()).await;
+    let (end, now) = position.ok().flatten().unzip();
+    let now = now.unwrap_or_else(SystemTime::now);
+    if limit.time_us <= Some(count_micros(now))
+        && limit.lsn.zip(end).is_none_or(|(lsn, end)| lsn <= end)
+    {
+        return Ok(());
+    }
+    let stop = Stop::new(StopKind::Usage, "the target is in the future");
+    Err(stop.hint("Check its date and time zone, or take its LSN from \"walbraid tail\"."))
 }
 
 /// Fails if the subscriber has applied a transaction that the target excludes.

@@ -9,7 +9,7 @@ use walbraid_reader::log::release::ApplyLimit;
 use walbraid_schemas::Lsn;
 
 /// Options of `tail`.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Tail {
     /// Starts at the transaction with this commit or end LSN, or at the next one
     #[arg(long, value_name = "LSN")]
@@ -28,7 +28,7 @@ pub(crate) struct Tail {
         ignore_case = true
     )]
     pub(crate) operations: Vec<TailOperation>,
-    /// Prints only changes of this table; accepts * and ?, and may be repeated
+    /// Prints only changes of this table and its partitions; accepts * and ?, and may be repeated
     #[arg(long = "table", value_name = "[SCHEMA.]TABLE", value_parser = Pattern::of_tables)]
     pub(crate) tables: Vec<Pattern>,
     /// Waits for new transactions; without --lsn or --since, starts near the end of the topic

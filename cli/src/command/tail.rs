@@ -7,6 +7,7 @@ mod printer;
 use std::io::{self, ErrorKind, Write};
 
 use walbraid_admin::config::Config;
+use walbraid_admin::servers::partitions::find_descendants;
 use walbraid_admin::signals::Interrupts;
 use walbraid_admin::text::printable_lines;
 use walbraid_reader::log::transactions::survey::TopicSurvey;
@@ -31,6 +32,7 @@ pub(crate) async fn run(config: &Config, options: &Tail) -> Result<(), Stop> {
 }
 
 async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
+    let options = &add_partitions(config, options.clone()).await;
     let start = find_start(config, options).await?;
     let tail = TransactionReader::open(
         &config.consumer,
@@ -72,6 +74,20 @@ async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
         );
     }
     write(printer.abandon()).map(drop)
+}
+
+/// The topic names a partition's changes by the partition, and does not know its parent.
+async fn add_partitions(config: &Config, mut options: Tail) -> Tail {
+    if !options.tables.is_empty() {
+        match Box::pin(find_descendants(config, &options.tables)).await {
+            Some(found) => options.tables.extend(found),
+            None => tracing::info!(
+                event = "partitions_unknown",
+                "no database answers, so --table selects a partition only by its own name"
+            ),
+        }
+    }
+    options
 }
 
 async fn find_start(config: &Config, options: &Tail) -> Result<Start, Stop> {

@@ -115,6 +115,12 @@ impl DdlReport {
         self.is_found_drift() || self.is_unseen()
     }
 
+    /// Whether the command is a REFRESH MATERIALIZED VIEW.
+    #[doc(hidden)]
+    pub fn is_refresh(&self) -> bool {
+        self.command == REFRESH
+    }
+
     /// Whether a known command has left its object different.
     pub fn explains_difference(&self) -> bool {
         !self.is_drift() && self.command != UNKNOWN && self.command != REFRESH

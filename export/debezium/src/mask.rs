@@ -173,7 +173,19 @@ impl RowMasker {
         let mut columns = Vec::new();
         for (index, column) in table.columns.iter().enumerate() {
             let Some(kind) = masks.find_mask(schema, name, &column.name) else {
-                continue;
+                let mut ancestors = facts.ancestors.iter();
+                let is_masked = |one: &&(String, String)| {
+                    masks.find_mask(&one.0, &one.1, &column.name).is_some()
+                };
+                match ancestors.find(is_masked) {
+                    Some(parent)
+                        if settings.includes_column(schema, name, &column.name)
+                            || key.contains(&index) =>
+                    {
+                        return Err(refusal::refuse_partition(table, parent, "a mask"));
+                    }
+                    _ => continue,
+                }
             };
             let is_key = key.contains(&index);
             match (kind, &masks.salt) {

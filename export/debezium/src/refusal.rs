@@ -174,3 +174,16 @@ pub(crate) fn refuse_outbox_column(table: &Table, column: &str, key: &str) -> St
             "Set export.{key}, or correct export.outbox_tables."
         ))
 }
+
+pub(crate) fn refuse_partition(
+    table: &Table,
+    (schema, name): &(String, String),
+    setting: &str,
+) -> Stop {
+    refuse_table(StopKind::SubscriberShape, table)
+        .detail(format!(
+            "It is a partition of \"{schema}.{name}\" and published under its own name, and \
+             {setting} matches only the parent."
+        ))
+        .hint("Add a pattern that matches the names of all partitions, such as one that ends in *.")
+}

@@ -206,7 +206,8 @@ impl FieldEncoder {
             Some(MaskKind::Truncated(limit)) => schema.with_parameter("truncateLength", limit),
             Some(_) => schema.with_parameter("masked", true),
         };
-        let can_have_default = !is_text && !matches!(schema.base, ConnectType::Struct(_));
+        let can_have_default =
+            !is_text && mask.is_none() && !matches!(schema.base, ConnectType::Struct(_));
         let default = facts.filter(|_| can_have_default).and_then(find_default);
         let encode_default = |syntax| encode_constant(&field_type, default.as_deref()?, syntax);
         schema.is_optional |= !is_required;

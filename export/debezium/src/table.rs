@@ -67,6 +67,14 @@ impl TableEncoder {
         if topic.len() > TOPIC_NAME_MAX_BYTES {
             return Err(refusal::refuse_topic_name(table, TOPIC_NAME_MAX_BYTES));
         }
+        let mut ancestors = facts.ancestors.iter();
+        if let Some(parent) = ancestors.find(|one| settings.outbox.includes_table(&one.0, &one.1)) {
+            return Err(refusal::refuse_partition(
+                table,
+                parent,
+                "export.outbox_tables",
+            ));
+        }
         let namespace = schema_namespace(settings, &topic);
         let name_struct = |fields: ConnectType, name| ConnectSchema {
             name: Some(format!("{namespace}.{name}")),

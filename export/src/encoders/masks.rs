@@ -61,7 +61,19 @@ pub(super) fn follow_masks(
         }
     }
     let before = state.tables().get(&name).map(|one| &one.masked_columns);
-    if !masked.is_empty() && before != Some(&masked) {
+    // A table that had this name may still exist under another.
+    let exists = |oid: u32| {
+        state
+            .inventory()
+            .is_none_or(|one| oid > one.last_oid || one.find_member(oid).is_some())
+    };
+    let has_masks = !masked.is_empty();
+    let others = before
+        .into_iter()
+        .flatten()
+        .filter(|(oid, ..)| *oid != facts.oid && exists(*oid));
+    masked.extend(others.cloned());
+    if has_masks && before != Some(&masked) {
         state.change_table(&name).masked_columns = masked;
     }
     Ok(())

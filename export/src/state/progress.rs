@@ -16,7 +16,7 @@ pub(crate) struct ExportProgress {
     pub(crate) position: String,
     /// The export consists of the transactions that end above this LSN.
     pub(crate) start_lsn: Lsn,
-    /// Outbox records and messages start at this earlier LSN, because no copy includes them.
+    /// Outbox records and messages start at this LSN instead, because no copy includes them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) outbox_lsn: Option<Lsn>,
     /// Every transaction that ends up to this LSN has been exported.

@@ -42,6 +42,10 @@ pub struct TableFacts {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ambiguous_key: Vec<String>,
+    /// The schema and name of each table of which it is a partition, directly or not.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<(String, String)>,
     /// All columns, published or not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<ColumnFacts>,

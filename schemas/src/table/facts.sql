@@ -85,6 +85,11 @@ SELECT wanted.oid, json_strip_nulls(json_build_object(
     CASE WHEN best.indisprimary THEN 'primary_key' ELSE 'unique_key' END, best.names,
     'is_null_unique', nullif(best.is_null_unique, false),
     'ambiguous_key', CASE WHEN first.is_ambiguous THEN first.names END,
+    'ancestors', (
+        SELECT json_agg(ARRAY[n.nspname, c.relname] ORDER BY c.oid)
+        FROM pg_partition_ancestors(wanted.oid) a
+        JOIN pg_class c ON c.oid = a.relid AND c.oid <> wanted.oid
+        JOIN pg_namespace n ON n.oid = c.relnamespace),
     'columns', described.facts
 ))::text
 FROM unnest($1::oid[]) AS wanted (oid)

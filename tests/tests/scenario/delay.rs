@@ -227,6 +227,26 @@ mod long {
         assert_eq!(subscriber.value("TABLE t").await, "1");
     }
 
+    #[tokio::test]
+    async fn a_table_whose_copy_is_unfinished_is_not_at_the_target() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        let mut pipeline = bed
+            .set_up(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        let target = publisher.value("SELECT clock_timestamp()").await;
+        publisher.run("DELETE FROM t").await;
+        pipeline.start_producer();
+        stop_when_read(&bed, &mut pipeline).await;
+        let refusal = pipeline
+            .run(&["consume", "--until", &target])
+            .await
+            .stops(4);
+        assert!(refusal.contains("not at the target: public.t"), "{refusal}");
+    }
+
     async fn stop_when_read(bed: &Bed, pipeline: &mut Pipeline) {
         await_topic(bed).await;
         pipeline.terminate().await;

@@ -385,4 +385,77 @@ mod long {
                 .await
         );
     }
+
+    #[tokio::test]
+    async fn computed_defaults_and_views_behind_functions_are_current_after_a_promotion() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        publisher
+            .run(
+                "CREATE SEQUENCE s;
+                 CREATE TABLE t (id text PRIMARY KEY DEFAULT 'A' || nextval('s'));
+                 CREATE FUNCTION f() RETURNS int8 LANGUAGE plpgsql
+                     AS 'BEGIN RETURN (SELECT * FROM public.late); END';
+                 CREATE MATERIALIZED VIEW early AS SELECT f() WITH NO DATA;
+                 CREATE MATERIALIZED VIEW late AS SELECT (SELECT count(*) FROM t) WITH NO DATA",
+            )
+            .await;
+        let mut pipeline = start(&bed, &replicate_everything(&bed)).await;
+        subscriber.run("REFRESH MATERIALIZED VIEW late").await;
+        pipeline.consumer.take().unwrap().terminate().await;
+        // No poll can come between the rows and the target.
+        stop_producer(&bed, &mut pipeline).await;
+        publisher.run("REFRESH MATERIALIZED VIEW late").await;
+        publisher
+            .run("INSERT INTO t SELECT FROM generate_series(1, 5000)")
+            .await;
+        let target = publisher.value("SELECT clock_timestamp()").await;
+        publisher.run("DELETE FROM t; SELECT setval('s', 1)").await;
+        pipeline.start_producer();
+        stop_producer(&bed, &mut pipeline).await;
+        promote(&bed, &pipeline, &["--until", &target], 0).await;
+        assert_eq!(subscriber.value("TABLE early").await, "5000");
+        subscriber.run("INSERT INTO t DEFAULT VALUES").await;
+        let check = pipeline.run(&["check"]).await;
+        assert!(
+            check.stdout.contains("has been promoted"),
+            "{}",
+            check.stdout
+        );
+    }
+
+    #[tokio::test]
+    async fn a_mistake_in_a_partition_is_found_and_an_interrupted_promotion_keeps_its_target() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        bed.both(
+            "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id);
+             CREATE TABLE p PARTITION OF t DEFAULT",
+        )
+        .await;
+        let mut pipeline = bed.set_up(&bed.config()).await;
+        pipeline.start_producer();
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        publisher.run("DELETE FROM t").await;
+        stop_producer(&bed, &mut pipeline).await;
+        let found = pipeline
+            .run(&["tail", "--table=t", "--operation=delete", "--json"])
+            .await;
+        let mistake: Value = serde_json::from_str(&found.expect(0).stdout).unwrap();
+        for future in ["2999-01-01T00:00:00Z", "FFFF/0"] {
+            let refusal = pipeline.run(&["promote", "--until", future]).await.stops(2);
+            assert!(refusal.contains("future"), "{refusal}");
+        }
+
+        subscriber.run("BEGIN; LOCK t").await;
+        let lsn = mistake["commit_lsn"].as_str().unwrap();
+        let interrupted = Process::start(&pipeline.config, &["promote", "--until", lsn]);
+        let waits = "SELECT count(*) > 0 FROM pg_locks WHERE NOT granted
+                     AND relation IN ('p'::regclass, 't'::regclass)";
+        await_value(&subscriber, waits, "t").await;
+        interrupted.kill().await;
+        subscriber.run("COMMIT").await;
+        promote(&bed, &pipeline, &[], 0).await;
+        assert_eq!(subscriber.value("TABLE t").await, "1");
+    }
 }

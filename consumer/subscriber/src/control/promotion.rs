@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
+use walbraid_reader::log::release::ApplyLimit;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::control::reason::Reason;
@@ -105,7 +106,9 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SealedPromotio
     if !has_table(client).await? {
         return Ok(None);
     }
-    let select = format!("SELECT * FROM walbraid.promotions WHERE lane_id = {LEADER}");
+    let select = format!(
+        "SELECT * FROM walbraid.promotions WHERE lane_id = {LEADER} AND complete_lsn IS NOT NULL"
+    );
     let Some(row) = client.query_opt(&select, &[&stream]).await? else {
         return Ok(None);
     };
@@ -122,16 +125,48 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SealedPromotio
     }))
 }
 
+/// Stores the target, if one is given, and returns the stored one. It must precede [`seal`].
+pub async fn keep_target(
+    client: &Client,
+    stream: &str,
+    target: Option<ApplyLimit>,
+) -> Result<Option<ApplyLimit>, Failure> {
+    let upsert = format!(
+        "INSERT INTO walbraid.promotions AS p (lane_id, target_lsn, target_time_us)
+         VALUES ({LEADER}, $2, $3) ON CONFLICT (lane_id) DO UPDATE
+         SET target_lsn = CASE WHEN $4 THEN $2 ELSE p.target_lsn END,
+             target_time_us = CASE WHEN $4 THEN $3 ELSE p.target_time_us END
+         RETURNING target_lsn, target_time_us"
+    );
+    let ApplyLimit { lsn, time_us } = target.unwrap_or_default();
+    let (lsn, is_given) = (lsn.map(|lsn| PgLsn::from(lsn.0)), target.is_some());
+    let row = client
+        .query_one(&upsert, &[&stream, &lsn, &time_us, &is_given])
+        .await?;
+    let stored = ApplyLimit {
+        lsn: row
+            .try_get::<_, Option<PgLsn>>(0)?
+            .map(|lsn| Lsn(lsn.into())),
+        time_us: row.try_get(1)?,
+    };
+    Ok((stored != ApplyLimit::default()).then_some(stored))
+}
+
 /// Stores the record. This and [`finish`] make all earlier work durable, if the session's commits
 /// are synchronous.
 pub async fn seal(client: &Client, stream: &str, history: &AppliedHistory) -> Result<(), Failure> {
-    let insert = format!("INSERT INTO walbraid.promotions VALUES ({LEADER}, $2, $3, $4, $5, $6)");
+    let update = format!(
+        "UPDATE walbraid.promotions
+         SET (complete_lsn, complete_time, reached_lsn, transactions_beyond, is_short_of_target)
+             = ($2, $3, $4, $5, $6)
+         WHERE lane_id = {LEADER}"
+    );
     let lsns = [history.complete_lsn, history.reached_lsn].map(|lsn| PgLsn::from(lsn.0));
     let (time, beyond) = (history.complete_time, history.transactions_beyond);
     let is_short = history.is_short_of_target;
     client
         .execute(
-            &insert,
+            &update,
             &[&stream, &lsns[0], &time, &lsns[1], &beyond, &is_short],
         )
         .await?;

@@ -6,12 +6,12 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 
 use super::RecordPart;
-use crate::EventSettings;
 use crate::names::field_name;
 use crate::parse::json::{JsonKind, JsonNode};
 use crate::schema::{ConnectSchema, ConnectType, RecordFrame};
 use crate::writer::ValuePresence::Optional;
 use crate::writer::ValueWriter;
+use crate::{EventFormat, EventSettings};
 
 /// The most values that a record may have, including the nulls that fill its structs.
 const VALUES_MAX: usize = 1_000_000;
@@ -47,13 +47,15 @@ pub(super) fn expand_json(
 ) -> Option<RecordPart> {
     let mut inferred = InferredType::Unknown;
     inferred.widen(node, settings)?;
-    let schema = inferred.build_schema(&field_name(settings, name))?;
+    let mut schema = inferred.build_schema(&field_name(settings, name))?;
+    // In Avro, a struct at the top is a record, and not a union.
+    schema.is_optional =
+        settings.format != EventFormat::Avro || !matches!(inferred, InferredType::Struct(_));
     let mut budget = VALUES_MAX;
     let frame = RecordFrame::new(&schema, settings.into());
     let write = |writer: &mut ValueWriter<'_>| {
-        inferred
-            .write_node(Some(node), writer, &mut budget)
-            .ok_or(())
+        let writer = writer.mark_present(schema.presence());
+        inferred.write_value(node, writer, &mut budget).ok_or(())
     };
     RecordPart::encode(&frame, write).ok()
 }
@@ -154,7 +156,15 @@ impl<'a> InferredType<'a> {
             writer.write_null(Optional);
             return Some(());
         };
-        writer.mark_present(Optional);
+        self.write_value(node, writer.mark_present(Optional), budget)
+    }
+
+    fn write_value(
+        &self,
+        node: &JsonNode<'_>,
+        writer: &mut ValueWriter<'_>,
+        budget: &mut usize,
+    ) -> Option<()> {
         match (self, &node.kind) {
             (Self::Bool, JsonKind::Bool(value)) => writer.write_bool(*value),
             (Self::Int32 | Self::Int64, _) => writer.write_int(node.text.parse().ok()?),

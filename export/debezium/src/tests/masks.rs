@@ -85,3 +85,20 @@ fn masks_and_units_that_would_merge_keys_or_miss_a_column_are_refused() {
         });
     assert_refused(rounded.convert("2024-01-01 00:00:00.0001"), "text_columns");
 }
+
+#[test]
+fn a_partition_does_not_escape_the_settings_of_its_parent() {
+    let mut partition =
+        TableCase::of_type("text", -1).with_fact("default", json!("'secret'::text"));
+    partition.facts["ancestors"] = json!([["public", "parent"]]);
+    let outbox = partition
+        .clone()
+        .with_settings(|s| s.outbox.tables = parse_patterns(&["parent"]));
+    assert_refused(outbox.build(), "export.outbox_tables");
+    let partition = masked(partition, "public.parent.v", MaskKind::Hash);
+    assert_refused(partition.build(), "a mask");
+    let encoder = masked(partition, "public.t.v", MaskKind::Hash)
+        .build()
+        .unwrap();
+    assert!(!encoder.value_schema().unwrap().contains("secret"));
+}

@@ -9,7 +9,7 @@ CREATE TABLE tenant_a (id int4 PRIMARY KEY, note text);
 CREATE TABLE tenant_b (LIKE tenant_a INCLUDING ALL);
 CREATE TABLE people (
     id int4 PRIMARY KEY, name text, short varchar(3), email text, phone varchar(12), card char(6),
-    pin text NOT NULL DEFAULT 'x', photo bytea
+    pin text NOT NULL, photo bytea
 );
 ALTER TABLE people REPLICA IDENTITY FULL;
 INSERT INTO people VALUES (1, 'Old Name', 'ab', 'old@example.org', '555', '1234', '1', '\x010203040506');

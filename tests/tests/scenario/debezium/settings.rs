@@ -25,12 +25,16 @@ mod long {
         more: [Settings<'_>; 2],
     ) {
         let [times, intervals, binary] = modes.map(|mode| format!("{mode:?}"));
-        let our_columns = Vec::from_iter(omitted.iter().map(|name| format!("*.*.{name}")));
-        let our_columns = format!(
-            "{:?}",
-            [our_columns, vec!["*.*.c_byteas".to_owned()]].concat()
+        let mut columns = Vec::from_iter(omitted.iter().map(|name| format!("*.*.{name}")));
+        // Debezium has no placeholder for these, and writes null.
+        columns.push("*.toasted.c_byteas".to_owned());
+        columns.extend(
+            modes[2]
+                .starts_with("base64")
+                .then(|| "*.toasted.c_bytea".to_owned()),
         );
-        let their_columns = format!(r".*\.(c_byteas|{})", omitted.join("|"));
+        let our_columns = format!("{columns:?}");
+        let their_columns = columns.join(",").replace('.', r"\.").replace('*', ".*");
         let ours = [
             ("times", &*times),
             ("intervals", &intervals),

@@ -76,7 +76,8 @@ mod long {
                 emit(route, &key, number)
             } else {
                 format!(
-                    "INSERT INTO outbox VALUES ({number}, '{route}', '{key}', '{number}'); DELETE FROM outbox"
+                    "INSERT INTO outbox VALUES ({number}, '{route}', '{key}', '{number}');
+                     DELETE FROM outbox"
                 )
             };
             let work = format!(

@@ -8,7 +8,8 @@ use walbraid_tests::config::Config;
 use super::{alone, read_marks, start, wait};
 use crate::debezium::topics::EventReader;
 
-pub(super) const OUTBOX: &str = "CREATE TABLE outbox (id int8 PRIMARY KEY, aggregatetype text, aggregateid text, payload jsonb)";
+pub(super) const OUTBOX: &str = "
+CREATE TABLE outbox (id int8 PRIMARY KEY, aggregatetype text, aggregateid text, payload jsonb)";
 
 /// Routes the table and the messages with prefix `app` to topics `<bed>.outbox.*`.
 pub(super) fn with_outbox(mut config: Config, bed: &Bed) -> Config {
@@ -27,7 +28,9 @@ pub(super) fn with_outbox(mut config: Config, bed: &Bed) -> Config {
 }
 
 pub(super) fn emit(route: &str, key: &str, number: u64) -> String {
-    let content = serde_json::json!({"id": number, "aggregatetype": route, "aggregateid": key, "payload": number});
+    let content = serde_json::json!({
+        "id": number, "aggregatetype": route, "aggregateid": key, "payload": number,
+    });
     format!("SELECT pg_logical_emit_message(true, 'app', '{content}')")
 }
 
@@ -105,7 +108,7 @@ mod long {
     use walbraid_tests::process::run;
 
     use super::*;
-    use crate::export::{TABLE, events, with_subscriber};
+    use crate::export::{TABLE, events, start_marking, with_subscriber};
 
     #[tokio::test]
     async fn a_routing_value_cannot_name_an_illegal_or_own_topic_or_too_many() {
@@ -170,6 +173,50 @@ mod long {
         );
         assert_eq!(events(&bed, "t").await, ["r 1 a"]);
         pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_reset_neither_skips_nor_repeats_events() {
+        for snapshot in ["initial", "never"] {
+            let bed = Bed::new().await;
+            let publisher = bed.publisher().await;
+            publisher.run(OUTBOX).await;
+            let mut config = with_outbox(alone(&bed), &bed);
+            let mut pipeline = bed
+                .set_up(config.text("export", "snapshot", snapshot))
+                .await;
+            pipeline.start_producer();
+            for number in [1, 2] {
+                publisher.run(&insert("'a'", number)).await;
+                crate::promotion::await_topic(&bed).await;
+                if number == 2 {
+                    pipeline.run(&["export", "--reset"]).await.expect(0);
+                }
+                let exporter = start_marking(&pipeline, "export");
+                wait(&pipeline).await;
+                exporter.terminate().await;
+            }
+            assert_eq!(read_outbox(&bed).await["a k"], [1, 2], "{snapshot}");
+            pipeline.terminate().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn partitions_that_the_pattern_misses_are_refused() {
+        let bed = Bed::new().await;
+        let create = "PARTITION BY HASH (id);
+            CREATE TABLE part PARTITION OF outbox FOR VALUES WITH (MODULUS 1, REMAINDER 0)";
+        bed.publisher()
+            .await
+            .run(&format!("{OUTBOX} {create}"))
+            .await;
+        let pipeline = bed.not_set_up(&with_outbox(alone(&bed), &bed));
+        let check = pipeline.run(&["check"]).await;
+        assert!(
+            check.code != 0 && check.stdout.contains("only the parent"),
+            "{}",
+            check.stdout
+        );
     }
 
     #[tokio::test]

@@ -79,7 +79,8 @@ mod long {
                 "public.t.w=3",
             ),
             (
-                "ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (2, 'secret')",
+                "ALTER TABLE t RENAME TO u; CREATE TABLE t (LIKE u INCLUDING ALL);
+                 INSERT INTO t VALUES (3, 'secret'); INSERT INTO u VALUES (2, 'secret')",
                 "public.u.w=3",
             ),
         ] {

@@ -1,6 +1,6 @@
 //! Answers questions about single lanes, without merging them or reading schemas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -140,6 +140,56 @@ impl<'a> TopicSurvey<'a> {
             }
         }
         Ok(count)
+    }
+
+    /// The changes in all lanes that end up to `end_lsn`, and may be later than the last poll of
+    /// the sequences before it.
+    pub async fn count_unpolled_changes(&self, end_lsn: Lsn) -> Result<u64, Failure> {
+        let (start_lsn, mut count) = (self.find_earlier_poll(end_lsn).await?, 0);
+        for number in 0..self.lane_count {
+            let mut lane = self.open_lane(number).await?;
+            let offset = lane.search_lsn(self.incarnation, start_lsn).await?;
+            lane.seek(offset, false)?;
+            while let Some(record) = lane.read().await? {
+                let envelope = &record.envelope;
+                match &envelope.body {
+                    _ if envelope.incarnation != self.incarnation => {}
+                    _ if envelope.end_lsn > end_lsn => break,
+                    Body::Part(part) if part.commit_lsn >= end_lsn => break,
+                    Body::Part(part) if part.commit_lsn >= start_lsn => {
+                        count += part.changes.len() as u64;
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// The position of the last poll but one below `lsn`. The last one may have been read before
+    /// the transaction that precedes it in the topic.
+    async fn find_earlier_poll(&self, lsn: Lsn) -> Result<Lsn, Failure> {
+        let mut lane = self.open_lane(0).await?;
+        let (mut end, mut window) = (
+            lane.search_lsn(self.incarnation, lsn).await?,
+            RATE_WINDOWS[0],
+        );
+        let mut polls = BTreeSet::new();
+        while polls.len() < 2 && end > lane.offsets.start {
+            let from = lane.offsets.start.max(end - window);
+            lane.seek(from, false)?;
+            while let Some(record) = lane.read().await?
+                && record.offset < end
+            {
+                if record.envelope.incarnation == self.incarnation
+                    && !record.sequence_headers.is_empty()
+                {
+                    polls.insert(record.envelope.end_lsn);
+                }
+            }
+            (end, window) = (from, window.saturating_mul(4));
+        }
+        Ok(polls.into_iter().nth_back(1).unwrap_or_default())
     }
 
     /// The highest rate, in values per second, of each sequence that the last polls show moving.
