@@ -8,6 +8,7 @@
 mod arrival;
 mod changes;
 mod comparison;
+mod former_names;
 mod hold;
 mod renames;
 mod repair;
@@ -22,6 +23,8 @@ use walbraid_schemas::pattern::Pattern;
 pub(crate) use self::arrival::{InventoryQueue, has_followed};
 pub(crate) use self::changes::{find_known_key, follow_row, follow_schema_change, follow_truncate};
 use self::comparison::{compare_columns, compare_members};
+pub(crate) use self::former_names::check_former_name;
+use self::former_names::note_former_names;
 use self::hold::mark_after_events;
 pub(crate) use self::hold::{hold_tables, release_tables};
 use self::renames::compare_unlisted_sources;
@@ -36,6 +39,7 @@ pub const MARK_HINT: &str = "Empty the table in the systems that read its topic,
     TABLE\".";
 
 const LATE_ROWS: &str = "it has no key, and its existing rows follow some of its changes";
+const LEFT_ROWS: &str = "it has gone, and a shared topic still has its rows";
 const REPLACED: &str = "it was replaced by another table";
 
 /// Whether this is a work table of a maintenance tool, and not included by its exact name. Such a
@@ -72,6 +76,9 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
     let members = old.as_ref().map(|old| compare_members(state, old, &new));
     let (mut members, lsn) = (members.unwrap_or_default(), Lsn(new.taken.1));
     compare_unlisted_sources(state, &new, &mut members);
+    if let Some(old) = &old {
+        note_former_names(state, config, old, &new);
+    }
     let mut repair = TableRepair { state, config, lsn };
     if let Some(old) = old.as_ref().filter(|old| old.taken < new.taken) {
         compare_columns(&mut repair, old, &new);
@@ -92,7 +99,12 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
             divergences.clear();
             let entry = repair.state.change_table(table);
             entry.listing = TableListing::Listed;
-            if may_have_rows && config.exports_existing_rows && !config.is_outbox(table) {
+            let is_outbox = entry
+                .former_name
+                .iter()
+                .chain([table])
+                .any(|one| config.is_outbox(one));
+            if may_have_rows && config.exports_existing_rows && !is_outbox {
                 entry.copy = Some(CopyState::request(!entry.has_events || old.is_none()));
                 if entry.has_events
                     && entry.find_key() == Some(&[])
@@ -110,6 +122,25 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
             repair.repair_table(table, divergence);
         }
     }
+    retire_tables(state, config, &targets);
+    drop((targets, before));
+    if new.is_streaming
+        && !config.events.message_prefixes.is_empty()
+        && old.is_none_or(|old| old.taken < new.taken)
+    {
+        tracing::warn!(
+            event = "export_messages_unsafe",
+            hint = "Restart the producer with \"export.message_prefixes\".",
+            "the producer streams transactions, so a message can appear after its ROLLBACK TO"
+        );
+    }
+    state.set_inventory(new);
+    settle_renames(state);
+    settle_unlisted(state, config);
+}
+
+/// Notes which listed tables are not among `targets` any more.
+fn retire_tables(state: &mut ExportState, config: &ExportConfig, targets: &BTreeSet<&TableName>) {
     let is_gone = |table: &&TableName| !targets.contains(*table);
     let listed = state
         .tables()
@@ -123,16 +154,25 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
         if !entry.has_events && entry.hold.is_none() {
             state.remove_table(&table);
         } else if entry.has_events && is_in_shared_topic(config, &table) {
-            mark_table(
-                state,
-                &table,
-                "it has gone, and a shared topic still has its rows",
-            );
+            mark_table(state, &table, LEFT_ROWS);
         }
     }
-    drop((targets, before));
-    state.set_inventory(new);
-    settle_renames(state);
+}
+
+/// Marks the tables that wrote to a shared topic, and were gone before an inventory listed them.
+/// Returns whether one still needs a later inventory.
+pub(crate) fn settle_unlisted(state: &mut ExportState, config: &ExportConfig) -> bool {
+    let taken_lsn = Lsn(state.inventory().map_or(0, |one| one.taken.1));
+    let unlisted = state.tables().iter().filter(|(table, one)| {
+        one.listing == TableListing::Unlisted && one.has_events && is_in_shared_topic(config, table)
+    });
+    let unlisted = unlisted.filter_map(|(table, one)| Some((table.clone(), one.identity?.1)));
+    let (gone, open): (Vec<_>, Vec<_>) = unlisted.partition(|(_, lsn)| *lsn < taken_lsn);
+    for (table, _) in gone {
+        state.change_table(&table).listing = TableListing::Gone;
+        mark_table(state, &table, LEFT_ROWS);
+    }
+    !open.is_empty()
 }
 
 /// Whether a route gives the table a topic that other tables can have too.

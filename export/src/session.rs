@@ -13,7 +13,7 @@ use walbraid_schemas::inventory::Inventory;
 use crate::context::SessionContext;
 use crate::copies::CopyExporter;
 use crate::links::{LinkExporter, LinkStep, NO_LIMIT, choose_pause};
-use crate::listing::{InventoryQueue, follow_inventory, settle_renames};
+use crate::listing::{InventoryQueue, follow_inventory, settle_renames, settle_unlisted};
 use crate::replay::{TURN_TIME, TableReplay};
 use crate::state::{ExportRequest, follow_requests};
 use crate::state_topic::StateReader;
@@ -152,7 +152,7 @@ impl<'a> ExportSession<'a> {
         follow_requests(state);
         if self.renames_settled_at.elapsed() >= INVENTORY_INTERVAL {
             self.renames_settled_at = Instant::now();
-            if settle_renames(state) {
+            if settle_renames(state) | settle_unlisted(state, &self.context.config) {
                 self.replay.copies.request_inventory().await?;
             }
         }

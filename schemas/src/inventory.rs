@@ -100,6 +100,10 @@ pub struct Inventory {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub database: String,
+    /// Whether the producer streams transactions, so that a message can survive its savepoint.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_streaming: bool,
 }
 
 impl Inventory {

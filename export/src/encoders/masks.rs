@@ -5,6 +5,7 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 
 use crate::config::ExportConfig;
+use crate::listing::check_former_name;
 use crate::state::ExportState;
 
 /// Fails if a column is unmasked although its earlier name still has a mask. Otherwise it records
@@ -16,7 +17,7 @@ pub(super) fn follow_masks(
 ) -> Result<(), Stop> {
     let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
     if events.masks.columns.is_empty() {
-        return Ok(());
+        return check_former_name(state, config, (facts.oid, table));
     }
     let is_masked = |table: &TableName, column: &str| {
         events
@@ -60,6 +61,7 @@ pub(super) fn follow_masks(
                 .hint("Add a mask for the new name, or remove the one for the earlier name."));
         }
     }
+    check_former_name(state, config, (facts.oid, table))?;
     let before = state.tables().get(&name).map(|one| &one.masked_columns);
     // A table that had this name may still exist under another.
     let exists = |oid: u32| {

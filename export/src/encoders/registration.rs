@@ -102,6 +102,9 @@ impl TableRegistration<'_> {
             .loss
             .or(has_other_columns.then_some(KeyLoss::Columns));
         let reason = loss.map(|loss| match loss {
+            KeyLoss::Columns if before.as_ref() == Some(&now) => {
+                "its keys got other fields".to_owned()
+            }
             KeyLoss::Columns => {
                 let (before, now) = (before.unwrap_or_default().join(", "), now.join(", "));
                 format!("its key changed from ({before}) to ({now})")

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
 
 use super::{CopyState, TableSchemas};
 
@@ -66,6 +67,9 @@ pub(crate) struct TableState {
     /// The table's OID, number and name of each column that its last events had masked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) masked_columns: Vec<(u32, i16, String)>,
+    /// The name under which its rows were published before, if that has masks or is an outbox.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) former_name: Option<TableName>,
 }
 
 impl TableState {

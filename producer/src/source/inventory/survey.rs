@@ -50,6 +50,7 @@ pub(super) async fn take(
         .query_one("select current_database()::text", &[])
         .await?
         .try_get(0)?;
+    inventory.is_streaming = settings.streaming != Some(crate::config::Streaming::Off);
     inventory.capture = catalog.capture;
     inventory.trails.clone_from(&catalog.trails);
     inventory.last_oid = catalog.tables.last_key_value().map_or(0, |(oid, _)| *oid);

@@ -1,10 +1,12 @@
 //! Shared topics and masked columns, while tables come, go and are renamed.
 
 mod long {
-    use walbraid_tests::bed::Bed;
+    use walbraid_tests::bed::{Bed, PUBLICATION};
     use walbraid_tests::log::event;
+    use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::debezium::topics::EventTopics;
+    use crate::export::outbox::{OUTBOX, with_outbox};
     use crate::export::{alone, read_marks, start, start_marking, wait};
 
     #[tokio::test]
@@ -48,6 +50,21 @@ mod long {
         }
         assert_eq!(Vec::from_iter(rows.into_values().flatten()), ["t_b", "t_c"]);
 
+        publisher
+            .run(&format!("{}; DROP TABLE t_d", create("t_d")))
+            .await;
+        let is_marked = async || {
+            read_marks(&pipeline)
+                .await
+                .contains_key("t_d")
+                .then_some(())
+        };
+        until(
+            "the table that never was listed is marked",
+            PATIENCE,
+            is_marked,
+        )
+        .await;
         publisher.run("DROP TABLE t_b").await;
         wait(&pipeline).await;
         assert!(read_marks(&pipeline).await["t_b"].contains("shared topic"));
@@ -73,6 +90,7 @@ mod long {
             .set_up(config.text("export", "mask_columns", patterns[0]))
             .await;
         pipeline.start_producer();
+        pipeline.producer().expect_in_log(event("table_replaced"));
         for (sql, pattern) in [
             (
                 "ALTER TABLE t RENAME v TO w; INSERT INTO t VALUES (1, 'secret')",
@@ -111,5 +129,35 @@ mod long {
         );
         exporter.terminate().await;
         pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_detached_partition_and_a_renamed_outbox_stop_the_export() {
+        for (sql, expected) in [
+            ("ALTER TABLE t DETACH PARTITION p", "without a mask"),
+            (
+                "ALTER TABLE outbox RENAME TO events; INSERT INTO events VALUES (1, 'a')",
+                "no longer matches",
+            ),
+        ] {
+            let bed = Bed::new().await;
+            let publisher = bed.publisher().await;
+            let create = format!(
+                "{OUTBOX}; CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY LIST (id);
+                 CREATE TABLE p PARTITION OF t DEFAULT; INSERT INTO t VALUES (1, 'secret');
+                 ALTER PUBLICATION {PUBLICATION} SET (publish_via_partition_root = true)"
+            );
+            publisher.run(&create).await;
+            let mut config = with_outbox(alone(&bed), &bed);
+            let mut pipeline = bed
+                .set_up(config.text("export", "mask_columns", "public.t.v=1"))
+                .await;
+            pipeline.start_producer();
+            let mut exporter = start_marking(&pipeline, "export");
+            wait(&pipeline).await;
+            publisher.run(sql).await;
+            assert!(exporter.stops(26).await.contains(expected), "{sql}");
+            pipeline.producer.take().unwrap().kill().await;
+        }
     }
 }

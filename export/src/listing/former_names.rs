@@ -1,0 +1,80 @@
+//! Keeps a table from leaving its masks or the outbox when it is renamed, or detached as a
+//! partition.
+
+use walbraid_schemas::inventory::{Inventory, Member, TableName};
+use walbraid_schemas::{Stop, StopKind, Table};
+
+use crate::config::ExportConfig;
+use crate::state::ExportState;
+
+/// The earlier name of a member's rows, if its settings must not be lost.
+fn find_guarded_name(
+    state: &ExportState,
+    config: &ExportConfig,
+    member: &Member,
+) -> Option<TableName> {
+    let (name, mut masks) = (member.target(), config.events.masks.columns.iter());
+    // A partition that leaves an outbox gets no further events.
+    let is_guarded = config.is_outbox(name) && member.root.is_none()
+        || masks.any(|mask| mask.columns.matches_table(&name.schema, &name.name));
+    let earlier = || state.tables().get(name)?.former_name.clone();
+    is_guarded.then(|| name.clone()).or_else(earlier)
+}
+
+/// Records the former names of the tables that `new` publishes under other names than `old`.
+pub(super) fn note_former_names(
+    state: &mut ExportState,
+    config: &ExportConfig,
+    old: &Inventory,
+    new: &Inventory,
+) {
+    for member in new
+        .members
+        .iter()
+        .filter(|one| config.includes(one.target()))
+    {
+        let before = old
+            .find_member(member.oid)
+            .filter(|one| one.target() != member.target());
+        if let Some(name) = before.and_then(|one| find_guarded_name(state, config, one)) {
+            state.change_table(member.target()).former_name = Some(name);
+        }
+    }
+}
+
+/// Fails if a setting that matches the table's former name does not match its present one.
+pub(crate) fn check_former_name(
+    state: &ExportState,
+    config: &ExportConfig,
+    (oid, table): (u32, &Table),
+) -> Result<(), Stop> {
+    let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
+    // Changes under a new name can precede the inventory that shows it.
+    let member = state.inventory().and_then(|one| one.find_member(oid));
+    let listed = member.filter(|one| *one.target() != name);
+    let former = listed.and_then(|one| find_guarded_name(state, config, one));
+    let Some(former) = former.or_else(|| state.tables().get(&name)?.former_name.clone()) else {
+        return Ok(());
+    };
+    let is_masked = |owner: &TableName, column: &str| {
+        events
+            .masks
+            .find_mask(&owner.schema, &owner.name, column)
+            .is_some()
+    };
+    let escapes = |column: &&str| {
+        is_masked(&former, column)
+            && !is_masked(&name, column)
+            && events.includes_column(&name.schema, &name.name, column)
+    };
+    let message = match table.columns.iter().map(|one| &*one.name).find(escapes) {
+        Some(column) => format!("cannot export column \"{column}\" of table {name} without a mask"),
+        None if config.is_outbox(&former) && !config.is_outbox(&name) => {
+            format!("cannot export table {name}, which \"export.outbox_tables\" no longer matches")
+        }
+        None => return Ok(()),
+    };
+    Err(Stop::new(StopKind::SubscriberShape, message)
+        .detail(format!("Its rows were published as table {former} before."))
+        .hint("Add a pattern for the new name, exclude the table, or remove the old pattern."))
+}
