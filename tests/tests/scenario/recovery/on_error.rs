@@ -363,6 +363,9 @@ mod long {
         for _ in 0..5 {
             pipeline.run(&["teardown", "--yes"]).await.stops(31);
         }
+        // The schema can go while the consumer records its next attempt.
+        let unrecorded = event("conflicts_not_recorded");
+        pipeline.consumer().expect_in_log(unrecorded);
         subscriber.run("DROP SCHEMA walbraid CASCADE").await;
         pipeline.consumer().expect(&[LANE]).stops(37).await;
     }
