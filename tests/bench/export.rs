@@ -133,9 +133,11 @@ async fn time_backlog(reader: &CommittedReader, before: i64, transactions: u64) 
 /// Both read the same WAL, one after the other. Round 0 warms up the JVMs and does not count.
 async fn compare_throughput(load: Load, rounds: u32, transactions: u64) -> bool {
     let bed = Bed::new().await;
-    small::prepare(&bed).await;
     let (publisher, peer) = (bed.publisher().await, format!("{}_debezium", bed.name));
-    publisher.run(outbox::TABLE).await;
+    match load {
+        Load::Tables => small::prepare(&bed).await,
+        Load::Outbox => publisher.run(outbox::TABLE).await,
+    }
     let config = set_up(&bed, "never", load).await;
     let worker = ConnectWorker::start_for_benchmark(&bed.stack.addresses).await;
     let mut connector = ConnectorConfig::source(&bed, &peer).with("snapshot.mode", "no_data");
