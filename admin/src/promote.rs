@@ -40,7 +40,7 @@ const APPLICATION: &str = "walbraid promote";
 /// The topic is read again if it has more than the last reading could order, or has grown since.
 const READINGS_MAX: usize = 3;
 
-/// What a promotion has found, also if it fails later.
+/// The findings of a promotion. They are kept if it fails later.
 #[derive(Default)]
 pub struct PromotionReport {
     pub obstacles: Vec<CutoverObstacle>,

@@ -65,7 +65,7 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
     passed
 }
 
-/// What the transactions of a throughput comparison do.
+/// The workload of a throughput comparison.
 #[derive(Clone, Copy, PartialEq)]
 enum Load {
     Tables,

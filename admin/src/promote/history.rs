@@ -57,7 +57,8 @@ impl LanePositions {
         self.0.iter().max_by_key(|lane| lane.applied_lsn)
     }
 
-    /// What the rows alone prove. In total order, no transaction commits before an earlier one.
+    /// The history according to the rows alone. In total order, the newest transaction implies all
+    /// earlier ones.
     fn summarize(&self, order: LaneOrder) -> AppliedHistory {
         let floor = self.find_floor();
         let newest = self.find_newest().map_or(floor, |lane| lane.applied_lsn);

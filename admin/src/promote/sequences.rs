@@ -35,7 +35,7 @@ const UNKNOWN_VALUE: &str = "has no known value: no column shows it, and \"seque
 const UNPOLLED: &str = "may be behind the rows: no column shows its value, and that may have moved \
     since the last poll. Set it with setval() beyond every value that was used.";
 
-/// What the topic shows of the sequences' movement.
+/// The measurements from the topic that determine the sequences' margins.
 pub(super) struct SequenceMargins {
     /// Values per second.
     rates: BTreeMap<SequenceName, f64>,
@@ -94,7 +94,7 @@ impl SequenceMargins {
     }
 }
 
-/// What happened to one sequence.
+/// The result of advancing one sequence.
 #[derive(Default)]
 struct SequenceOutcome {
     problem: Option<String>,

@@ -1,4 +1,4 @@
-//! What the commands say about a subscriber with `consumer.delay`.
+//! The messages of the commands about a subscriber with `consumer.delay`.
 
 use std::time::Duration;
 

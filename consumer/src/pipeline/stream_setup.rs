@@ -15,7 +15,7 @@ use walbraid_subscriber::database::side_session;
 use crate::lane::context::clients;
 use crate::table_sync::restart::StreamGeneration;
 
-/// What a consumer knows of its stream.
+/// The properties of a consumer's stream.
 pub(super) struct StreamSetup {
     pub(super) generation: StreamGeneration,
     pub(super) stream: Stream,

@@ -34,7 +34,7 @@ impl ApplyLimit {
     }
 }
 
-/// What a reader holds back, and where it ends.
+/// A reader's delay, and the conditions that end its reading.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReleaseRule {
     pub delay: Duration,
@@ -79,7 +79,7 @@ impl WaitingHeaders {
 /// Applies a [`ReleaseRule`] to one merge.
 pub(crate) struct ReleaseGate {
     pub(crate) rule: ReleaseRule,
-    /// What was committed or written after this time is too young.
+    /// Records that were committed or written after this time are held back.
     cutoff_us: i64,
     waiting: VecDeque<WaitingHeaders>,
     waiting_bytes: usize,
