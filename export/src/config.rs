@@ -112,6 +112,13 @@ impl ExportConfig {
             .includes_table(&table.schema, &table.name)
     }
 
+    pub(crate) fn is_masked(&self, table: &TableName, column: &str) -> bool {
+        let masks = &self.events.masks;
+        masks
+            .find_mask(&table.schema, &table.name, column)
+            .is_some()
+    }
+
     /// Whether there are events that no copy of existing rows could replace.
     pub(crate) fn has_outbox_or_messages(&self) -> bool {
         !self.events.outbox.tables.is_empty() || !self.events.message_prefixes.is_empty()

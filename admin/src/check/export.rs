@@ -118,14 +118,17 @@ fn find_unused_patterns(
     };
     let events = &export.events;
     let routed = Vec::from_iter(events.routes.iter().map(|route| route.tables.clone()));
-    let [fixed, hashed, truncated] = [0, 1, 2].map(|wanted| {
-        let masks = events.masks.columns.iter().filter(|mask| match mask.kind {
-            MaskKind::Fixed(_) => wanted == 0,
-            MaskKind::Hash => wanted == 1,
-            _ => wanted == 2,
-        });
+    let list_masks = |is_wanted: fn(MaskKind) -> bool| {
+        let masks = events
+            .masks
+            .columns
+            .iter()
+            .filter(|mask| is_wanted(mask.kind));
         Vec::from_iter(masks.map(|mask| mask.columns.clone()))
-    });
+    };
+    let fixed = list_masks(|kind| matches!(kind, MaskKind::Fixed(_)));
+    let hashed = list_masks(|kind| kind == MaskKind::Hash);
+    let truncated = list_masks(|kind| matches!(kind, MaskKind::Truncated(_)));
     let lists = [
         ("outbox_tables", &events.outbox.tables),
         ("topic_routes", &routed),

@@ -155,7 +155,7 @@ pub(crate) fn refuse_unused_mask(table: &Table, pattern: &Pattern) -> Stop {
 
 pub(crate) fn refuse_salt(table: &Table, cause: &str) -> Stop {
     refuse_table(StopKind::Usage, table)
-        .detail(format!("Its hashed columns need the salt, but {cause}."))
+        .detail(format!("Its hashed columns need the salt: {cause}."))
         .hint("Correct export.hash_salt_file, and start the exporter again.")
 }
 

@@ -19,26 +19,20 @@ pub(super) fn follow_masks(
     if events.masks.columns.is_empty() {
         return check_former_name(state, config, (facts.oid, table));
     }
-    let is_masked = |table: &TableName, column: &str| {
-        events
-            .masks
-            .find_mask(&table.schema, &table.name, column)
-            .is_some()
-    };
     // Each column that had a mask, and would have one under its earlier names.
     let mut earlier = Vec::new();
     for (former_table, entry) in state.tables() {
         let columns = entry.masked_columns.iter();
         let own = columns.filter(|(oid, _, column)| {
             (*oid == facts.oid || !facts.is_known && *former_table == name)
-                && is_masked(former_table, column)
+                && config.is_masked(former_table, column)
         });
         earlier.extend(own.map(|(_, number, column)| (*number, former_table, column)));
     }
     let mut masked = Vec::new();
     for column in &table.columns {
         let number = facts.find_column(&column.name).and_then(|one| one.number);
-        if is_masked(&name, &column.name) {
+        if config.is_masked(&name, &column.name) {
             masked.extend(number.map(|number| (facts.oid, number, column.name.clone())));
             continue;
         }

@@ -56,15 +56,9 @@ pub(crate) fn check_former_name(
     let Some(former) = former.or_else(|| state.tables().get(&name)?.former_name.clone()) else {
         return Ok(());
     };
-    let is_masked = |owner: &TableName, column: &str| {
-        events
-            .masks
-            .find_mask(&owner.schema, &owner.name, column)
-            .is_some()
-    };
     let escapes = |column: &&str| {
-        is_masked(&former, column)
-            && !is_masked(&name, column)
+        config.is_masked(&former, column)
+            && !config.is_masked(&name, column)
             && events.includes_column(&name.schema, &name.name, column)
     };
     let message = match table.columns.iter().map(|one| &*one.name).find(escapes) {

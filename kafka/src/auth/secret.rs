@@ -15,7 +15,8 @@ pub enum Secret {
 
 impl Secret {
     /// The current value. An error never contains it.
-    pub(crate) fn read(&self) -> Result<String, String> {
+    #[doc(hidden)]
+    pub fn read(&self) -> Result<String, String> {
         let path = match self {
             Self::Value(value) => return Ok(value.clone()),
             Self::File(path) => path,

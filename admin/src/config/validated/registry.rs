@@ -88,7 +88,7 @@ fn oidc(check: &mut ConfigValidator) -> Option<Oidc> {
 }
 
 /// The secret in key `name`, or in the file that `<name>_file` names.
-fn secret(check: &mut ConfigValidator, name: &str) -> Option<Secret> {
+pub(super) fn secret(check: &mut ConfigValidator, name: &str) -> Option<Secret> {
     let file = check.optional(&format!("{name}_file"));
     check
         .optional(name)

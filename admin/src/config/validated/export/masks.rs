@@ -4,6 +4,7 @@ use walbraid_debezium::{ColumnMask, HashAlgorithm, MaskKind, MaskSettings};
 use walbraid_schemas::pattern::Pattern;
 
 use super::{ConfigValidator, read_pairs};
+use crate::config::validated::registry::secret;
 
 const HASHED: &str = "export.hash_columns";
 const SALT: &str = "export.hash_salt";
@@ -47,20 +48,9 @@ pub(super) fn read_masks(check: &mut ConfigValidator) -> MaskSettings {
         _ => HashAlgorithm::Sha256,
     };
     masks.hashes_serialization = check.number::<i64>("export.hash_version") == 1;
-    if let Some(salt) = check.optional(SALT) {
-        masks.salt = Ok(salt);
-    } else if let Some(path) = check.optional(SALT_FILE) {
-        masks.salt = read_salt(&path);
+    if let Some(salt) = secret(check, SALT) {
+        // A failure is reported only where the salt is used, so the producer's host needs no file.
+        masks.salt = salt.read();
     }
     masks
-}
-
-/// A failure is reported only where the salt is used, so the producer's host needs no file.
-fn read_salt(path: &str) -> Result<String, String> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| format!("file \"{path}\" cannot be read: {error}"))?;
-    match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(format!("file \"{path}\" is empty")),
-        salt => Ok(salt.to_owned()),
-    }
 }
