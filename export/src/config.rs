@@ -7,9 +7,10 @@ use rdkafka::ClientConfig;
 use walbraid_debezium::EventSettings;
 use walbraid_kafka::client;
 use walbraid_kafka::snapshot::SideTopics;
-use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Column, Identity, Lsn, Table};
 
 use crate::listing::is_skipped_work_table;
 use crate::topics::fold_name;
@@ -110,6 +111,21 @@ impl ExportConfig {
         self.events
             .outbox
             .includes_table(&table.schema, &table.name)
+    }
+
+    /// Whether events can hold the column. A key keeps the columns that values leave out.
+    pub(crate) fn may_export(
+        &self,
+        (table, facts): (&Table, &TableFacts),
+        column: &Column,
+    ) -> bool {
+        let (events, name) = (&self.events, &column.name);
+        let is_named = |key: &Pattern| key.matches_column(&table.schema, &table.name, name);
+        events.includes_column(&table.schema, &table.name, name)
+            || column.key && table.identity != Identity::Full
+            || facts.primary_key.contains(name)
+            || facts.unique_key.contains(name)
+            || events.key_columns.iter().any(is_named)
     }
 
     pub(crate) fn is_masked(&self, table: &TableName, column: &str) -> bool {

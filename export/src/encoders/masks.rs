@@ -17,7 +17,7 @@ pub(super) fn follow_masks(
 ) -> Result<(), Stop> {
     let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
     if events.masks.columns.is_empty() {
-        return check_former_name(state, config, (facts.oid, table));
+        return check_former_name(state, config, (table, facts));
     }
     // Each column that had a mask, and would have one under its earlier names.
     let mut earlier = Vec::new();
@@ -42,7 +42,7 @@ pub(super) fn follow_masks(
         let found = candidates
             .find(|(own, _, former)| number.map_or(is_absent(former), |number| number == *own));
         if let Some((_, former_table, former)) = found
-            && events.includes_column(&table.schema, &table.name, &column.name)
+            && config.may_export((table, facts), column)
         {
             let message = format!(
                 "cannot export column \"{}\" of table {name} without a mask",
@@ -55,7 +55,7 @@ pub(super) fn follow_masks(
                 .hint("Add a mask for the new name, or remove the one for the earlier name."));
         }
     }
-    check_former_name(state, config, (facts.oid, table))?;
+    check_former_name(state, config, (table, facts))?;
     let before = state.tables().get(&name).map(|one| &one.masked_columns);
     // A table that had this name may still exist under another.
     let exists = |oid: u32| {

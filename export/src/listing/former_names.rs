@@ -2,7 +2,8 @@
 //! partition.
 
 use walbraid_schemas::inventory::{Inventory, Member, TableName};
-use walbraid_schemas::{Stop, StopKind, Table};
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Column, Stop, StopKind, Table};
 
 use crate::config::ExportConfig;
 use crate::state::ExportState;
@@ -46,9 +47,9 @@ pub(super) fn note_former_names(
 pub(crate) fn check_former_name(
     state: &ExportState,
     config: &ExportConfig,
-    (oid, table): (u32, &Table),
+    (table, facts): (&Table, &TableFacts),
 ) -> Result<(), Stop> {
-    let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
+    let (oid, name) = (facts.oid, TableName::new(&table.schema, &table.name));
     // Changes under a new name can precede the inventory that shows it.
     let member = state.inventory().and_then(|one| one.find_member(oid));
     let listed = member.filter(|one| *one.target() != name);
@@ -56,12 +57,12 @@ pub(crate) fn check_former_name(
     let Some(former) = former.or_else(|| state.tables().get(&name)?.former_name.clone()) else {
         return Ok(());
     };
-    let escapes = |column: &&str| {
-        config.is_masked(&former, column)
-            && !config.is_masked(&name, column)
-            && events.includes_column(&name.schema, &name.name, column)
+    let escapes = |column: &&Column| {
+        config.is_masked(&former, &column.name)
+            && !config.is_masked(&name, &column.name)
+            && config.may_export((table, facts), column)
     };
-    let message = match table.columns.iter().map(|one| &*one.name).find(escapes) {
+    let message = match table.columns.iter().find(escapes).map(|one| &one.name) {
         Some(column) => format!("cannot export column \"{column}\" of table {name} without a mask"),
         None if config.is_outbox(&former) && !config.is_outbox(&name) => {
             format!("cannot export table {name}, which \"export.outbox_tables\" no longer matches")

@@ -132,6 +132,31 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_hashed_key_that_values_leave_out_does_not_escape_its_mask() {
+        for rename in ["RENAME email TO address", "RENAME TO u"] {
+            let bed = Bed::new().await;
+            let publisher = bed.publisher().await;
+            let create = "CREATE TABLE t (email text PRIMARY KEY, v int);
+                          INSERT INTO t VALUES ('secret', 1)";
+            publisher.run(create).await;
+            let mut config = alone(&bed);
+            config
+                .text("export", "hash_columns", "public.t.email*")
+                .text("export", "hash_salt", "salt")
+                .text("export", "include_columns", "public.*.v");
+            let mut pipeline = bed.set_up(&config).await;
+            pipeline.start_producer();
+            let mut exporter = start_marking(&pipeline, "export");
+            wait(&pipeline).await;
+            let table = if rename.ends_with('u') { "u" } else { "t" };
+            let change = format!("ALTER TABLE t {rename}; UPDATE {table} SET v = 2");
+            publisher.run(&change).await;
+            assert!(exporter.stops(26).await.contains("without a mask"));
+            pipeline.producer.take().unwrap().kill().await;
+        }
+    }
+
+    #[tokio::test]
     async fn a_detached_partition_and_a_renamed_outbox_stop_the_export() {
         for (sql, expected) in [
             ("ALTER TABLE t DETACH PARTITION p", "without a mask"),
