@@ -133,6 +133,7 @@ impl<'a> EncoderFactory<'a> {
             schemas: entry.schemas,
             forms: Vec::new(),
             loss: None,
+            has_new_key: false,
             value_id: None,
         };
         match history {
@@ -178,8 +179,11 @@ impl<'a> EncoderFactory<'a> {
             (entry.schemas, entry.first_key) = (schemas, None);
         }
         if let Some(reason) = registration.loss {
-            if !are_readers_empty {
-                mark_table(state, &name, &reason);
+            match &mut state.change_table(&name).mark {
+                _ if are_readers_empty => {}
+                // A migration can pass through several keys, and the mark must end with the last.
+                Some(mark) if registration.has_new_key => extend_mark(mark, &reason),
+                _ => mark_table(state, &name, &reason),
             }
             self.changed_keys.push(name);
         }
@@ -313,6 +317,16 @@ impl<'a> EncoderFactory<'a> {
 fn open_registry(config: &ExportConfig) -> Result<RegistryClient, Stop> {
     let (source, options) = (&config.source, &config.source_options.registry);
     RegistryClient::new(&source.registry, options, &source.kafka.topic)
+}
+
+/// Adds a later reason to a mark. A long mark keeps only that one.
+fn extend_mark(mark: &mut String, reason: &str) {
+    const MARK_BYTES_MAX: usize = 500;
+    *mark = if mark.len() < MARK_BYTES_MAX {
+        format!("{mark}; then {reason}")
+    } else {
+        format!("after other changes, {reason}")
+    };
 }
 
 /// The error for records of a producer that does not serve an export.

@@ -25,6 +25,8 @@ pub(super) struct TableRegistration<'t> {
     pub(super) forms: Vec<KeyForm>,
     /// Why rows may have other keys than in their earlier events.
     pub(super) loss: Option<String>,
+    /// Whether the reason names the old and the new columns of the key.
+    pub(super) has_new_key: bool,
     /// The id of the values' schema, once it is registered.
     pub(super) value_id: Option<u32>,
 }
@@ -106,6 +108,7 @@ impl TableRegistration<'_> {
                 "its keys got other fields".to_owned()
             }
             KeyLoss::Columns => {
+                self.has_new_key = true;
                 let (before, now) = (before.unwrap_or_default().join(", "), now.join(", "));
                 format!("its key changed from ({before}) to ({now})")
             }

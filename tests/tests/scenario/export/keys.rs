@@ -156,6 +156,32 @@ mod long {
     }
 
     #[tokio::test]
+    async fn the_mark_names_the_last_key_of_a_migration() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(
+                "CREATE TABLE t (a int PRIMARY KEY, b int NOT NULL UNIQUE, c int);
+                 INSERT INTO t VALUES (1, 1, 1)",
+            )
+            .await;
+        let pipeline = bed.set_up(&configure(&bed, "avro")).await;
+        let process = start_marking(&pipeline, "run");
+        wait(&pipeline).await;
+        for step in [
+            "DROP CONSTRAINT t_pkey, REPLICA IDENTITY FULL",
+            "ADD PRIMARY KEY (c), REPLICA IDENTITY DEFAULT",
+        ] {
+            let migration = format!("ALTER TABLE t {step}; UPDATE t SET a = a + 1");
+            publisher.run(&migration).await;
+            wait(&pipeline).await;
+        }
+        let mark = &read_marks(&pipeline).await["t"];
+        assert!(mark.ends_with("to (c)"), "{mark}");
+        process.terminate().await;
+    }
+
+    #[tokio::test]
     async fn keys_of_a_topic_that_is_taken_over_keep_their_bytes_or_mark_the_table() {
         for format in ["avro", "json"] {
             let bed = Bed::new().await;
