@@ -41,5 +41,7 @@ pub use protocol::sender::{Bind, Format, Sender};
 pub use session::cancel::CancelToken;
 pub use session::connection::{Connection, TextRow};
 pub use session::copy_out::CopyOut;
+#[doc(hidden)]
+pub use session::replica_mode::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 pub use session::startup::{Replication, Startup};
 pub use sql::{Sql, sql};

@@ -5,5 +5,6 @@ pub(crate) mod cancel;
 pub(crate) mod connect;
 pub(crate) mod connection;
 pub(crate) mod copy_out;
+pub(crate) mod replica_mode;
 mod settings;
 pub(crate) mod startup;

@@ -31,9 +31,15 @@ pub(crate) async fn look(
     session: &Session,
     findings: &mut Vec<Finding>,
 ) -> Result<SetUp, Stop> {
+    let before = findings.len();
     server::check(session, findings)
         .await
         .or_stop("subscriber")?;
+    if findings[before..].iter().all(|one| one.stop().is_none()) {
+        let tried = server::try_apply_session(&config.consumer.subscriber.worker()).await;
+        let refusal = tried.or_stop("subscriber").err();
+        findings.push(Finding::of("subscriber: apply session", refusal));
+    }
     let privileges = OriginPrivileges::read(session)
         .await
         .or_stop("subscriber")?;

@@ -15,6 +15,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use walbraid_schemas::{Stop, quote};
 use walbraid_wire::ConnectOptions;
+use walbraid_wire::ENTER_REPLICA_MODE;
 
 use crate::operator::{Operator, ProgressDisplay};
 use crate::servers::session::{OrStop, Session};
@@ -83,12 +84,13 @@ impl VerifySide {
     /// Takes a snapshot. With `lock`, first locks that table against writers, and returns false if
     /// it is busy. A frozen client loses that lock after 30 seconds.
     pub(super) async fn begin(&self, lock: Option<&str>) -> Result<bool, Stop> {
+        // A DO statement takes the snapshot, so it must follow the lock.
         let begin = lock.map_or(BEGIN.to_owned(), |table| {
             format!(
                 "BEGIN ISOLATION LEVEL REPEATABLE READ READ WRITE;
-                 SET LOCAL session_replication_role = replica; SET LOCAL lock_timeout = 1200;
+                 SET LOCAL lock_timeout = 1200;
                  SET LOCAL idle_in_transaction_session_timeout = '30s';
-                 LOCK {table} IN EXCLUSIVE MODE"
+                 LOCK {table} IN EXCLUSIVE MODE; {ENTER_REPLICA_MODE}"
             )
         });
         match self.main().batch_execute(&format!("{begin}; SELECT")).await {

@@ -206,6 +206,22 @@ impl ConnectOptions {
         self
     }
 
+    /// A salted SCRAM hash of the password for the first host, as `ALTER ROLE` accepts it.
+    #[doc(hidden)]
+    pub fn hash_password(&self) -> Option<String> {
+        let password = self.password_for(self.hosts.first()?)?;
+        let hash = || postgres_protocol::password::scram_sha_256(password.as_bytes());
+        (!password.is_empty()).then(hash)
+    }
+
+    /// Whether both name the same hosts and ports.
+    #[doc(hidden)]
+    pub fn has_same_hosts(&self, other: &Self) -> bool {
+        let address = |host: &Host| (host.name.clone(), host.address, host.port);
+        let [own, others] = [self, other].map(|one| one.hosts.iter().map(address));
+        own.eq(others)
+    }
+
     /// The password for a host: given, or found in the password file.
     pub(crate) fn password_for(&self, host: &Host) -> Option<String> {
         if self.password.is_some() {

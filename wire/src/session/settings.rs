@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
 use crate::session::connection::{Connection, TextRow};
+use crate::session::replica_mode::{REPLICATION_ROLE, set_replication_role};
 
 /// Startup parameters that cannot be set once the session has started.
 const STARTUP_ONLY: [&str; 10] = [
@@ -34,15 +35,21 @@ impl Connection {
             .map(|(name, value)| (name.to_ascii_lowercase(), *value))
             .filter(|(name, _)| !STARTUP_ONLY.contains(&name.as_str()))
             .collect();
-        let (mut writes, mut reads) = (Vec::new(), Vec::new());
-        for (name, value) in &settings {
-            let (name, value) = (escape_literal(name), escape_literal(value));
-            writes.push(format!("pg_catalog.set_config({name}, {value}, false)"));
-            reads.push(format!("pg_catalog.current_setting({name})"));
+        let (mut first, mut writes, mut reads) = (String::new(), Vec::new(), Vec::new());
+        for (key, value) in &settings {
+            let (name, value) = (escape_literal(key), escape_literal(value));
+            let read = format!("pg_catalog.current_setting({name})");
+            if key == REPLICATION_ROLE {
+                first = set_replication_role(&value);
+                writes.push(read.clone());
+            } else {
+                writes.push(format!("pg_catalog.set_config({name}, {value}, false)"));
+            }
+            reads.push(read);
         }
         // set_config returns the canonical spelling, such as "3s" for "3000".
         let [write, read] = [writes, reads].map(|list| format!("SELECT {}", list.join(", ")));
-        let [written, read] = self.query_pair(&write, &read).await?;
+        let [written, read] = self.query_pair(&(first + &write), &read).await?;
         let (written, read) = (take_last_row(written)?, take_last_row(read)?);
         for (index, name) in settings.keys().enumerate() {
             let [expected, found] =

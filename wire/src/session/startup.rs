@@ -17,6 +17,7 @@ use crate::net::transport::SessionTransport;
 use crate::options::connect_options::ConnectOptions;
 use crate::protocol::message::{self, BackendMessage, HEADER_BYTES};
 use crate::session::authentication::{Authentication, AuthenticationStep};
+use crate::session::replica_mode::REPLICATION_ROLE;
 
 /// No message before the session stands is longer.
 const STARTUP_MESSAGE_BYTES_MAX: usize = 64 * 1024;
@@ -103,7 +104,9 @@ fn startup_packet(options: &ConnectOptions, startup: &Startup<'_>) -> Result<Vec
             .as_deref()
             .map(|options| ("options", options)),
     );
-    pairs.extend(startup.parameters);
+    let is_set_later = |name: &str| startup.is_verified() && name == REPLICATION_ROLE;
+    let parameters = startup.parameters.iter();
+    pairs.extend(parameters.filter(|(name, _)| !is_set_later(name)));
     let mut packet = vec![0; 4];
     packet.extend_from_slice(&PROTOCOL_VERSION.to_be_bytes());
     for (name, value) in pairs {

@@ -11,6 +11,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
+use walbraid_wire::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 
 use super::value_types::{has_reused_label, list_holders};
 use super::{RefusedObjects, SchemaComparer};
@@ -199,8 +200,7 @@ impl StepExecutor<'_> {
                 .iter()
                 .map(|table| format!("DELETE FROM {};", table.name));
             format!(
-                "ROLLBACK TO cast_values; SET LOCAL session_replication_role = replica; {} \
-                 SET LOCAL session_replication_role = DEFAULT; {sql}",
+                "ROLLBACK TO cast_values; {ENTER_REPLICA_MODE}; {} {LEAVE_REPLICA_MODE}; {sql}",
                 Vec::from_iter(deletes).join(" ")
             )
         })

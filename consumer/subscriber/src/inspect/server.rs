@@ -7,9 +7,10 @@ use tokio_postgres::error::SqlState;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_wire::Sql;
+use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE, Sql};
 
 use crate::database::holder;
+use crate::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 
 /// The oldest major version that can be a subscriber.
 const VERSION_MIN: u32 = 14;
@@ -68,7 +69,7 @@ async fn writable(session: &Sql) -> Result<Finding, Error> {
 async fn replica_role(session: &Sql) -> Result<Finding, Error> {
     const SUBJECT: &str = "subscriber: session_replication_role";
     let tried = session
-        .batch_execute("BEGIN; SET LOCAL session_replication_role = replica; ROLLBACK")
+        .batch_execute(&format!("BEGIN; {ENTER_REPLICA_MODE}; ROLLBACK"))
         .await;
     let Err(error) = tried else {
         return Ok(Finding::good(SUBJECT, ""));
@@ -82,12 +83,26 @@ async fn replica_role(session: &Sql) -> Result<Finding, Error> {
     let role = role(session).await?;
     let message = format!("role {role} may not set session_replication_role");
     let stop = Stop::new(StopKind::MissingRight, message);
+    let default = format!(
+        "if only walbraid logs in as this role, make replica mode its default: ALTER ROLE {role} \
+         SET session_replication_role = replica;"
+    );
     if session.server_version().major < 15 {
-        let hint = "On PostgreSQL 14 only a superuser may set it.";
+        let hint = format!("On PostgreSQL 14 only a superuser may set it. Otherwise, {default}");
         return Ok(Finding::error(SUBJECT, stop.hint(hint)));
     }
     let grant = format!("GRANT SET ON PARAMETER session_replication_role TO {role}");
-    Ok(Finding::error(SUBJECT, stop.hint(format!("{grant};"))).sql(grant))
+    let hint = format!("{grant}; Where the server refuses that, and {default}");
+    Ok(Finding::error(SUBJECT, stop.hint(hint)).sql(grant))
+}
+
+/// Opens a session with the settings of the consumer's sessions, in the way that they do.
+pub async fn try_apply_session(options: &ConnectOptions) -> Result<(), walbraid_wire::Error> {
+    let settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
+    Box::pin(walbraid_wire::sql(options, &settings))
+        .await?
+        .close()
+        .await
 }
 
 /// Foreign keys are checked while changes are applied where somebody wanted that. The publisher may
