@@ -26,4 +26,7 @@ pub(crate) struct StatusArgs {
     /// Exits with code 4 if a lane or the export is stopped or down
     #[arg(long)]
     pub(crate) check: bool,
+    /// Exits with code 4 unless the stream is known to be healthy; use this for monitoring
+    #[arg(long, conflicts_with = "listen")]
+    pub(crate) strict: bool,
 }

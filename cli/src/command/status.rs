@@ -8,6 +8,7 @@ mod view;
 use walbraid_admin::config::Config;
 use walbraid_admin::servers::drift::DriftFallback;
 use walbraid_admin::status::read_report;
+use walbraid_admin::status::verdict::StreamVerdict;
 use walbraid_schemas::Stop;
 
 use crate::args::StatusArgs;
@@ -40,5 +41,8 @@ async fn print_report(
         text::print(&report, options.verbose);
     }
     report.away.first().cloned().map_or(Ok(()), Err)?;
+    if options.strict {
+        monitor::require_health(&StreamVerdict::judge(&report))?;
+    }
     monitor::check(options, &report.lanes, report.export.as_ref())
 }

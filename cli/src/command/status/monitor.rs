@@ -1,29 +1,34 @@
-//! `status --watch` and `status --check`.
+//! `status --watch`, `status --check` and `status --strict`.
 
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime};
 
 use walbraid_admin::signals::Interrupts;
 use walbraid_admin::status::export::ExportReport;
+use walbraid_admin::status::health::StreamHealth;
 use walbraid_admin::status::lane::LaneReport;
+use walbraid_admin::status::verdict::StreamVerdict;
 use walbraid_admin::text::time;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::StatusArgs;
 use crate::report::output::{clear_screen, line};
 
-/// Repeats `report` until a signal arrives or standard output closes. With `--check`, the first
-/// failure ends it too.
+/// Repeats `report` until a signal arrives or standard output closes. With `--check` or
+/// `--strict`, the first failure ends it too.
 pub(super) async fn watch(
     options: &StatusArgs,
     interval: Duration,
     report: impl AsyncFn() -> Result<(), Stop>,
 ) -> Result<(), Stop> {
     let mut interrupts = Interrupts::listen()?;
+    let ends_on_failure = options.check || options.strict;
     let repeat = async {
         loop {
             match report().await {
-                Err(stop) if options.check || stop.kind == StopKind::NotSetUp => return Err(stop),
+                Err(stop) if ends_on_failure || stop.kind == StopKind::NotSetUp => {
+                    return Err(stop);
+                }
                 // The report lists the servers that failed.
                 _ => {}
             }
@@ -64,4 +69,15 @@ pub(super) fn check(
         }
         _ => Ok(()),
     }
+}
+
+/// Fails unless the verdict is "healthy".
+pub(super) fn require_health(verdict: &StreamVerdict) -> Result<(), Stop> {
+    let state = match verdict.health() {
+        StreamHealth::Healthy => return Ok(()),
+        StreamHealth::Unhealthy => "the stream is not healthy",
+        StreamHealth::Unknown => "the stream's health is unknown",
+    };
+    let stop = Stop::new(StopKind::PipelineStopped, state);
+    Err(stop.detail(verdict.explain().unwrap_or_default()))
 }
