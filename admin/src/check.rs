@@ -13,6 +13,8 @@ mod export;
 mod routing;
 mod sequences;
 
+use std::collections::HashSet;
+
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::inspect;
 use walbraid_producer::log::{reader, topic};
@@ -78,6 +80,9 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
         SetUp::Unknown => findings.iter_mut().for_each(perhaps_made_by_setup),
     }
     try_kafka(config, set_up, &mut findings).await;
+    // The copies and the export need the same privileges.
+    let mut seen = HashSet::new();
+    findings.retain(|finding| finding.group.is_none() || seen.insert(finding.text()));
     (findings, set_up)
 }
 

@@ -7,6 +7,7 @@
 //!
 //! Invariants: a [`Config`] exists only if every key is valid, and no message shows a password.
 
+pub(crate) mod draft;
 mod kafka;
 mod key;
 mod nearest;
@@ -323,7 +324,6 @@ url = "postgres://subscriber/shop"
         check("consumer.answer_timeout_ms=1999", "0 or at least 2000");
         check("producer.record_bytes_max=1024", "at least 16384");
         check("metrics.listen=9187", "key \"metrics.listen\"");
-        check("ddl.mode=replicate", "snapshot.mode");
         check("sequences.mode=on", "off or replicate");
     }
 

@@ -1,11 +1,12 @@
 //! `walbraid cutover`: drains the stream, prepares the subscriber, and lists all obstacles.
 //!
-//! The command never changes the publisher. It checks for writes again after the slow steps. If
-//! the stream cannot be drained, the remaining steps are only rehearsed.
+//! Only `--reverse` changes the publisher. The command checks for writes again after the slow
+//! steps. If the stream cannot be drained, the remaining steps are only rehearsed.
 
 pub(crate) mod materialized_views;
 pub mod obstacle;
 mod relations;
+mod reverse;
 mod schema;
 pub(crate) mod sequence_writer;
 mod sequences;
@@ -21,6 +22,7 @@ use walbraid_subscriber::inspect::Published;
 use self::materialized_views::ViewList;
 use self::obstacle::CutoverObstacle;
 use self::relations::CutoverScope;
+use self::reverse::ReverseStream;
 use super::verify::{self, UnequalTable};
 use super::wait;
 use crate::config::Config;
@@ -46,6 +48,7 @@ struct CutoverProcedure<'a> {
     tables: Vec<Published>,
     /// The end of the publisher's WAL when the command started.
     start: Lsn,
+    reverse: Option<ReverseStream>,
 }
 
 /// Returns the obstacles, and the error of a step that failed. `show_rows` gets the result of
@@ -59,6 +62,10 @@ pub async fn cut_over(
     delay::refuse_delayed(config, "cut over to", "It lacks the newest transactions.")?;
     let publisher = session::primary(config, "walbraid cutover").await?;
     let subscriber = session::writing_subscriber(config, "walbraid cutover").await?;
+    let reverse = ReverseStream::plan(config, options)?;
+    if let Some(reverse) = &reverse {
+        reverse.refuse_repetition(config, &subscriber).await?;
+    }
     unknown_stream::require(config, &subscriber).await?;
     let publications = &config.producer.publisher.publications;
     let tables = match Published::read(&publisher, publications).await {
@@ -80,6 +87,7 @@ pub async fn cut_over(
         subscriber,
         tables,
         start,
+        reverse,
     };
     let mut obstacles = Vec::new();
     let outcome = procedure.run(&mut obstacles).await;
@@ -123,9 +131,15 @@ impl CutoverProcedure<'_> {
         // This comes first, because it clears the marks of equal tables.
         self.compare_rows(found).await?;
         self.prepare(found, is_rehearsal).await?;
-        match is_rehearsal {
-            true => Ok(()),
-            false => self.drain(found).await,
+        if is_rehearsal {
+            return Ok(());
+        }
+        self.drain(found).await?;
+        match &self.reverse {
+            Some(reverse) if is_clear(found, &self.options.accepted, &Ok(())) => {
+                Box::pin(self.switch_direction(reverse, found)).await
+            }
+            _ => Ok(()),
         }
     }
 
@@ -171,6 +185,9 @@ impl CutoverProcedure<'_> {
         found.extend(
             materialized_views::refresh(config, subscriber, views, is_rehearsal, operator).await?,
         );
+        if let Some(reverse) = &self.reverse {
+            found.extend(Box::pin(self.rehearse_reverse(reverse)).await?);
+        }
         Ok(())
     }
 

@@ -1,7 +1,9 @@
-//! The SQL that `walbraid init` writes for each server, and its undo.
+//! The configuration and each server's SQL that `walbraid init` writes, and the undo of that SQL.
 
+pub mod goal;
 pub mod grants;
-mod publication;
+pub(crate) mod publication;
 pub mod request;
+pub(crate) mod reverse;
 pub mod script;
 mod undo;

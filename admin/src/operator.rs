@@ -16,8 +16,8 @@ pub trait Operator: Sync {
     /// Shows a statement that is about to run.
     fn show_statement(&self, sql: &str);
 
-    /// Hands over a script for an administrator. Returns false if the operator cannot save it.
-    fn offer_script(&self, script: &str) -> bool;
+    /// Hands over a script for an administrator, if the operator can save it.
+    fn offer_script(&self, script: &str);
 
     /// Starts a display of progress, which ends when it is dropped.
     fn start_progress(&self, label: &'static str) -> Box<dyn ProgressDisplay>;

@@ -1,6 +1,7 @@
 //! The options of the commands in this crate. Each field is a flag, and its comment is the help.
 
 pub mod diagnosis;
+pub mod init;
 pub mod promotion;
 
 use std::time::Duration;
@@ -18,6 +19,12 @@ pub struct SetupArgs {
     #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "tables")]
     pub(crate) create_schema: Option<SchemaExtent>,
+    /// Only prints the SQL with which an administrator installs or updates the DDL capture
+    #[arg(long, conflicts_with_all = ["copy", "create_schema"])]
+    pub print_capture: bool,
+    /// Set by `cutover --reverse`, which removes the stream in the other direction afterwards.
+    #[arg(skip)]
+    pub(crate) is_reversal: bool,
 }
 
 /// The set of objects that `setup --create-schema` creates.
@@ -47,7 +54,7 @@ pub struct ResyncArgs {
 }
 
 /// Options of `teardown`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct TeardownArgs {
     /// Removes everything except the slot. Use this if the publisher is lost or was upgraded to
     /// another major version
@@ -93,6 +100,14 @@ impl SqlServer {
         match self {
             Self::Publisher => "publisher",
             Self::Subscriber => "subscriber",
+        }
+    }
+
+    /// The part that the same server has in the reverse stream.
+    pub fn reverse(self) -> Self {
+        match self {
+            Self::Publisher => Self::Subscriber,
+            Self::Subscriber => Self::Publisher,
         }
     }
 }

@@ -134,7 +134,7 @@ async fn repair_capture(config: &Config, operator: &dyn Operator) -> Result<(), 
     let publisher = session::primary(config, APPLICATION).await?;
     let defect = capture::find_defect(config, &publisher).await?;
     if let Some(defect) = defect.filter(|defect| defect.stops_replication()) {
-        capture::install(config, &publisher, defect, "resync --all --yes", operator).await?;
+        capture::install(config, &publisher, defect, operator).await?;
         operator.report(&format!("installed the {CAPTURE_NAME}"));
     }
     Ok(())

@@ -93,6 +93,9 @@ async fn set_up(
     }
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
     conflicts::refuse_before_setup(config, &subscriber).await?;
+    if !options.is_reversal {
+        before::refuse_loop(config, publisher, &subscriber).await?;
+    }
     let setup = SetupRun {
         config,
         copy: options.copy.as_deref(),

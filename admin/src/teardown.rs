@@ -207,7 +207,9 @@ async fn remove_shared(
             {
                 report.removed.push(format!("slot \"{}\"", stream.slot));
             }
-            capture::remove(publisher, report).await?;
+            if !report.is_reversal {
+                capture::remove(publisher, report).await?;
+            }
         }
         None => {
             warn_of_slot(stream);

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use walbraid_admin::options::init::InitArgs;
 use walbraid_admin::options::promotion::{PromoteArgs, parse_target};
 use walbraid_admin::options::{
     ResyncArgs, SetupArgs, TeardownArgs, at_most, diagnosis, number, seconds,
@@ -81,7 +82,7 @@ pub(crate) enum LogFormat {
 #[derive(Debug, Subcommand)]
 pub(crate) enum CliCommand {
     /// Writes a configuration file and each server's SQL
-    Init(install::InitArgs),
+    Init(InitArgs),
     /// Creates the replication slot, the topic and the walbraid schema; safe to rerun
     Setup(SetupArgs),
     /// Checks connections, privileges and settings without changing anything

@@ -59,10 +59,13 @@ pub fn main() -> ExitCode {
 
 fn execute(
     runtime: &tokio::runtime::Runtime,
-    command: CliCommand,
+    mut command: CliCommand,
     shared: &args::GlobalArgs,
     format: args::LogFormat,
 ) -> ExitCode {
+    if let CliCommand::Cutover(options) = &mut command {
+        options.config_file = shared.file();
+    }
     if let CliCommand::Doctor(options) = &command
         && let Some(url) = &options.url
     {
@@ -110,6 +113,7 @@ fn needs(command: &CliCommand) -> ServerSides {
         CliCommand::Tail(_) | CliCommand::Export(_) => ServerSides::NEITHER,
         CliCommand::Doctor(_) => ServerSides::EITHER,
         CliCommand::Produce => ServerSides::PUBLISHER,
+        CliCommand::Setup(options) if options.print_capture => ServerSides::PUBLISHER,
         CliCommand::Consume(_)
         | CliCommand::Promote(_)
         | CliCommand::Explain(_)

@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotSettings {
-    /// Whether new and out-of-sync tables are copied automatically (`snapshot.mode = "initial"`).
+    /// Whether new and out-of-sync tables are copied automatically.
     pub initial: bool,
     /// Sessions that read the publisher, or load the subscriber, at the same time.
     pub workers: usize,

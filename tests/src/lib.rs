@@ -25,6 +25,7 @@ pub mod front;
 pub mod gateway;
 pub mod log;
 pub mod login;
+pub mod managed;
 pub mod oracle;
 pub mod process;
 pub mod proxy;

@@ -61,6 +61,8 @@ fn command_of(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
         .args(arguments)
         .arg("--config")
         .arg(config)
+        // Hints then name their commands without the path.
+        .env("WALBRAID_CONFIG", config)
         .stdin(Stdio::null())
         .kill_on_drop(true);
     command

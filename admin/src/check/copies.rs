@@ -1,4 +1,4 @@
-//! Checks the side topics and, with `snapshot.mode = initial`, the other needs of table copies.
+//! Checks the side topics and, if copies are automatic, the other needs of table copies.
 
 use walbraid_kafka::snapshot::Control;
 use walbraid_schemas::finding::Finding;
@@ -71,7 +71,9 @@ async fn databases(
     findings.push(temporary_slot(config, &publisher).await?);
     let tables = copy_targets::replicated(config, &publisher).await?;
     findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
-    if let (Some(subscriber), SetUp::No | SetUp::Begun) = (&subscriber, set_up) {
+    if let (Some(subscriber), SetUp::No | SetUp::Begun) = (&subscriber, set_up)
+        && config.has_first_copy
+    {
         let refusal = copy_targets::require_empty(subscriber, &tables).await.err();
         findings.push(Finding::of("subscriber: empty tables", refusal));
     }

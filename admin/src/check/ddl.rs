@@ -11,7 +11,7 @@ use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
 use super::delay::postpones_schema;
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
-use crate::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
+use crate::servers::capture::{self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT};
 use crate::servers::copy_progress::CopyProgress;
 use crate::servers::copy_targets::{self, list};
 use crate::servers::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison};
@@ -99,13 +99,13 @@ async fn check_publisher(
     if !config.consumer_options.replicates_ddl {
         return Ok(findings);
     }
-    let select = "SELECT current_setting('is_superuser')::bool";
-    let is_superuser = publisher.query_one(select, &[]).await;
-    let is_superuser: bool = is_superuser.or_stop("publisher")?.get(0);
     match CaptureDefect::find(config, status.as_ref()) {
         None => findings.push(Finding::good(CAPTURE, "installed")),
         Some(CaptureDefect::BreaksRestores) => {}
-        Some(defect) => findings.push(judge_defect(defect, is_set_up, is_superuser)),
+        Some(defect) => {
+            let may_install = capture::may_install(publisher).await?;
+            findings.push(judge_defect(defect, is_set_up, may_install));
+        }
     }
     if let Some(status) = status.filter(|status| !status.key_readers.is_empty()) {
         let readers = status.key_readers.join(", ");
@@ -129,16 +129,16 @@ async fn check_publisher(
     Ok(findings)
 }
 
-fn judge_defect(defect: CaptureDefect, is_set_up: bool, is_superuser: bool) -> Finding {
-    let hint = if is_superuser {
+fn judge_defect(defect: CaptureDefect, is_set_up: bool, may_install: bool) -> Finding {
+    let hint = if may_install {
         "Run `walbraid setup`."
     } else {
-        "Run `walbraid setup`, which prints the SQL for a superuser."
+        ADMINISTRATOR_HINT
     };
     let message = format!("the capture {}", defect.describe());
     let error = |kind, message| Finding::error(CAPTURE, Stop::new(kind, message).hint(hint));
     match defect {
-        CaptureDefect::Missing if !is_set_up && is_superuser => Finding::good(CAPTURE, NOT_THERE),
+        CaptureDefect::Missing if !is_set_up && may_install => Finding::good(CAPTURE, NOT_THERE),
         _ if !is_set_up || !defect.stops_replication() => Finding::warning(CAPTURE, message, hint),
         CaptureDefect::NotGranted => error(StopKind::MissingRight, message),
         _ => error(StopKind::Publication, message)

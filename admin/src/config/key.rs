@@ -201,7 +201,7 @@ const KEYS: &[ConfigKey] = &[
     key("subscriber.url", Text, Required, ""),
     key(
         "snapshot.mode",
-        Choice(&["never", "initial"]),
+        Choice(&["never", "initial", "as_needed"]),
         Default("never"),
         "",
     ),

@@ -26,6 +26,7 @@ use walbraid_wire::{ConnectOptions, Environment};
 
 pub(crate) use self::replication::KeylessTables;
 use super::ConfigViolation;
+use super::draft::ConfigDraft;
 use super::kafka::{self, KafkaProperties};
 use super::key::{self, KeyPresence};
 use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
@@ -60,6 +61,10 @@ pub struct Config {
     pub export: Option<ExportConfig>,
     /// Where metrics and health are served, if anywhere.
     pub listen: Option<SocketAddr>,
+    /// Whether `setup` requests a copy of every table.
+    pub(crate) has_first_copy: bool,
+    /// The keys as they were given.
+    pub(crate) given: ConfigDraft,
 }
 
 impl Config {
@@ -151,6 +156,8 @@ pub(crate) fn validate(
             intervals,
         },
         stream,
+        has_first_copy: snapshot::has_first_copy(&mut check),
+        given: ConfigDraft::of(&check.entries),
         sides: check.sides,
         keyless_tables,
         export: None,

@@ -1,265 +1,174 @@
 //! The SQL that gives the configured roles their privileges.
 //!
-//! It can be run again, and contains no password. Names never appear in comments. Each statement is
-//! built together with its scope, from which [`super::undo`] knows what the script may have added.
+//! It can be run again, and contains no password, at most its hash. Names never appear in comments.
+//! Each statement is built together with its scope, from which [`super::undo`] knows what the
+//! script may have added.
+//!
+//! The administrator of a managed server is no superuser. The script therefore tries each
+//! statement that such a server may refuse, and continues with another form of it.
 
-use walbraid_schemas::quote::{identifier, literal};
+mod objects;
+mod roles;
 
-use super::publication;
+use walbraid_schemas::Stop;
+
 use super::request::SqlRequest;
-use super::script::{FROM_15, connection, list};
+use super::script::connection;
 use super::undo::ScriptScopes;
+use super::{publication, reverse};
 use crate::config::Config;
 use crate::options::SqlServer;
+use crate::servers::scope::REVERSE_SCHEMA;
 use crate::servers::script::do_block;
 
-const FUTURE: &str = "-- For tables created later. If another role creates them, add FOR ROLE.\n";
-
-const GRANT_DIFFERS: &str = "cutover reports this as a difference, unless the publisher has the \
-    same grant. If the role owns the database or schema there, make it the owner here too, and \
-    revoke the grant.";
-
-/// The role that holds the privileges on the replication origin functions in a migration.
-const ORIGINS_ROLE: &str = "walbraid_origins";
+const REQUIRE_WAL_LEVEL: &str = "IF current_setting('wal_level') <> 'logical'
+    AND current_setting('server_version_num')::integer < 190000
+THEN
+    RAISE WARNING 'the way back needs wal_level \"logical\" on this server'
+        USING HINT = 'Set it and restart the server before the cutover.';
+END IF;";
 
 /// One server's statements, in plain SQL.
-pub fn statements(server: SqlServer, config: &Config, request: &SqlRequest) -> String {
-    let script = GrantScript::build(server, config, request);
-    format!(
-        "-- On the {}, as a superuser.\n{}{}",
+pub fn statements(
+    server: SqlServer,
+    config: &Config,
+    request: &SqlRequest,
+) -> Result<String, Stop> {
+    let script = GrantScript::build(server, config, request)?;
+    let hash = connection(server, config).hash_password();
+    let hash = hash.filter(|_| request.has_goal);
+    Ok(format!(
+        "-- On the {}, as its administrator.\n{}{}",
         server.name(),
-        script.scopes.create_role_and_record(),
+        script.scopes.create_role_and_record(hash.as_deref()),
         script.sql
-    )
+    ))
 }
 
 /// The statements that remove what [`statements`] added.
-pub fn undo_statements(server: SqlServer, config: &Config, request: &SqlRequest) -> String {
-    let script = GrantScript::build(server, config, request);
-    script.scopes.undo(server, config)
+pub fn undo_statements(
+    server: SqlServer,
+    config: &Config,
+    request: &SqlRequest,
+) -> Result<String, Stop> {
+    let script = GrantScript::build(server, config, request)?;
+    Ok(script.scopes.undo(server, config, script.reverse.as_ref()))
 }
 
 /// One server's statements after the creation of the role.
 struct GrantScript<'a> {
     role: &'a str,
     database: &'a str,
-    schemas: &'a [String],
+    request: &'a SqlRequest,
+    /// The reverse stream, if the script prepares it.
+    reverse: Option<Config>,
     sql: String,
     scopes: ScriptScopes,
 }
 
 impl<'a> GrantScript<'a> {
-    fn build(server: SqlServer, config: &'a Config, request: &'a SqlRequest) -> Self {
+    fn build(server: SqlServer, config: &'a Config, request: &'a SqlRequest) -> Result<Self, Stop> {
         let connect = connection(server, config);
+        let reverse = request.is_reversible.then(|| reverse::configure(config));
         let mut script = Self {
             role: connect.user(),
             database: connect.database(),
-            schemas: &request.schemas,
+            request,
+            reverse: reverse.transpose()?,
             sql: String::new(),
             scopes: ScriptScopes::new(connect.user(), server, &config.stream),
         };
-        match (server, request.owners.is_empty()) {
-            (SqlServer::Publisher, true) => script.prepare_publisher(),
-            (SqlServer::Publisher, false) => script.prepare_migration_publisher(),
-            (SqlServer::Subscriber, true) => script.prepare_subscriber(),
-            (SqlServer::Subscriber, false) => script.prepare_migration_subscriber(&request.owners),
+        match server {
+            SqlServer::Publisher => script.prepare_publisher(config),
+            SqlServer::Subscriber => script.prepare_subscriber(),
         }
-        if let SqlServer::Publisher = server {
-            // Setup adds this one, with the DDL capture.
-            let capture = ["FUNCTION", "EXECUTE", script.role, "walbraid_ddl"];
-            script.scopes.add_local(&capture);
-            if let Some(name) = &request.publication {
-                script.scopes.add_local(&["PUBLICATION", name]);
-            }
-            script.sql += &publication::statements(config, request);
-        }
-        script
+        Ok(script)
     }
 
-    fn prepare_publisher(&mut self) {
+    fn prepare_publisher(&mut self, config: &Config) {
+        let request = self.request;
+        self.sql += &publication::require_event_triggers(config);
+        if request.has_goal {
+            self.require_owners("Correct --owner, and run init again.");
+        }
+        self.join_creators();
         self.allow_replication();
-        self.grant_on_schemas(&["USAGE"]);
-        self.grant_on_relations(&["SELECT"], &["SELECT"]);
+        self.allow_row_security_bypass();
+        self.allow_monitoring();
+        if request.owners.is_empty() {
+            let grants = self.grant_reading();
+            self.sql += &do_block(&grants);
+        } else {
+            self.allow_reading_all();
+            if request.is_reversible {
+                self.sql += "-- For the way back, on which this server is the subscriber.\n";
+                self.allow_applying();
+            } else if config.lone_export().is_none() {
+                self.sql += "-- No role joins this one here. It keeps both servers' dumps equal.\n";
+                self.create_origins_role(false);
+            }
+        }
+        self.add_publisher_scopes(request.publication.as_ref());
+        self.sql += &publication::statements(config, request, request.publication.as_ref());
+        self.sql += &publication::install_capture(config, self.role);
     }
 
     fn prepare_subscriber(&mut self) {
-        self.allow_replica_mode();
-        let grant = self.grant_origin_functions(self.role);
-        self.sql += &grant;
-        self.grant_create_on_database(self.role);
-        self.create_schemas("");
-        self.grant_on_schemas(&["USAGE", "CREATE"]);
-        let on_tables = ["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"];
-        self.grant_on_relations(&on_tables, &["SELECT", "USAGE", "UPDATE"]);
+        let request = self.request;
+        if request.has_goal {
+            self.create_application_roles();
+        }
+        self.require_owners("Create the role as it is on the publisher, and run this again.");
+        self.join_creators();
+        self.allow_monitoring();
+        let Some(first_owner) = request.owners.first() else {
+            self.allow_replica_mode();
+            self.allow_origins();
+            self.grant_create_on_database(self.role);
+            self.create_schemas(None);
+            let on_tables = ["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"];
+            let on_sequences = ["SELECT", "USAGE", "UPDATE"];
+            let grants = self.grant_on_objects(&["USAGE", "CREATE"], &on_tables, &on_sequences);
+            self.sql += &do_block(&grants);
+            return;
+        };
+        if request.has_goal {
+            self.hand_over_database(first_owner);
+            self.allow_row_security_bypass();
+        }
+        self.allow_applying();
+        self.allow_creation(first_owner);
+        if let Some(reverse) = self.reverse.clone() {
+            self.prepare_reverse_publisher(&reverse);
+        }
     }
 
-    /// Membership covers future tables, and changes no object's privileges.
-    fn prepare_migration_publisher(&mut self) {
-        self.sql +=
-            "-- If tables have row-level security, also give it BYPASSRLS, on both servers.\n";
+    /// Gives the role the privileges of the owners, which cover future objects.
+    fn allow_applying(&mut self) {
+        self.allow_replica_mode();
+        self.grant_create_on_database(self.role);
+        self.create_origins_role(true);
+        self.join_owners();
+    }
+
+    fn prepare_reverse_publisher(&mut self, reverse: &Config) {
+        self.sql += "-- For the way back, on which this server is the publisher.\n";
+        self.sql += &do_block(REQUIRE_WAL_LEVEL);
+        self.sql += &publication::require_event_triggers(reverse);
         self.allow_replication();
-        self.scopes
-            .add_shared(&["MEMBER", self.role, "pg_read_all_data"]);
-        self.sql += &format!(
-            "GRANT pg_read_all_data TO {};\n\
-             -- No role joins {ORIGINS_ROLE} here. It keeps the dumps of both servers equal.\n",
-            identifier(self.role)
-        );
-        self.create_origins_role("");
+        self.allow_reading_all();
+        self.add_publisher_scopes(reverse.producer.publisher.publications.first());
+        self.scopes.add_local(&["NEW SCHEMA", REVERSE_SCHEMA]);
+        let usage = ["SCHEMA", "USAGE", self.role, REVERSE_SCHEMA];
+        self.scopes.add_local(&usage);
+        self.sql += &reverse::create_function(reverse, self.request);
     }
 
-    /// The first owner gets the new schemas.
-    fn prepare_migration_subscriber(&mut self, owners: &[String]) {
-        self.sql
-            .extend(owners.iter().map(|owner| require_role(owner)));
-        self.allow_replica_mode();
-        self.grant_create_on_database(self.role);
-        let membership = self.grant_role(ORIGINS_ROLE);
-        self.create_origins_role(&membership);
-        let role = self.role;
-        for owner in owners.iter().filter(|owner| *owner != role) {
-            self.grant_create_on_database(owner);
-            let membership = self.grant_role(owner);
-            self.sql += &membership;
-        }
-        if let Some(owner) = owners.first() {
-            self.create_schemas(&format!(" AUTHORIZATION {}", identifier(owner)));
-        }
-        for schema in self.schemas {
-            for owner in owners {
-                self.allow_creation(owner, schema);
-            }
+    fn add_publisher_scopes(&mut self, publication: Option<&String>) {
+        let capture = ["FUNCTION", "EXECUTE", self.role, "walbraid_ddl"];
+        self.scopes.add_local(&capture);
+        if let Some(name) = publication {
+            self.scopes.add_local(&["PUBLICATION", name]);
         }
     }
-
-    fn allow_creation(&mut self, owner: &str, schema: &str) {
-        for privilege in ["USAGE", "CREATE"] {
-            self.scopes.add_local(&["SCHEMA", privilege, owner, schema]);
-        }
-        let (quoted, name) = (identifier(schema), literal(schema));
-        let (grantee, owner) = (identifier(owner), literal(owner));
-        self.sql += &do_block(&format!(
-            "IF NOT pg_catalog.has_schema_privilege({owner}, {name}, 'CREATE') THEN\n    \
-             GRANT USAGE, CREATE ON SCHEMA {quoted} TO {grantee};\n    \
-             RAISE WARNING 'granted CREATE on schema \"%\" to role \"%\"', {name}, {owner}\n\
-             USING HINT = {};\nEND IF;",
-            literal(GRANT_DIFFERS)
-        ));
-    }
-
-    fn allow_replication(&mut self) {
-        self.scopes.add_shared(&["REPLICATION", self.role]);
-        self.sql += &format!("ALTER ROLE {} REPLICATION;\n", identifier(self.role));
-    }
-
-    /// PostgreSQL 14 cannot grant a parameter, and cannot parse the statement that does.
-    fn allow_replica_mode(&mut self) {
-        self.scopes.add_shared(&["PARAMETER", self.role]);
-        let role = identifier(self.role);
-        let grant = format!("GRANT SET ON PARAMETER session_replication_role TO {role}");
-        let (grant, name) = (literal(&grant), literal(self.role));
-        self.sql += &do_block(&format!(
-            "IF {FROM_15} THEN\n    EXECUTE {grant};\n\
-             ELSIF NOT (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
-             RAISE WARNING 'on PostgreSQL 14, role \"%\" must be a superuser', {name};\nEND IF;"
-        ));
-    }
-
-    fn create_schemas(&mut self, options: &str) {
-        for schema in self.schemas {
-            self.scopes.add_local(&["NEW SCHEMA", schema]);
-            let schema = identifier(schema);
-            self.sql += &format!("CREATE SCHEMA IF NOT EXISTS {schema}{options};\n");
-        }
-    }
-
-    fn grant_create_on_database(&mut self, grantee: &str) {
-        self.scopes.add_local(&["DATABASE", "CREATE", grantee]);
-        let (database, grantee) = (identifier(self.database), identifier(grantee));
-        self.sql += &format!("GRANT CREATE ON DATABASE {database} TO {grantee};\n");
-    }
-
-    /// Adds the scopes of privileges on a kind of object in each schema, and lists the privileges.
-    fn list_privileges(&mut self, kind: &str, privileges: &[&str]) -> String {
-        for schema in self.schemas {
-            for privilege in privileges {
-                self.scopes.add_local(&[kind, privilege, self.role, schema]);
-            }
-        }
-        privileges.join(", ")
-    }
-
-    fn grant_on_schemas(&mut self, privileges: &[&str]) {
-        let privileges = self.list_privileges("SCHEMA", privileges);
-        let (role, schemas) = (identifier(self.role), list(self.schemas));
-        self.sql += &format!("GRANT {privileges} ON SCHEMA {schemas} TO {role};\n");
-    }
-
-    fn grant_on_relations(&mut self, on_tables: &[&str], on_sequences: &[&str]) {
-        let on_tables = self.list_privileges("TABLE", on_tables);
-        let on_sequences = self.list_privileges("SEQUENCE", on_sequences);
-        let (role, schemas) = (identifier(self.role), list(self.schemas));
-        let defaults = format!("ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas}");
-        self.sql += &format!(
-            "GRANT {on_tables} ON ALL TABLES IN SCHEMA {schemas} TO {role};\n\
-             GRANT {on_sequences} ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};\n\
-             {FUTURE}\
-             {defaults} GRANT {on_tables} ON TABLES TO {role};\n\
-             {defaults} GRANT {on_sequences} ON SEQUENCES TO {role};\n"
-        );
-    }
-
-    /// Returns the statement, which the caller places.
-    fn grant_role(&mut self, group: &str) -> String {
-        self.scopes.add_shared(&["MEMBER", self.role, group]);
-        let (group, role) = (identifier(group), identifier(self.role));
-        format!("GRANT {group} TO {role};\n")
-    }
-
-    /// Returns the statement, which the caller places.
-    fn grant_origin_functions(&mut self, grantee: &str) -> String {
-        let scope = ["FUNCTION", "EXECUTE", grantee, "pg_catalog"];
-        self.scopes.add_local(&scope);
-        let (functions, grantee) = (origin_functions(), identifier(grantee));
-        format!("GRANT EXECUTE ON FUNCTION\n{functions}\nTO {grantee};\n")
-    }
-
-    /// Creates [`ORIGINS_ROLE`] and then runs `membership`. `pg_dump` lists privileges on functions
-    /// but not memberships. Origins are optional, so a server that allows no such grant only warns.
-    fn create_origins_role(&mut self, membership: &str) {
-        self.scopes.add_shared(&["ROLE", ORIGINS_ROLE]);
-        let grant = self.grant_origin_functions(ORIGINS_ROLE);
-        self.sql += &do_block(&format!(
-            "IF pg_catalog.to_regrole('{ORIGINS_ROLE}') IS NULL THEN\n    \
-             CREATE ROLE {ORIGINS_ROLE};\nEND IF;\n{grant}{membership}\
-             EXCEPTION WHEN insufficient_privilege THEN\n    \
-             RAISE WARNING 'replication origins are not granted: %', SQLERRM;"
-        ));
-    }
-}
-
-fn require_role(name: &str) -> String {
-    let name = literal(name);
-    do_block(&format!(
-        "IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
-         RAISE EXCEPTION 'owner \"%\" does not exist', {name}\n        \
-         USING HINT = 'Create the role as it is on the publisher, and run this again.';\nEND IF;"
-    ))
-}
-
-/// Functions are named without their arguments, which differ between PostgreSQL versions.
-fn origin_functions() -> String {
-    let names = [
-        "create",
-        "drop",
-        "oid",
-        "progress",
-        "session_setup",
-        "session_reset",
-        "xact_setup",
-        "xact_reset",
-    ];
-    names
-        .map(|name| format!("    pg_catalog.pg_replication_origin_{name}"))
-        .join(",\n")
 }

@@ -2,23 +2,76 @@
 //!
 //! They are kept in a comment of the configuration file, so that `--print-sql` can repeat the SQL.
 
+use std::ops::Not;
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::{Stop, StopKind};
 
+use crate::options::init::{InitArgs, StreamGoal};
+
+const DEFAULT_SCHEMA: &str = "public";
 const PREFIX: &str = "# For walbraid init --print-sql: ";
 
 /// The schemas, owners and publication that the SQL covers.
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(default, deny_unknown_fields)]
 pub struct SqlRequest {
     pub schemas: Vec<String>,
     /// The application's owners, in a migration.
     pub owners: Vec<String>,
     /// The publication that the SQL creates.
     pub publication: Option<String>,
+    /// The other roles that the subscriber needs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) roles: Vec<String>,
+    /// The SQL then also sets the password, creates the roles, and grants what may be needed later.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) has_goal: bool,
+    /// The application will log in on the subscriber.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) is_migration: bool,
+    /// The publication has all tables, if the server allows that.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) is_whole: bool,
+    /// The SQL also prepares `cutover --reverse`.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) is_reversible: bool,
+    /// For a reverse stream, the configuration whose SQL prepared it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reverse_of: Option<PathBuf>,
 }
 
 impl SqlRequest {
+    /// Overrides the fields for which options are given.
+    pub fn apply_options(mut self, options: &InitArgs) -> Result<Self, Stop> {
+        if !options.goals.is_empty() {
+            self.has_goal = true;
+            self.is_migration = options.goals.contains(&StreamGoal::Migration);
+            self.is_reversible = self.is_migration && !options.no_reverse;
+        }
+        if !options.schemas.is_empty() {
+            self.schemas.clone_from(&options.schemas);
+            self.is_whole = false;
+        } else if self.schemas.is_empty() {
+            self.schemas.push(DEFAULT_SCHEMA.to_owned());
+            self.is_whole = self.is_migration;
+        }
+        for (field, given) in [
+            (&mut self.owners, &options.owners),
+            (&mut self.roles, &options.roles),
+        ] {
+            if !given.is_empty() {
+                field.clone_from(given);
+            }
+        }
+        if self.is_migration && self.owners.is_empty() {
+            return Err(Stop::new(StopKind::Usage, "a migration needs --owner")
+                .hint("Pass --owner for each role that owns the application's tables."));
+        }
+        Ok(self)
+    }
+
     /// The comment, as one line.
     pub fn to_comment(&self) -> String {
         // JSON allows DEL unescaped, but a TOML comment does not.

@@ -1,8 +1,11 @@
 //! The frame around a server's statements, and the pieces of SQL that several of them use.
 
+use std::fmt::Write;
+
 use walbraid_schemas::quote::{identifier, literal};
 use walbraid_wire::ConnectOptions;
 
+use super::request::SqlRequest;
 use crate::config::Config;
 use crate::options::SqlServer;
 use crate::servers::script::do_block;
@@ -21,7 +24,31 @@ pub fn for_psql(server: SqlServer, config: &Config, statements: &str) -> String 
          'Connect to it, or correct {name}.url and run: walbraid init --print-sql {name}';\n\
          END IF;"
     ));
-    format!("\\set ON_ERROR_STOP on\n\\encoding UTF8\nBEGIN;\n{guard}\n{statements}COMMIT;\n")
+    let settings = "\\set ON_ERROR_STOP on\n\\set QUIET on\n\\encoding UTF8";
+    format!("{settings}\nBEGIN;\n{guard}\n{statements}COMMIT;\n")
+}
+
+/// Like [`for_psql`], and then asks for the password of each role of a migrated application that
+/// the statements have created.
+pub fn with_prompts(server: SqlServer, config: &Config, request: &SqlRequest, sql: &str) -> String {
+    let (mut before, mut after) = (String::new(), String::new());
+    if request.is_migration && matches!(server, SqlServer::Subscriber) {
+        let own = connection(server, config).user();
+        let roles = request.owners.iter().chain(&request.roles);
+        for (number, role) in roles.filter(|role| *role != own).enumerate() {
+            let (role, variable) = (literal(role), format!("new_role_{number}"));
+            let _ = writeln!(
+                before,
+                "SELECT CASE count(*) WHEN 0 THEN {role} END AS {variable} \
+                 FROM pg_catalog.pg_roles WHERE rolname = {role} \\gset"
+            );
+            let _ = writeln!(
+                after,
+                "\\if :{{?{variable}}}\n\\password :\"{variable}\"\n\\endif"
+            );
+        }
+    }
+    for_psql(server, config, &(before + sql)) + &after
 }
 
 pub(super) fn connection(server: SqlServer, config: &Config) -> &ConnectOptions {

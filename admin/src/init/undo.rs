@@ -11,6 +11,7 @@
 use walbraid_producer::REMOVE_CAPTURE;
 use walbraid_schemas::quote::literal;
 
+use super::reverse::name_function;
 use crate::config::Config;
 use crate::options::SqlServer;
 use crate::servers::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
@@ -47,42 +48,45 @@ impl ScriptScopes {
         self.local.push(words.join(" "));
     }
 
-    /// The first statement of the script.
-    pub(super) fn create_role_and_record(&self) -> String {
+    /// The first statement of the script. A new role gets the password that `hash` stands for.
+    pub(super) fn create_role_and_record(&self, hash: Option<&str>) -> String {
+        let hash = hash.map_or("NULL".to_owned(), literal);
+        let body = format!(
+            "DECLARE\n    password_hash text := {hash};\n{}",
+            include_str!("undo/record.sql")
+        );
         format!(
             "-- Creates the role. Its comment records what existed before, for the undo.\n{}",
-            self.statement(include_str!("undo/record.sql"))
+            self.statement(&body)
         )
     }
 
-    /// The undo. It fails while the stream exists, which needs the privileges and the publication.
-    pub(super) fn undo(&self, server: SqlServer, config: &Config) -> String {
-        let refuse = "RAISE EXCEPTION 'the stream still exists'\n        \
-                      USING HINT = 'Run walbraid teardown first.';";
-        let (first, last) = match server {
-            SqlServer::Publisher => {
-                let slot = literal(&config.producer.publisher.slot);
-                let first = format!(
-                    "IF {slot} IN ({SLOTS_OF_DATABASE}) THEN\n    {refuse}\n\
-                     ELSIF EXISTS ({INSTALLED_CAPTURE})\n    \
-                     AND NOT EXISTS ({SLOTS_OF_DATABASE})\nTHEN\n{REMOVE_CAPTURE}\nEND IF;"
-                );
-                (first, keyless::restore_statement())
+    /// The undo. It fails while the stream or its reverse exists, which need the privileges and
+    /// the publications.
+    pub(super) fn undo(
+        &self,
+        server: SqlServer,
+        config: &Config,
+        reverse: Option<&Config>,
+    ) -> String {
+        let mut parts = vec![(server, config)];
+        parts.extend(reverse.map(|reverse| (server.reverse(), reverse)));
+        let (mut first, mut last) = (PIN_SEARCH_PATH.to_owned(), String::new());
+        for (server, config) in parts {
+            first += "\n";
+            first += &release_server(server, config);
+            if let SqlServer::Publisher = server {
+                last = keyless::restore_statement();
             }
-            SqlServer::Subscriber => {
-                let stream = literal(&config.stream);
-                let first = format!(
-                    "IF to_regclass('walbraid.streams') IS NULL THEN\n    NULL;\n\
-                     ELSIF EXISTS (SELECT FROM walbraid.streams WHERE stream = {stream}) THEN\n    \
-                     {refuse}\nEND IF;"
-                );
-                (first, String::new())
-            }
-        };
+        }
+        if let (SqlServer::Subscriber, Some(reverse)) = (server, reverse) {
+            first.extend(["\nDROP FUNCTION IF EXISTS ", &name_function(reverse), ";"]);
+        }
         format!(
-            "-- On the {}, as a superuser. Removes what init's script added.\n{}{}{last}",
+            "-- On the {}, as its administrator. Removes what init's script added.\n\
+             SET LOCAL client_min_messages = warning;\n{}{}{last}",
             server.name(),
-            do_block(&format!("{PIN_SEARCH_PATH}\n{first}")),
+            do_block(&first),
             self.statement(include_str!("undo/remove.sql"))
         )
     }
@@ -101,5 +105,27 @@ impl ScriptScopes {
             include_str!("undo/additions.sql"),
             include_str!("undo/store.sql").trim_end()
         ))
+    }
+}
+
+/// Fails if the server still has the stream. On a publisher, removes a capture that is unused.
+fn release_server(server: SqlServer, config: &Config) -> String {
+    let stream = literal(&config.stream);
+    let refuse = format!(
+        "RAISE EXCEPTION 'stream \"%\" still exists', {stream}\n        \
+         USING HINT = 'Run walbraid teardown first.';"
+    );
+    match server {
+        SqlServer::Publisher => format!(
+            "IF {} IN ({SLOTS_OF_DATABASE}) THEN\n    {refuse}\n\
+             ELSIF EXISTS ({INSTALLED_CAPTURE})\n    \
+             AND NOT EXISTS ({SLOTS_OF_DATABASE})\nTHEN\n{REMOVE_CAPTURE}\nEND IF;",
+            literal(&config.producer.publisher.slot)
+        ),
+        SqlServer::Subscriber => format!(
+            "IF to_regclass('walbraid.streams') IS NULL THEN\n    NULL;\n\
+             ELSIF EXISTS (SELECT FROM walbraid.streams WHERE stream = {stream}) THEN\n    \
+             {refuse}\nEND IF;"
+        ),
     }
 }

@@ -1,5 +1,6 @@
 //! Options of the commands that examine the servers and the copy.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -84,6 +85,13 @@ pub struct CutoverArgs {
     /// Lists the obstacles while the publisher still takes writes, and changes nothing
     #[arg(long)]
     pub check: bool,
+    /// Replaces the stream with one in the other direction, and writes its configuration to FILE
+    /// [default: walbraid.reverse.toml for walbraid.toml]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true)]
+    pub reverse: Option<Option<PathBuf>>,
+    /// The configuration file of the stream.
+    #[arg(skip)]
+    pub config_file: PathBuf,
     /// Waives the obstacles of a kind, or one of them; may be repeated
     #[arg(long = "accept", value_name = "KIND[:NAME]", value_parser = ObstacleWaiver::parse)]
     pub accepted: Vec<ObstacleWaiver>,
@@ -119,6 +127,9 @@ pub enum ObstacleKind {
     /// Cannot be waived.
     #[value(skip)]
     Prepared,
+    /// Cannot be waived.
+    #[value(skip)]
+    Reverse,
 }
 
 impl ObstacleKind {
@@ -132,6 +143,7 @@ impl ObstacleKind {
         match self {
             Self::Writes => "writes".to_owned(),
             Self::Prepared => "prepared".to_owned(),
+            Self::Reverse => "reverse".to_owned(),
             _ => self.name().unwrap_or_default(),
         }
     }

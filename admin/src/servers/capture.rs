@@ -7,7 +7,7 @@ use walbraid_schemas::ddl::PREFIX;
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
 use super::keyless;
-use super::script::run_script;
+use super::script::{do_block, run_script};
 use super::session::{OrStop, Session};
 use crate::config::{Config, KeylessTables};
 use crate::operator::Operator;
@@ -87,6 +87,11 @@ impl CaptureDefect {
 pub const REPLACE_CAPTURE_HINT: &str = "Run `walbraid setup` to replace it, and then take \
     a new backup. `walbraid help upgrading` says how to restore an earlier one.";
 
+/// The remedy for a role that may not install the capture.
+pub(crate) const ADMINISTRATOR_HINT: &str = "Save the SQL with `walbraid setup --print-capture > \
+    capture.sql`, and have an administrator run it in the publisher's database (`psql -v \
+    ON_ERROR_STOP=1 -f capture.sql`).";
+
 /// Reads the capture, and finds its gravest defect. A stream that does not replicate DDL cares only
 /// whether the capture harms the database.
 pub(crate) async fn find_defect(
@@ -101,26 +106,68 @@ pub(crate) async fn find_defect(
     Ok(is_harmful.then_some(CaptureDefect::BreaksRestores))
 }
 
+/// A statement that fails only if the role may not create event triggers. It creates none, because
+/// it names no event and no function that exist.
+pub(crate) fn probe_event_triggers(on_refusal: &str) -> String {
+    do_block(&format!(
+        "CREATE EVENT TRIGGER walbraid_probe ON probe EXECUTE FUNCTION pg_catalog.walbraid_probe();
+EXCEPTION WHEN syntax_error OR undefined_function THEN
+    NULL;
+WHEN insufficient_privilege THEN
+    {on_refusal}"
+    ))
+}
+
+/// Whether the session's role may create event triggers.
+pub(crate) async fn may_install(publisher: &Session) -> Result<bool, Stop> {
+    let refusal = run_script(publisher, &probe_event_triggers("RAISE;")).await?;
+    Ok(refusal.is_none())
+}
+
+/// The statements that install the capture for a stream and its unquoted role.
+pub(crate) fn build_script(config: &Config, role: &str) -> String {
+    let mut script = capture_script(role);
+    if let Some(keyless_tables) = config.keyless_tables {
+        let publications = &config.producer.publisher.publications;
+        script += &keyless::configure_capture(publications, keyless_tables == KeylessTables::Full);
+    }
+    script
+}
+
+/// The whole transaction that an administrator runs for a role that may not install the capture.
+pub async fn write_administrator_script(
+    config: &Config,
+    publisher: &Session,
+) -> Result<String, Stop> {
+    let mut script = build_script(config, &read_role(publisher).await?);
+    if config.keyless_tables == Some(KeylessTables::Full) {
+        script += &keyless::set_full_statement(&config.producer.publisher.publications);
+    }
+    // The application's DDL waits while the script waits for a lock.
+    Ok(format!(
+        "-- Installs walbraid's DDL capture. Run it as an administrator, in the publisher's \
+         database.\nBEGIN READ WRITE;\nSET LOCAL lock_timeout = '3s';\n{}\nCOMMIT;",
+        script.trim_end()
+    ))
+}
+
+async fn read_role(publisher: &Session) -> Result<String, Stop> {
+    let role = publisher.query_one("SELECT current_user", &[]).await;
+    Ok(role.or_stop("publisher")?.get(0))
+}
+
 /// Installs the capture, or repairs every defect, and returns whether it did.
 ///
-/// If the role may not, nothing changes, standard output gets the SQL for a superuser, and the
-/// error says to repeat `command`. A stream that does not replicate DDL only warns.
+/// If the role may not, nothing changes, and standard output gets the SQL for an administrator. A
+/// stream that does not replicate DDL only warns.
 pub(crate) async fn install(
     config: &Config,
     publisher: &Session,
     defect: CaptureDefect,
-    command: &str,
     operator: &dyn Operator,
 ) -> Result<bool, Stop> {
-    let role = publisher.query_one("SELECT current_user", &[]).await;
-    let role: String = role.or_stop("publisher")?.get(0);
-    let publications = &config.producer.publisher.publications;
-    let mut script = capture_script(&role);
-    let sets_full = config.keyless_tables == Some(KeylessTables::Full);
-    if config.keyless_tables.is_some() {
-        script += &keyless::configure_capture(publications, sets_full);
-    }
-    if let Some(refusal) = run_script(publisher, &script).await? {
+    let role = read_role(publisher).await?;
+    if let Some(refusal) = run_script(publisher, &build_script(config, &role)).await? {
         if !config.producer_options.replicates_ddl {
             tracing::warn!(
                 event = "capture_not_replaced",
@@ -130,12 +177,8 @@ pub(crate) async fn install(
             );
             return Ok(false);
         }
-        if sets_full {
-            script += &keyless::set_full_statement(publications);
-        }
-        return Err(ask_administrator(
-            &script, &role, defect, &refusal, command, operator,
-        ));
+        operator.offer_script(&write_administrator_script(config, publisher).await?);
+        return Err(ask_administrator(&role, defect, &refusal));
     }
     if matches!(defect, CaptureDefect::NoKey | CaptureDefect::Disabled) {
         tracing::warn!(
@@ -147,38 +190,15 @@ pub(crate) async fn install(
     Ok(true)
 }
 
-/// Offers the script to the operator, and returns the error that says what to do with it.
-fn ask_administrator(
-    script: &str,
-    role: &str,
-    defect: CaptureDefect,
-    refusal: &str,
-    command: &str,
-    operator: &dyn Operator,
-) -> Stop {
-    // The application's DDL waits while the script waits for a lock.
-    let script = format!(
-        "-- Installs walbraid's DDL capture. Run it as a superuser, in the publisher's \
-         database.\nBEGIN READ WRITE;\nSET LOCAL lock_timeout = '3s';\n{}\nCOMMIT;",
-        script.trim_end()
-    );
-    let save = if operator.offer_script(&script) {
-        "The SQL is on standard output: save it"
-    } else {
-        "Save the SQL"
-    };
+fn ask_administrator(role: &str, defect: CaptureDefect, refusal: &str) -> Stop {
     let message = format!("role \"{role}\" may not install the DDL capture on the publisher");
     Stop::new(StopKind::MissingRight, message)
         .detail(format!(
-            "The capture {}, and its event triggers need a superuser ({refusal}). Nothing was \
-             changed.",
+            "The capture {}, and its event triggers need an administrator ({refusal}). Nothing \
+             was changed.",
             defect.describe()
         ))
-        .hint(format!(
-            "{save} with `walbraid {command} > capture.sql`. Have a superuser run it in the \
-             publisher's database (`psql -v ON_ERROR_STOP=1 -f capture.sql`), and run `walbraid \
-             {command}` again, with the same options."
-        ))
+        .hint(format!("{ADMINISTRATOR_HINT} Then repeat this command."))
 }
 
 /// Whether the first messages of an idle slot include a schema change after `applied`. It may

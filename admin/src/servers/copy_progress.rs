@@ -71,10 +71,10 @@ impl CopyProgress {
         })
     }
 
-    /// Such as "3 of 5 tables ready".
+    /// Such as "3 of 5 copies finished". A table that replicated DDL creates has no copy.
     pub fn summary(&self) -> String {
         let all = self.tables.len();
-        let ready = format!("{} of {all} tables ready", all - self.unfinished().len());
+        let ready = format!("{} of {all} copies finished", all - self.unfinished().len());
         match self.statements_left() {
             0 => ready,
             left => format!("{ready}, {left} index and constraint statements left"),

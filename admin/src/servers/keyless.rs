@@ -107,7 +107,7 @@ pub(crate) async fn set_full(publisher: &Session, publications: &[String]) -> Re
     };
     tracing::warn!(
         event = "keyless_tables_refused",
-        hint = "Have a superuser run the output of `walbraid init --print-sql publisher`.",
+        hint = "Have an administrator run the output of `walbraid init --print-sql publisher`.",
         "could not set REPLICA IDENTITY FULL on the published tables without a key: {refusal}"
     );
     Ok(0)

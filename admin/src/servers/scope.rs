@@ -9,6 +9,9 @@ use crate::config::Config;
 use crate::servers::copy_targets;
 use crate::servers::session::{OrStop, Session};
 
+/// Holds the functions that prepare a subscriber as the publisher of a reverse stream.
+pub(crate) const REVERSE_SCHEMA: &str = "walbraid_reverse";
+
 const HAS_ALL_TABLES: &str = "
 SELECT coalesce(bool_or(puballtables), false), to_regclass('pg_publication_namespace') IS NOT NULL
 FROM pg_publication WHERE pubname = ANY ($1)";
@@ -22,8 +25,8 @@ JOIN pg_namespace n ON n.oid = s.pnnspid WHERE p.pubname = ANY ($1)";
 pub(crate) struct PublishedScope {
     /// Sorted, and without the excluded tables.
     pub(crate) tables: Vec<TableName>,
-    has_all_tables: bool,
-    schemas: Vec<String>,
+    pub(crate) has_all_tables: bool,
+    pub(crate) schemas: Vec<String>,
 }
 
 impl PublishedScope {
@@ -46,7 +49,13 @@ impl PublishedScope {
     /// Whether FOR ALL TABLES or TABLES IN SCHEMA publishes the schema.
     pub(crate) fn covers_schema(&self, schema: &str) -> bool {
         let is_system = schema.starts_with("pg_")
-            || ["information_schema", OWN_SCHEMA, CAPTURE_SCHEMA].contains(&schema);
+            || [
+                "information_schema",
+                OWN_SCHEMA,
+                CAPTURE_SCHEMA,
+                REVERSE_SCHEMA,
+            ]
+            .contains(&schema);
         !is_system && (self.has_all_tables || self.schemas.iter().any(|name| name == schema))
     }
 }

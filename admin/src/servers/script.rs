@@ -10,13 +10,24 @@ use super::session::{OrStop, Session};
 pub(crate) const PIN_SEARCH_PATH: &str =
     "PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);";
 
-/// A DO statement whose dollar quotes do not occur in `body`.
-pub(crate) fn do_block(body: &str) -> String {
+/// The text between dollar quotes that do not occur in it. It must not end with a dollar sign.
+pub(crate) fn dollar_quote(text: &str) -> String {
     let mut tag = String::new();
-    while body.contains(&format!("${tag}$")) {
+    while text.contains(&format!("${tag}$")) {
         tag.push('x');
     }
-    format!("DO ${tag}$ BEGIN\n{body}\nEND ${tag}$;\n")
+    format!("${tag}${text}${tag}$")
+}
+
+/// A DO statement.
+pub(crate) fn do_block(body: &str) -> String {
+    format!("DO {};\n", dollar_quote(&format!(" BEGIN\n{body}\nEND ")))
+}
+
+/// A block that runs `otherwise` if the role may not run `statements`.
+pub(crate) fn attempt(statements: &str, otherwise: &str) -> String {
+    let statements = statements.trim_end();
+    format!("BEGIN\n{statements}\nEXCEPTION WHEN insufficient_privilege THEN\n{otherwise}\nEND;")
 }
 
 /// An SQL expression of type `text[]`.

@@ -18,7 +18,7 @@ impl SourceSetup<'_> {
         match capture::find_defect(config, publisher).await? {
             Some(defect) => {
                 let is_installed =
-                    capture::install(config, publisher, defect, "setup", made.operator).await?;
+                    capture::install(config, publisher, defect, made.operator).await?;
                 made.say(is_installed, CAPTURE_NAME);
             }
             None if config.producer_options.replicates_ddl => made.say(false, CAPTURE_NAME),

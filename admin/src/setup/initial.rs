@@ -12,7 +12,7 @@ use crate::servers::copy_targets;
 impl SetupRun<'_> {
     /// Whether the existing rows come through Kafka. A `--copy` command takes precedence.
     pub(super) fn copies_through_kafka(&self) -> bool {
-        self.config.consumer_options.snapshot.initial && self.copy.is_none()
+        self.config.has_first_copy && self.copy.is_none()
     }
 
     /// Fails if the initial copy could not succeed. Changes nothing.

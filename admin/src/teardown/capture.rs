@@ -32,7 +32,7 @@ pub(super) async fn remove(publisher: &Session, report: &mut TeardownReport) -> 
         report.for_superuser = Some(REMOVE_CAPTURE);
         tracing::warn!(
             event = "capture_not_removed",
-            hint = "Have a superuser run the statements on standard output.",
+            hint = "Have an administrator run the statements on standard output.",
             "the {CAPTURE_NAME} was not removed: {refusal}"
         );
     } else {

@@ -31,8 +31,9 @@ const MAIN_COMMANDS: &[&str] = &[
 /// Each example's arguments, and what it does.
 #[rustfmt::skip]
 const EXAMPLES: &[(&str, &str)] = &[
-    ("init --stream shop --publisher postgres://walbraid@db1/shop",
-     "Write walbraid.toml, with placeholders for the other servers"),
+    ("init --goal replica --owner app --publisher postgres://walbraid@db1/shop",
+     "Write walbraid.toml and the SQL, with placeholders for the other servers"),
+    ("init --goal migration,export --owner app", "Move an application, and export its changes"),
     ("init --print-sql publisher", "Print the publisher's SQL again"),
     ("check --config shop.toml", "Check a configuration, before or after setup"),
     ("check --verbose", "List every table and SQL statement"),
@@ -46,7 +47,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("export", "Run the export until stopped"),
     ("export --again public.orders", "Have the running export write a table's rows again"),
     ("status --watch", "Repeat the report every 2 seconds"),
-    ("status --check", "Exit with code 4 if replication has stopped"),
+    ("status --strict", "For monitoring, exit with code 4 unless the stream is healthy"),
     ("status --listen 127.0.0.1:9188", "Serve the status page"),
     ("wait --timeout 600", "Wait up to 10 minutes for copies, index builds and changes"),
     ("wait --lsn 0/5A3C1F08", "Wait for one position of the publisher's WAL"),
@@ -58,6 +59,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("verify --repair", "Compare all tables, and fix the subscriber's rows after confirmation"),
     ("cutover --check", "Rehearse while the applications still write"),
     ("cutover --verify", "After stopping the applications, find out whether switching is safe"),
+    ("cutover --verify --reverse", "Also replace the stream with one in the other direction"),
     ("promote", "After losing the publisher, find out whether the subscriber can take writes"),
     ("promote --until 0/5A3C1ED8", "Promote a delayed subscriber just before that transaction"),
     ("resync public.orders", "Copy one table again, while the others keep replicating"),

@@ -7,19 +7,20 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use walbraid_admin::config::{self, ConfigViolations, ServerSides};
+use walbraid_admin::config::{self, Config, ConfigViolations, ServerSides};
 use walbraid_admin::init::request::SqlRequest;
-use walbraid_admin::init::{grants, script};
+use walbraid_admin::init::{goal, grants, script};
 use walbraid_admin::options::SqlServer;
+use walbraid_admin::options::init::{InitArgs, StreamGoal};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
 use crate::args::GlobalArgs;
-use crate::args::install::InitArgs;
 use crate::report::hint::shell_word;
 use crate::report::output::{block, line};
 
-const DEFAULT_SCHEMA: &str = "public";
+/// A stream can be reversed again and again. This many configurations are followed to the first.
+const REVERSALS_MAX: usize = 100;
 
 /// Runs init.
 pub(crate) fn run(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
@@ -38,48 +39,41 @@ struct NewFile {
 
 fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
     let path = &shared.file();
-    let name = format!(
-        "walbraid_{}",
-        options.stream.to_lowercase().replace(['-', '.'], "_")
-    );
-    let publication = options.publication.is_none().then(|| name.clone());
-    let recorded = SqlRequest {
-        publication,
-        ..SqlRequest::default()
+    let mut request = SqlRequest::default();
+    request.publication = options.publication.is_none().then(|| options.name_slot());
+    let request = request.apply_options(options)?;
+    let has_goal = !options.goals.is_empty();
+    let (config, text) = if has_goal {
+        goal::write_configuration(options, &request, &shared.settings)?
+    } else {
+        fill_template(options, &request, &shared.settings)?
     };
-    let request = apply_options(recorded, options);
-    let text = configuration(options, &name, &request, &shared.settings);
-    let environment = Environment::of_process();
-    let parsed = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH);
-    let config = parsed.map_err(|invalid| {
-        refuse("the options do not form a valid configuration", &invalid)
-            .hint("Correct the options; see walbraid init --help. No file was written.")
-    })?;
-    let servers = [SqlServer::Publisher, SqlServer::Subscriber];
-    let [publisher, subscriber] = servers.map(|server| NewFile {
-        path: path.with_extension(format!("{}.sql", server.name())),
-        text: script::for_psql(
-            server,
-            &config,
-            &grants::statements(server, &config, &request),
-        ),
-        mode: 0o644,
-    });
-    let steps = next_steps(path, [&publisher.path, &subscriber.path], &request);
+    let mut servers = vec![SqlServer::Publisher];
+    servers.extend(options.has_subscriber().then_some(SqlServer::Subscriber));
+    let (mut scripts, mut printed) = (Vec::new(), Vec::new());
+    for server in servers {
+        let statements = grants::statements(server, &config, &request)?;
+        scripts.push(NewFile {
+            path: path.with_extension(format!("{}.sql", server.name())),
+            text: script::with_prompts(server, &config, &request, &statements),
+            // With a goal, it has the hash of a password.
+            mode: if has_goal { 0o600 } else { 0o644 },
+        });
+        printed.push(statements);
+    }
     // The URLs may contain passwords, so only the owner can read the configuration.
     let configuration = NewFile {
         path: path.to_owned(),
         text,
         mode: 0o600,
     };
-    create_files(&configuration, [&publisher, &subscriber])?;
-    if io::stdout().is_terminal() {
+    create_files(&configuration, &scripts)?;
+    let steps = next_steps(path, &scripts, options);
+    if has_goal || io::stdout().is_terminal() {
         steps.iter().for_each(line);
     } else {
         // Scripts take the statements from standard output.
-        for server in servers {
-            block(grants::statements(server, &config, &request));
-        }
+        printed.iter().for_each(block);
         for step in steps {
             line(format!("-- {step}").trim_end());
         }
@@ -87,9 +81,24 @@ fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Prints one server's script for the configuration as it is now.
-fn print_sql(shared: &GlobalArgs, options: &InitArgs, server: SqlServer) -> Result<(), Stop> {
-    let path = shared.file();
+/// Prints one server's script for the configuration as it is now. The servers of a reverse stream
+/// have the scripts of the stream that it replaced.
+fn print_sql(shared: &GlobalArgs, options: &InitArgs, mut server: SqlServer) -> Result<(), Stop> {
+    let mut path = shared.file();
+    let mut recorded = read_request(&path)?;
+    for _ in 0..REVERSALS_MAX {
+        let Some(forward) = recorded.as_mut().and_then(|one| one.reverse_of.take()) else {
+            break;
+        };
+        (recorded, path, server) = (read_request(&forward)?, forward, server.reverse());
+    }
+    if recorded.is_none() && options.schemas.is_empty() && options.goals.is_empty() {
+        tracing::warn!(
+            event = "schemas_assumed",
+            hint = "Pass --schema for each replicated schema, and --owner for a migration.",
+            "the configuration was not written by init, so the SQL covers only schema \"public\""
+        );
+    }
     let needs = match server {
         SqlServer::Publisher => ServerSides::PUBLISHER,
         SqlServer::Subscriber => ServerSides::SUBSCRIBER,
@@ -98,27 +107,22 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, server: SqlServer) -> Resu
         let message = format!("configuration \"{}\" is not valid", invalid.file());
         refuse(&message, &invalid).hint("\"walbraid help configuration\" describes every key.")
     })?;
-    // A pipe cannot be read twice.
-    let text = path.is_file().then(|| fs::read_to_string(&path).ok());
-    let recorded = SqlRequest::from_comment(&text.flatten().unwrap_or_default())?;
-    if recorded.is_none() && options.schemas.is_empty() {
-        tracing::warn!(
-            event = "schemas_assumed",
-            hint = "Pass --schema for each replicated schema, and --owner for a migration.",
-            "the configuration was not written by init, so the SQL covers only schema \"public\""
-        );
+    let mut request = recorded.unwrap_or_default();
+    if request.owners.is_empty() && !options.goals.is_empty() {
+        (request.owners).clone_from(&config.consumer_options.trusted_roles);
     }
-    let mut request = apply_options(recorded.unwrap_or_default(), options);
+    let mut request = request.apply_options(options)?;
     let publications = &config.producer.publisher.publications;
     request
         .publication
         .take_if(|name| !publications.contains(name));
-    let statements = if options.undo {
-        grants::undo_statements(server, &config, &request)
+    let script = if options.undo {
+        let statements = grants::undo_statements(server, &config, &request)?;
+        script::for_psql(server, &config, &statements)
     } else {
-        grants::statements(server, &config, &request)
+        let statements = grants::statements(server, &config, &request)?;
+        script::with_prompts(server, &config, &request, &statements)
     };
-    let script = script::for_psql(server, &config, &statements);
     if io::stdout().is_terminal() {
         block(script.trim_end());
         return Ok(());
@@ -130,16 +134,10 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, server: SqlServer) -> Resu
     })
 }
 
-fn apply_options(mut request: SqlRequest, options: &InitArgs) -> SqlRequest {
-    if !options.schemas.is_empty() {
-        request.schemas.clone_from(&options.schemas);
-    } else if request.schemas.is_empty() {
-        request.schemas.push(DEFAULT_SCHEMA.to_owned());
-    }
-    if !options.owners.is_empty() {
-        request.owners.clone_from(&options.owners);
-    }
-    request
+fn read_request(path: &Path) -> Result<Option<SqlRequest>, Stop> {
+    // A pipe cannot be read twice.
+    let text = path.is_file().then(|| fs::read_to_string(path).ok());
+    SqlRequest::from_comment(&text.flatten().unwrap_or_default())
 }
 
 fn refuse(message: &str, invalid: &ConfigViolations) -> Stop {
@@ -147,12 +145,13 @@ fn refuse(message: &str, invalid: &ConfigViolations) -> Stop {
     Stop::new(StopKind::Usage, message).detail(problems.join("\n"))
 }
 
-fn configuration(
+/// The configuration without a goal, and the text of its file.
+fn fill_template(
     options: &InitArgs,
-    slot: &str,
     request: &SqlRequest,
     settings: &[String],
-) -> String {
+) -> Result<(Config, String), Stop> {
+    let slot = &options.name_slot();
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
     let mut given = BTreeMap::from_iter(settings.iter().filter_map(|one| one.split_once('=')));
     let mut write_key = |key: &str, text: &str, example: &str| match given.remove(key) {
@@ -164,11 +163,11 @@ fn configuration(
     for key in given.keys() {
         tracing::warn!(
             event = "setting_not_written",
-            hint = "Add it to the configuration file.",
+            hint = "Add it to the configuration file, or pass --goal.",
             "init does not write key \"{key}\""
         );
     }
-    format!(
+    let text = format!(
         include_str!("init/template.txt"),
         request = request.to_comment(),
         stream = quoted(&options.stream),
@@ -181,51 +180,62 @@ fn configuration(
         topic = quoted(&format!("walbraid.{}", options.stream)),
         registry = quoted(&options.registry),
         subscriber = quoted(&options.subscriber),
-    )
+    );
+    let environment = Environment::of_process();
+    let parsed = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH);
+    let config = parsed.map_err(|invalid| {
+        refuse("the options do not form a valid configuration", &invalid)
+            .hint("Correct the options; see walbraid init --help. No file was written.")
+    })?;
+    Ok((config, text))
 }
 
-fn next_steps(path: &Path, scripts: [&Path; 2], request: &SqlRequest) -> Vec<String> {
-    let [publisher, subscriber] = scripts.map(shell_word);
+fn next_steps(path: &Path, scripts: &[NewFile], options: &InitArgs) -> Vec<String> {
+    let scripts = Vec::from_iter(scripts.iter().map(|script| shell_word(&script.path)));
     let file = shell_word(path);
-    let walbraid = if path == Path::new("walbraid.toml") {
+    let walbraid = if path == GlobalArgs::default_file() {
         "walbraid".to_owned()
     } else {
         format!("walbraid --config {file}")
     };
-    let extent = if request.owners.is_empty() {
-        ""
-    } else {
-        "=all"
-    };
-    let owners = (!request.owners.is_empty()).then(|| {
-        "   First create the owners' roles on the subscriber, and give its database the same \
-         owner as the publisher's."
-            .to_owned()
-    });
     let mut steps = vec![
-        format!("Wrote {file}, {publisher} and {subscriber}. Next:"),
+        format!("Wrote {file}, {}. Next:", scripts.join(" and ")),
         "1. Review the files. If you change a role or a database in the configuration, use".into(),
         format!("   \"{walbraid} init --print-sql publisher\" (or subscriber) for the new SQL."),
-        "2. Run the SQL as a superuser, in each server's database:".into(),
-        format!("     psql PUBLISHER_ADMIN_URL -f {publisher}"),
-        format!("     psql SUBSCRIBER_ADMIN_URL -f {subscriber}"),
+        "2. Run the SQL as each server's administrator, in its database:".into(),
     ];
-    steps.extend(owners);
+    let commands = ["PUBLISHER", "SUBSCRIBER"].into_iter().zip(&scripts);
+    steps.extend(commands.map(|(server, file)| format!("     psql {server}_ADMIN_URL -f {file}")));
+    if options.goals.is_empty() {
+        steps.extend((!options.owners.is_empty()).then(|| {
+            "   First create the owners' roles on the subscriber, and give its database the same \
+             owner as the publisher's."
+                .to_owned()
+        }));
+        steps.push("   The first stops if publishing would make UPDATE and DELETE fail.".into());
+    }
+    let creation = match (options.has_subscriber(), options.owners.is_empty()) {
+        (false, _) => "",
+        (true, true) => " --create-schema",
+        (true, false) => " --create-schema=all",
+    };
     steps.extend([
-        "   The first stops if publishing would make UPDATE and DELETE fail on a table.".into(),
         "3. Start the stream:".into(),
-        format!("     {walbraid} setup --create-schema{extent}"),
+        format!("     {walbraid} setup{creation}"),
         format!("     {walbraid} run"),
     ]);
+    if options.goals.contains(&StreamGoal::Migration) {
+        steps.push("\"walbraid help migration\" continues with the cutover.".into());
+    }
     steps
 }
 
 /// Creates all files or none. A script that already has the right content is kept.
-fn create_files(configuration: &NewFile, scripts: [&NewFile; 2]) -> Result<(), Stop> {
+fn create_files(configuration: &NewFile, scripts: &[NewFile]) -> Result<(), Stop> {
     let is_current = |script: &NewFile| {
         script.path.is_file() && fs::read_to_string(&script.path).is_ok_and(|t| t == script.text)
     };
-    let missing = scripts.into_iter().filter(|script| !is_current(script));
+    let missing = scripts.iter().filter(|script| !is_current(script));
     let mut created = Vec::new();
     for file in std::iter::once(configuration).chain(missing) {
         let mut options = File::options();

@@ -2,6 +2,7 @@
 
 use walbraid_admin::config::Config;
 use walbraid_admin::options::SetupArgs;
+use walbraid_admin::servers::{capture, session};
 use walbraid_admin::setup;
 use walbraid_schemas::Stop;
 
@@ -10,6 +11,11 @@ use crate::report::output::block;
 use crate::report::terminal::Terminal;
 
 pub(crate) async fn run(config: &Config, options: &SetupArgs) -> Result<(), Stop> {
+    if options.print_capture {
+        let publisher = session::publisher(config, "walbraid setup").await?;
+        block(capture::write_administrator_script(config, &publisher).await?);
+        return Ok(());
+    }
     let warnings = setup::set_up_stream(config, options, &Terminal).await?;
     finding::entries(&warnings, false).iter().for_each(block);
     Ok(())

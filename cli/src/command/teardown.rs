@@ -44,7 +44,7 @@ fn print(report: &TeardownReport) {
     }
     if let Some(statements) = report.for_superuser {
         block(format_args!(
-            "-- Run this as a superuser, in the publisher's database:\n\
+            "-- Run this as an administrator, in the publisher's database:\n\
              BEGIN READ WRITE;\n{statements}\nCOMMIT;"
         ));
     }

@@ -1,7 +1,7 @@
 //! Makes the commands in a hint act on the configuration that is in use.
 //!
 //! Hints name commands without `--config`. If the default configuration is another one, a pasted
-//! command would act on the wrong stream or subscriber.
+//! command would act on the wrong stream or subscriber. If there is none, it would fail.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +20,11 @@ static CONTEXT: OnceLock<HintContext> = OnceLock::new();
 /// Notes the configuration of this process. Called once.
 pub(crate) fn use_configuration(shared: &GlobalArgs) {
     let (file, default) = (shared.file(), GlobalArgs::default_file());
-    if fs::canonicalize(default).is_ok_and(|one| fs::canonicalize(&file).ok() != Some(one)) {
+    let is_other = match fs::canonicalize(default) {
+        Ok(default) => fs::canonicalize(&file).ok() != Some(default),
+        Err(_) => file.is_file(),
+    };
+    if is_other {
         let command_line = CommandLine::command();
         let commands = command_line.get_subcommands();
         let names = commands.map(|command| command.get_name().to_owned());

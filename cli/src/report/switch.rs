@@ -35,9 +35,7 @@ impl Operator for StepRecorder {
         self.lock_steps().push(sql.to_owned());
     }
 
-    fn offer_script(&self, _: &str) -> bool {
-        false
-    }
+    fn offer_script(&self, _: &str) {}
 
     fn start_progress(&self, label: &'static str) -> Box<dyn ProgressDisplay> {
         Terminal.start_progress(label)

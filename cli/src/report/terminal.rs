@@ -25,12 +25,10 @@ impl Operator for Terminal {
     }
 
     /// A script would only flood a terminal.
-    fn offer_script(&self, script: &str) -> bool {
-        let is_redirected = !io::stdout().is_terminal();
-        if is_redirected {
+    fn offer_script(&self, script: &str) {
+        if !io::stdout().is_terminal() {
             output::block(script);
         }
-        is_redirected
     }
 
     fn start_progress(&self, label: &'static str) -> Box<dyn ProgressDisplay> {

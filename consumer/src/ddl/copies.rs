@@ -129,6 +129,9 @@ impl CopyLedger {
         context: &DdlContext,
         table: &TableName,
     ) -> Result<Option<&'static str>, Failure> {
+        if !context.options.snapshot.initial {
+            return Ok(Some("automatic copies are off"));
+        }
         if self.writers.is_none() {
             self.writers = Some(OtherWriters::read(session, &context.config.stream).await?);
         }

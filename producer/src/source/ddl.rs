@@ -71,7 +71,8 @@ SELECT obj_description(n.oid, 'pg_namespace'),
         WHERE pronamespace = n.oid AND proname IN ('connect_producer', 'read_state')
             AND has_function_privilege(oid, 'EXECUTE')) = 2,
     ARRAY(SELECT rolname::text FROM pg_roles r, pg_class c
-          WHERE (c.relnamespace, c.relname) = (n.oid, 'secret') AND rolcanlogin AND NOT rolsuper
+          WHERE (c.relnamespace, c.relname) = (n.oid, 'secret') AND rolcanlogin
+              AND NOT pg_has_role(r.oid, c.relowner, 'USAGE')
               AND rolname <> current_user AND has_table_privilege(r.oid, c.oid, 'SELECT')
           ORDER BY 1),
     coalesce((SELECT pg_relation_size(oid) > 0 FROM pg_class
@@ -95,7 +96,8 @@ pub struct CaptureStatus {
     pub is_enabled: bool,
     /// Whether the session's role may run a producer with it.
     pub is_granted: bool,
-    /// Other roles that can log in and read the signing key, and so could forge schema changes.
+    /// The roles besides its owners that can log in and read the signing key, and so could forge
+    /// schema changes.
     pub key_readers: Vec<String>,
     /// Whether it has a signing key. A restored database has none.
     pub has_key: bool,
@@ -129,7 +131,7 @@ fn version() -> String {
 }
 
 /// The script that installs or updates the capture, and lets the unquoted `role` run a producer.
-/// A superuser must run it, in one transaction.
+/// A role that may create event triggers must run it, in one transaction.
 pub fn capture_script(role: &str) -> String {
     script()
         .replace("{version}", &quote::literal(&version()))

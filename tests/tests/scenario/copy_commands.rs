@@ -98,7 +98,7 @@ mod long {
         let early = pipeline
             .run(&["wait", "--lsn", "0/1", "--timeout", "3"])
             .await;
-        assert_says(early, 3, "0 of 2 tables ready");
+        assert_says(early, 3, "0 of 2 copies finished");
         pipeline.start_producer();
         pipeline.start_consumer();
         pipeline.catch_up().await;

@@ -8,7 +8,7 @@ mod exactly_once;
 mod keys;
 mod migrations;
 mod outbox;
-mod reader;
+pub(crate) mod reader;
 mod refusals;
 mod routes_and_masks;
 mod services;
@@ -402,7 +402,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn the_python_reader_of_the_readme_prints_every_row() {
+    async fn the_python_reader_of_the_tutorial_prints_every_row() {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
         publisher
@@ -426,8 +426,8 @@ mod long {
         wait(&pipeline).await;
         process.terminate().await;
 
-        let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
-        let script = readme
+        let page = std::fs::read_to_string(root().join("docs/start/events.md")).unwrap();
+        let script = page
             .split_once("```python\n")
             .unwrap()
             .1
@@ -436,8 +436,11 @@ mod long {
             .0;
         assert!(script.lines().count() <= 10, "{script}");
         let script = script
-            .replace("localhost:9092", &bed.topic.kafka)
-            .replace("http://localhost:8081", &bed.stack.addresses.registry_url)
+            .replace("kafka.example:9092", &bed.topic.kafka)
+            .replace(
+                "http://registry.example:8081",
+                &bed.stack.addresses.registry_url,
+            )
             .replace("shop.public", &format!("{}.public", bed.name))
             .replace("\"orders-reader\"", &format!("\"{}\"", bed.name));
         // The reader never ends by itself.

@@ -122,14 +122,7 @@ async fn leave_after_replicating_ddl(programs: &Client, options: &[&str]) {
     }
     bed.both(&format!("ALTER ROLE {role} PASSWORD 'secret'"))
         .await;
-    if programs.major < 15 {
-        let promote = format!("ALTER ROLE {role} SUPERUSER");
-        bed.subscriber().await.run(&promote).await;
-    }
-    let setup = ["setup"];
-    let capture = stream.run(&setup).await.expect(12).stdout;
-    stream.psql("publisher", &capture).await.expect(0);
-    stream.run(&setup).await.expect(0);
+    stream.run(&["setup"]).await.expect(0);
     for server in ["publisher", "subscriber"] {
         let refused = stream.run_script(server, &["--undo"]).await.expect(3);
         assert_has(&refused.stderr, &["Run walbraid teardown first"]);

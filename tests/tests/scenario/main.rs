@@ -71,6 +71,7 @@ mod tables;
 mod tail;
 mod transactions;
 mod truncate;
+mod tutorials;
 mod values;
 mod verify;
 mod versions;

@@ -53,7 +53,7 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
     for text in [
         &bed.name,
         "<td>0</td><td>running</td>",
-        "1 of 1 tables ready; rows in finished copies: 1<",
+        "1 of 1 copies finished; their rows: 1<",
         "WARN at",
         "&lt;img src=x",
     ] {

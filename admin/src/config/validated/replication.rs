@@ -32,14 +32,6 @@ pub(super) fn read_modes(check: &mut ConfigValidator, options: &mut Options) {
     options.accepted_drift = check.list("ddl.accepted_drift");
     options.replicates_sequences = check.text("sequences.mode") == "replicate";
     let is_two_way = options.may_be_two_way();
-    let is_lone_export =
-        !check.sides.subscriber && check.entries.contains_key("export.topic_prefix");
-    // A two-way stream marks a table instead of copying it, and an export has its own copies.
-    if options.replicates_ddl && !options.snapshot.initial && !is_two_way && !is_lone_export {
-        let message = "\"ddl.mode\" = \"replicate\" needs \"snapshot.mode\" = \"initial\"";
-        let hint = "Some schema changes need a new copy of the table.";
-        check.refuse(Some("ddl.mode"), message.to_owned(), Some(hint));
-    }
     options.delay = Duration::from_millis(check.number("consumer.delay"));
     if options.is_delayed() && is_two_way {
         let message = "\"consumer.delay\" cannot be used with \"publisher.origin\" = \"none\" or \

@@ -45,6 +45,15 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     UNION ALL SELECT 'C ' || role_name, 'REPLICATION ' || role_name, NULL,
         format('ALTER ROLE %I NOREPLICATION', role_name), false, false
     FROM pg_roles WHERE rolname = role_name AND rolreplication
+    UNION ALL SELECT 'C ' || role_name, 'BYPASSRLS ' || role_name, NULL,
+        format('ALTER ROLE %I NOBYPASSRLS', role_name), false, false
+    FROM pg_roles WHERE rolname = role_name AND rolbypassrls
+    UNION ALL SELECT 'A', concat_ws(' ', datname, 'SETTING', role_name), NULL,
+        format('ALTER ROLE %I IN DATABASE %I RESET session_replication_role', role_name, datname),
+        false, false
+    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
+    WHERE pg_get_userbyid(setrole) = role_name AND datname = current_database()
+        AND 'session_replication_role=replica' = ANY (setconfig)
     UNION ALL SELECT 'C ' || role_name, 'PARAMETER ' || role_name, NULL,
         format('REVOKE SET ON PARAMETER session_replication_role FROM %I', role_name), false, false
     WHERE sets_parameter

@@ -23,7 +23,7 @@ BEGIN
         END IF;
         BEGIN
             EXECUTE one.statements;
-        EXCEPTION WHEN dependent_objects_still_exist OR object_in_use THEN
+        EXCEPTION WHEN dependent_objects_still_exist OR object_in_use OR insufficient_privilege THEN
             GET STACKED DIAGNOSTICS cause = PG_EXCEPTION_DETAIL;
             RAISE WARNING '%', SQLERRM USING DETAIL = cause, HINT = 'Transfer its objects with '
                 'REASSIGN OWNED, revoke its other privileges, and run this script again.';

@@ -24,6 +24,10 @@ macro_rules! page {
 pub(super) const PAGES: &[ManualPage] = &[
     page!("Start", "start", "installation"),
     page!("Start", "start", "getting-started"),
+    page!("Start", "start", "replica"),
+    page!("Start", "start", "migration"),
+    page!("Start", "start", "events"),
+    page!("Start", "start", "managed-postgresql"),
     page!("Start", "start", "privileges"),
     page!("Start", "start", "authentication"),
     page!("Guides", "guides", "copy-and-resync"),

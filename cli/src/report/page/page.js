@@ -205,7 +205,7 @@ function showCopies(metrics) {
     });
   const headings = ["Table", "State", "Rows", "Bytes", "Seconds left"];
   const summary = tables.length
-    ? `${ready.length} of ${tables.length} tables ready; rows in finished copies: ${number(copied)}`
+    ? `${ready.length} of ${tables.length} copies finished; their rows: ${number(copied)}`
     : "This process is not copying a table.";
   showPanel("copies", { notes: [summary], headings, rows });
 }

@@ -30,7 +30,8 @@ pub struct Options {
     /// Stop if the role may not use replication origins, instead of applying without them. Set it
     /// for two-way replication, in which only origins prevent a loop.
     pub require_origins: bool,
-    /// Applies the publisher's schema changes. Needs `snapshot.initial`.
+    /// Applies the publisher's schema changes. Without `snapshot.initial`, a table that needs a
+    /// new copy is only marked.
     pub replicates_ddl: bool,
     /// With `replicates_ddl`, also applies grants instead of reporting them.
     pub replicates_grants: bool,

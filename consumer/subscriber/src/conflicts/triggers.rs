@@ -260,6 +260,8 @@ async fn register(sql: &Sql, stream: &str, options: &Options) -> Result<(), Fail
         sql.execute(update, &[&stream, &scope]).await?;
         sql.batch_execute("SELECT walbraid.watch_commands()")
             .await?;
+        sql.batch_execute(include_str!("watch_as_owner.sql"))
+            .await?;
     }
     Ok(())
 }

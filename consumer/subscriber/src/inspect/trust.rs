@@ -16,7 +16,7 @@ const EXAMPLES_MAX: usize = 3;
 
 /// For each owner that lacks the current role's privileges: the tables that it owns, and the types
 /// and functions that their rows pass through. `$3` adds the `walbraid` schema, and the triggers
-/// that fire in replica mode. OIDs below 16384 are built in.
+/// that fire in replica mode. `$4` lists the trusted owners. OIDs below 16384 are built in.
 const OWNERS: &str = "
 WITH RECURSIVE used (class, oid) AS (
     SELECT 'pg_class'::regclass::oid, c.oid
@@ -57,7 +57,7 @@ WITH RECURSIVE used (class, oid) AS (
 SELECT quote_ident(pg_get_userbyid(owner)), quote_ident(current_user),
        array_agg(pg_describe_object(class, oid, 0) ORDER BY class <> 'pg_class'::regclass, oid)
 FROM owned
-WHERE NOT pg_has_role(owner, current_user, 'MEMBER')
+WHERE NOT pg_has_role(owner, current_user, 'MEMBER') AND pg_get_userbyid(owner) <> ALL ($4::text[])
 GROUP BY owner ORDER BY 1";
 
 /// The statements that return the functions of a schema older than version 5 to its owner.
@@ -107,8 +107,13 @@ async fn find_owners(
         .unzip();
     // The planner overestimates the recursion, and would compile it.
     client.batch_execute("SET jit = off").await?;
+    let trusted: &[String] = if is_subscriber {
+        &options.trusted_roles
+    } else {
+        &[]
+    };
     let rows = client
-        .query(OWNERS, &[&schemas, &names, &is_subscriber])
+        .query(OWNERS, &[&schemas, &names, &is_subscriber, &trusted])
         .await?;
     let mut owners = Vec::with_capacity(rows.len());
     for row in rows {
@@ -130,11 +135,11 @@ pub async fn check_subscriber(
     let finding = |one: &UntrustedOwner| {
         let (owner, role) = (&one.owner, &one.role);
         let hint = format!(
-            "Ignore this if you trust {owner} as much as {role}. Otherwise let one role, which is \
-             no superuser, own the replicated tables, their types and functions, and schema \
-             \"walbraid\", and use that role in subscriber.url. Either use {owner} and grant it \
-             what `walbraid check` then reports, or run ALTER ... OWNER TO {role} and grant \
-             {owner} only SELECT, INSERT, UPDATE and DELETE."
+            "If you trust {owner} as much as {role}, list it in \"ddl.trusted_roles\". Otherwise \
+             let one role, which is no superuser, own the replicated tables, their types and \
+             functions, and schema \"walbraid\", and use that role in subscriber.url. Either use \
+             {owner} and grant it what `walbraid check` then reports, or run ALTER ... OWNER TO \
+             {role} and grant {owner} only SELECT, INSERT, UPDATE and DELETE."
         );
         one.finding("subscriber: owners", &hint)
     };

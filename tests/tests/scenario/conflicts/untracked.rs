@@ -3,6 +3,7 @@
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
     use walbraid_tests::log::event;
+    use walbraid_tests::managed::{MANAGED_VERSION, Provider};
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
 
@@ -170,6 +171,28 @@ mod long {
         assert_eq!(mesh.agreed("t").await, "(0) (2)");
         assert_eq!(mesh.agreed(MARKED).await, "");
         mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn the_administrator_of_a_managed_server_gets_the_event_trigger() {
+        let bed = Bed::on(Stack::own(MANAGED_VERSION, MANAGED_VERSION).await).await;
+        let _library = Provider::CloudSql.imitate(&bed.subscriber_url).await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let node = bed.subscriber().await;
+        node.run("ALTER TABLE t OWNER TO admin").await;
+        let url = crate::ddl_commands::as_role(&bed.subscriber_url, "admin");
+        let mut config = bed.config();
+        config
+            .text("publisher", "origin", "none")
+            .text("subscriber", "url", &url)
+            .text("conflicts", "policy", "last_update_wins");
+        bed.set_up(&config).await;
+        let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
+        node.run(&publish).await;
+        let admin = Session::open(&url).await;
+        admin.run("CREATE TABLE later (id int PRIMARY KEY)").await;
+        let is_tracked = "SELECT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'later'::regclass)";
+        assert!(node.holds(is_tracked).await);
     }
 
     #[tokio::test]

@@ -60,7 +60,7 @@ async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() 
             "{text}"
         );
     }
-    assert!(text.contains("1 of 1 tables ready; 2 rows"), "{text}");
+    assert!(text.contains("1 of 1 copies finished; 2 rows"), "{text}");
     assert!(!text.contains("public.t") && !text.contains('/'), "{text}");
     let verbose = pipeline
         .run(&["status", "--verbose"])
@@ -123,7 +123,7 @@ mod long {
         let (server, url) = serve(&pipeline.config).await;
         let mut browser = Browser::open(&url).await;
         let down = "Not healthy: lane 0 is down: neither";
-        let page = browser.wait_for(&[down, "0 of 150 tables ready"]).await;
+        let page = browser.wait_for(&[down, "0 of 150 copies finished"]).await;
         assert_eq!(page.matches("<td>pending</td>").count(), 150, "{page}");
         browser.assert_fits().await;
 
@@ -132,7 +132,7 @@ mod long {
         pipeline.run(&["wait"]).await.expect(0);
         let retained = "WAL retained on the publisher";
         let page = browser
-            .wait_for(&[HEALTHY, "150 of 150 tables ready", retained])
+            .wait_for(&[HEALTHY, "150 of 150 copies finished", retained])
             .await;
         assert!(
             !page.contains(&schema) && !page.contains("<b>unknown"),

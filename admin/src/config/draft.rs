@@ -1,0 +1,203 @@
+//! The keys of a configuration that walbraid writes: for `init`, and for the reverse stream.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_wire::Environment;
+
+use super::key::{self, SECTIONS};
+use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
+use super::{Config, ServerSides, validated};
+
+const REVERSE_SUFFIX: &str = "_reverse";
+
+/// Each stream needs its own value of these keys.
+const NAMES: [&str; 4] = [
+    "stream",
+    "publisher.slot",
+    "publisher.publication",
+    "kafka.topic",
+];
+
+/// The defaults of these keys follow from the names.
+const DERIVED_NAMES: [&str; 3] = [
+    "kafka.group.id",
+    "kafka.group.instance.id",
+    "export.group_id",
+];
+
+/// Keys and their values, which have not been validated together.
+#[derive(Clone, Default)]
+pub(crate) struct ConfigDraft(BTreeMap<String, RawSetting>);
+
+/// The values include passwords.
+impl fmt::Debug for ConfigDraft {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}
+
+impl ConfigDraft {
+    pub(super) fn of(entries: &BTreeMap<String, RawSetting>) -> Self {
+        Self(entries.clone())
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<String> {
+        self.0.get(key).map(|setting| setting.raw.spelled())
+    }
+
+    pub(crate) fn set(&mut self, key: &str, text: impl Into<String>) {
+        self.set_value(key, RawValue::Text(text.into()));
+    }
+
+    pub(crate) fn set_list(&mut self, key: &str, items: &[String]) {
+        self.set_value(key, RawValue::List(items.to_vec()));
+    }
+
+    fn set_value(&mut self, key: &str, raw: RawValue) {
+        let source = SettingSource::Argument;
+        self.0.insert(key.to_owned(), RawSetting { raw, source });
+    }
+
+    /// Applies `--set` options.
+    pub(crate) fn override_keys(&mut self, settings: &[String]) -> Result<(), Stop> {
+        let given = super::raw::read("", [], settings.iter().map(String::as_str));
+        self.0.extend(given.entries);
+        match given.violations.first() {
+            Some(violation) => Err(Stop::new(StopKind::Usage, violation.to_string())),
+            None => Ok(()),
+        }
+    }
+
+    /// Validates the keys. `subject` names the result in the error.
+    pub(crate) fn validate(&self, subject: &str) -> Result<Config, Stop> {
+        let typed = RawConfig {
+            entries: self.0.clone(),
+            violations: Vec::new(),
+        };
+        let needs = ServerSides::BOTH.or_export();
+        validated::validate(typed, &Environment::of_process(), needs).map_err(|violations| {
+            let problems = Vec::from_iter(violations.into_iter().map(|one| one.message));
+            let message = format!("{subject} would not be valid: {}", problems.join("; "));
+            Stop::new(StopKind::Usage, message)
+        })
+    }
+
+    /// The keys of the stream in the other direction, which starts on equal tables.
+    pub(crate) fn reverse(&self) -> Self {
+        let mut reverse = self.clone();
+        let read = |key: &str| self.get(key).unwrap_or_default();
+        reverse.set("publisher.url", read("subscriber.url"));
+        reverse.set("subscriber.url", read("publisher.url"));
+        for key in NAMES {
+            let names = read(key);
+            let first = names.split(',').next().unwrap_or_default();
+            reverse.set(key, reverse_name(first.trim()));
+        }
+        (reverse.0).retain(|key, _| !DERIVED_NAMES.contains(&key.as_str()));
+        if read("snapshot.mode") == "initial" {
+            reverse.set("snapshot.mode", "as_needed");
+        }
+        if self.get("export.topic_prefix").is_some() {
+            reverse.set("export.snapshot", "never");
+            reverse.0.remove("export.start_lsn");
+        }
+        reverse
+    }
+
+    /// The variables that would override what [`Self::reverse`] changes.
+    pub(crate) fn list_direction_variables(&self) -> Vec<&str> {
+        let reverse = self.reverse();
+        let changed = (self.0.iter()).filter(|(key, one)| reverse.0.get(*key) != Some(one));
+        let variables = changed.filter_map(|(_, setting)| match &setting.source {
+            SettingSource::Environment { variable } => Some(variable.as_str()),
+            _ => None,
+        });
+        variables.collect()
+    }
+
+    /// The file's text, in the order of the manual. Values from the environment stay there.
+    pub(crate) fn to_toml(&self) -> String {
+        let is_written =
+            |one: &RawSetting| !matches!(one.source, SettingSource::Environment { .. });
+        let mut entries = Vec::from_iter(self.0.iter().filter(|(_, one)| is_written(one)));
+        entries.sort_by_key(|(name, _)| {
+            let section = name.split_once('.').map(|(section, _)| section);
+            let place = key::list_keys().position(|key| key.name == name.as_str());
+            (SECTIONS.iter().position(|one| Some(*one) == section), place)
+        });
+        let (mut text, mut current) = (String::new(), "");
+        for (name, setting) in entries {
+            let (section, name) = name.split_once('.').unwrap_or(("", name));
+            if std::mem::replace(&mut current, section) != section {
+                let _ = write!(text, "\n[{section}]\n");
+            }
+            let value = match &setting.raw {
+                RawValue::List(items) => toml::Value::from(items.clone()).to_string(),
+                raw @ (RawValue::Integer(_) | RawValue::Flag(_)) => raw.spelled(),
+                raw => toml::Value::from(raw.spelled()).to_string(),
+            };
+            let is_bare = name
+                .chars()
+                .all(|one| one.is_ascii_alphanumeric() || one == '_');
+            let _ = match is_bare {
+                true => writeln!(text, "{name} = {value}"),
+                false => writeln!(text, "{} = {value}", toml::Value::from(name)),
+            };
+        }
+        text
+    }
+}
+
+/// The name in the other direction. Reversing twice gives the first name again.
+pub(crate) fn reverse_name(name: &str) -> String {
+    match name.strip_suffix(REVERSE_SUFFIX) {
+        Some(first) if !first.is_empty() => first.to_owned(),
+        _ => format!("{name}{REVERSE_SUFFIX}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::raw;
+    use crate::config::tests::SMALLEST;
+
+    #[test]
+    fn a_written_draft_reads_back_without_the_environment() {
+        let text =
+            format!("{SMALLEST}[ddl]\ntrusted_roles = ['a\"b', 'c,d']\n[consumer]\ngroup = 10");
+        let secret = ("WALBRAID_REGISTRY_TOKEN".to_owned(), "secret".to_owned());
+        let settings = ["kafka.linger.ms=5", "stream=a\n'\\"];
+        let draft = ConfigDraft::of(&raw::read(&text, [secret], settings).entries);
+        let mut expected = draft.0.clone();
+        expected.remove("registry.token");
+        let read = raw::read(&draft.to_toml(), [], []);
+        assert_eq!(read.violations, []);
+        let values = |all: BTreeMap<String, RawSetting>| {
+            Vec::from_iter(all.into_iter().map(|(key, one)| (key, one.raw)))
+        };
+        assert_eq!(values(read.entries), values(expected));
+    }
+
+    #[test]
+    fn the_reverse_stream_shares_no_name_and_copies_no_rows() {
+        let url = ("WALBRAID_PUBLISHER_URL".to_owned(), "host=old".to_owned());
+        let settings = ["snapshot.mode=initial", "kafka.group.id=readers"];
+        let draft = ConfigDraft::of(&raw::read(SMALLEST, [url], settings).entries);
+        assert_eq!(draft.list_direction_variables(), ["WALBRAID_PUBLISHER_URL"]);
+        let reverse = draft.reverse();
+        assert!(
+            reverse
+                .to_toml()
+                .contains("[subscriber]\nurl = \"host=old\"")
+        );
+        assert_eq!(reverse.get("snapshot.mode").unwrap(), "as_needed");
+        assert_eq!(reverse.get("kafka.group.id"), None);
+        for key in NAMES {
+            assert_ne!(reverse.get(key), draft.get(key));
+            assert_eq!(reverse.reverse().get(key), draft.get(key));
+        }
+    }
+}

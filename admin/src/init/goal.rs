@@ -1,0 +1,154 @@
+//! The configuration for a stream's goals, with the settings that this release recommends.
+
+use rand::distr::{Alphanumeric, SampleString};
+use walbraid_schemas::{Stop, StopKind};
+
+use super::request::SqlRequest;
+use crate::config::Config;
+use crate::config::draft::ConfigDraft;
+use crate::options::init::{EXAMPLE_SUBSCRIBER, InitArgs, StreamGoal};
+
+const PASSWORD_CHARS: usize = 32;
+const SUBJECT: &str = "the configuration";
+
+const HEADER: &str = "# \"walbraid help configuration\" describes every key.\n\
+    # The topic keeps records forever, unless you set kafka.retention_ms before setup.";
+
+/// Returns the configuration and the text of its file. `settings` are `--set` options.
+pub fn write_configuration(
+    options: &InitArgs,
+    request: &SqlRequest,
+    settings: &[String],
+) -> Result<(Config, String), Stop> {
+    let build = || {
+        let mut draft = draft_goals(options);
+        draft.override_keys(settings)?;
+        let config = draft.validate(SUBJECT)?;
+        refuse_contradictions(options, &config)?;
+        add_passwords(&mut draft, &config);
+        let config = draft.validate(SUBJECT)?;
+        if request.is_reversible {
+            super::reverse::configure(&config)?;
+        }
+        let text = format!("{HEADER}\n{}\n{}", request.to_comment(), draft.to_toml());
+        Ok((config, text))
+    };
+    build().map_err(|stop: Stop| {
+        let hint = stop.hint.as_deref();
+        let hint = hint.unwrap_or("Correct the options; see walbraid init --help.");
+        let hint = format!("{hint} No file was written.");
+        stop.hint(hint)
+    })
+}
+
+fn draft_goals(options: &InitArgs) -> ConfigDraft {
+    let (mut draft, slot) = (ConfigDraft::default(), options.name_slot());
+    let topic = format!("walbraid.{}", options.stream);
+    let mut keys: Vec<(&str, &str)> = vec![
+        ("stream", &options.stream),
+        ("publisher.url", &options.publisher),
+        (
+            "publisher.publication",
+            options.publication.as_ref().unwrap_or(&slot),
+        ),
+        ("publisher.slot", &slot),
+        ("publisher.keyless_tables", "full"),
+        ("kafka.bootstrap.servers", &options.kafka),
+        ("kafka.topic", &topic),
+        ("registry.url", &options.registry),
+    ];
+    if !options.no_ddl {
+        keys.push(("ddl.mode", "replicate"));
+    }
+    if options.has_subscriber() {
+        keys.extend([
+            ("subscriber.url", options.subscriber.as_str()),
+            ("consumer.on_error", "wait"),
+            ("snapshot.mode", "initial"),
+        ]);
+        keys.extend((!options.no_ddl).then_some(("ddl.grants", "replicate")));
+        keys.extend((!options.no_sequences).then_some(("sequences.mode", "replicate")));
+        if !options.owners.is_empty() {
+            draft.set_list("ddl.trusted_roles", &options.owners);
+        }
+    }
+    if options.goals.contains(&StreamGoal::Export) {
+        keys.extend([
+            ("export.topic_prefix", options.stream.as_str()),
+            ("export.on_error", "wait"),
+            ("export.on_rewrite", "again"),
+        ]);
+    }
+    keys.into_iter()
+        .for_each(|(key, text)| draft.set(key, text));
+    draft
+}
+
+fn refuse_contradictions(options: &InitArgs, config: &Config) -> Result<(), Stop> {
+    let refuse = |message: &str, hint: &str| Err(Stop::new(StopKind::Usage, message).hint(hint));
+    if !options.has_subscriber() {
+        if config.sides.subscriber || options.subscriber != EXAMPLE_SUBSCRIBER {
+            let hint = "Omit the subscriber, or use --goal replica,export.";
+            return refuse("an export has no subscriber", hint);
+        }
+    } else if options.owners.is_empty() && config.consumer_options.replicates_ddl {
+        let hint = "Pass --owner for each role that owns the application's tables, or --no-ddl.";
+        return refuse("replicating schema changes needs --owner", hint);
+    }
+    Ok(())
+}
+
+/// Generates a password for each connection string that has none. Two databases of one server
+/// share their roles, and so the password.
+fn add_passwords(draft: &mut ConfigDraft, config: &Config) {
+    let publisher = &config.producer.publisher.connect;
+    let subscriber = &config.consumer.subscriber.connect;
+    let generate = || Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_CHARS);
+    let first = generate();
+    let second = match publisher.has_same_hosts(subscriber) {
+        true => first.clone(),
+        false => generate(),
+    };
+    for (key, connect, password) in [
+        ("publisher.url", publisher, first),
+        ("subscriber.url", subscriber, second),
+    ] {
+        if let Some(url) = draft.get(key).filter(|_| connect.hash_password().is_none()) {
+            draft.set(key, add_password(&url, &password));
+        }
+    }
+}
+
+fn add_password(url: &str, password: &str) -> String {
+    let is_url = url.starts_with("postgres://") || url.starts_with("postgresql://");
+    let separator = match (is_url, url.contains('?')) {
+        (false, _) => " ",
+        (true, false) => "?",
+        (true, true) if url.ends_with(['?', '&']) => "",
+        (true, true) => "&",
+    };
+    format!("{url}{separator}password={password}")
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_wire::{ConnectOptions, Environment};
+
+    use super::*;
+
+    #[test]
+    fn a_password_can_be_added_to_every_form_of_connection_string() {
+        for url in [
+            "postgres://me@db",
+            "postgresql://me@db/shop?sslmode=require",
+            "postgres://me@db/shop?",
+            "user=me host=db dbname='a?b'",
+        ] {
+            let parse = |text: &str| ConnectOptions::parse(text, &Environment::empty()).unwrap();
+            let (before, after) = (parse(url), parse(&add_password(url, "p")));
+            assert_eq!(before.hash_password(), None);
+            assert_eq!(after.for_libpq("").0, before.for_libpq("").0);
+            assert_eq!(after.for_libpq("").1, [("PGPASSWORD", "p".to_owned())]);
+        }
+    }
+}

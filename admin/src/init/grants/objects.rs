@@ -1,0 +1,149 @@
+//! The statements of a script that concern the database, its schemas and their tables.
+
+use walbraid_schemas::quote::{identifier, literal};
+
+use super::GrantScript;
+use crate::init::script::list;
+use crate::servers::script::{attempt, do_block, text_array};
+
+const GRANT_DIFFERS: &str = "cutover reports this as a difference, unless the publisher has the \
+    same grant. If the role owns the database or schema there, make it the owner here too, and \
+    revoke the grant.";
+
+const ALTER_DEFAULTS: &str = "'ALTER DEFAULT PRIVILEGES FOR ROLE ' || quote_ident(creator)";
+
+impl GrantScript<'_> {
+    /// Selects the names of the other roles that create tables in the schemas.
+    pub(super) fn select_creators(&self) -> String {
+        format!(
+            "SELECT rolname FROM pg_catalog.pg_roles
+    WHERE rolname !~ '^pg_' AND rolname <> {} AND (rolname = ANY ({}) OR oid IN (
+        WITH space AS (SELECT * FROM pg_catalog.pg_namespace WHERE nspname = ANY ({}))
+        SELECT relowner FROM pg_catalog.pg_class JOIN space ON space.oid = relnamespace
+        WHERE relkind IN ('r', 'p')
+        UNION SELECT CASE nspowner WHEN 'pg_database_owner'::regrole THEN datdba ELSE nspowner END
+        FROM space, pg_catalog.pg_database WHERE datname = pg_catalog.current_database()
+        UNION SELECT grantee FROM space, pg_catalog.aclexplode(nspacl)
+        WHERE privilege_type = 'CREATE'))",
+            literal(self.role),
+            text_array(&self.request.owners),
+            text_array(&self.request.schemas)
+        )
+    }
+
+    /// Returns PL/pgSQL statements, which the caller places.
+    pub(super) fn grant_reading(&mut self) -> String {
+        self.grant_on_objects(&["USAGE"], &["SELECT"], &["SELECT"])
+    }
+
+    /// Returns PL/pgSQL statements for the present objects, and for those that the administrator
+    /// and the present creators add later.
+    pub(super) fn grant_on_objects(
+        &mut self,
+        on_schemas: &[&str],
+        on_tables: &[&str],
+        on_sequences: &[&str],
+    ) -> String {
+        let on_schemas = self.list_privileges("SCHEMA", on_schemas);
+        let on_tables = self.list_privileges("TABLE", on_tables);
+        let on_sequences = self.list_privileges("SEQUENCE", on_sequences);
+        let (role, schemas) = (identifier(self.role), list(&self.request.schemas));
+        let defaults =
+            [(&on_tables, "TABLES"), (&on_sequences, "SEQUENCES")].map(|(what, kind)| {
+                let rest = literal(&format!(
+                    " IN SCHEMA {schemas} GRANT {what} ON {kind} TO {role}"
+                ));
+                format!("EXECUTE {ALTER_DEFAULTS} || {rest};")
+            });
+        let defaults = attempt(
+            &defaults.join("\n"),
+            "RAISE WARNING 'later tables of role \"%\" need a grant: %', creator, SQLERRM;",
+        );
+        format!(
+            "GRANT {on_schemas} ON SCHEMA {schemas} TO {role};
+GRANT {on_tables} ON ALL TABLES IN SCHEMA {schemas} TO {role};
+GRANT {on_sequences} ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};
+-- For tables created later. Run the script again if another role starts to create them.
+DECLARE creator name;
+BEGIN
+FOR creator IN SELECT current_user UNION {}\nLOOP\n{defaults}\nEND LOOP;
+END;",
+            self.select_creators()
+        )
+    }
+
+    /// Adds the scopes of privileges on a kind of object in each schema, and lists the privileges.
+    fn list_privileges(&mut self, kind: &str, privileges: &[&str]) -> String {
+        for schema in &self.request.schemas {
+            for privilege in privileges {
+                self.scopes.add_local(&[kind, privilege, self.role, schema]);
+            }
+        }
+        privileges.join(", ")
+    }
+
+    pub(super) fn grant_create_on_database(&mut self, grantee: &str) {
+        self.scopes.add_local(&["DATABASE", "CREATE", grantee]);
+        let (database, grantee) = (identifier(self.database), identifier(grantee));
+        self.sql += &format!("GRANT CREATE ON DATABASE {database} TO {grantee};\n");
+    }
+
+    pub(super) fn create_schemas(&mut self, owner: Option<&str>) {
+        let options = owner.map(|owner| format!(" AUTHORIZATION {}", identifier(owner)));
+        for schema in &self.request.schemas {
+            self.scopes.add_local(&["NEW SCHEMA", schema]);
+            let (schema, options) = (identifier(schema), options.as_deref().unwrap_or_default());
+            self.sql += &format!("CREATE SCHEMA IF NOT EXISTS {schema}{options};\n");
+        }
+    }
+
+    /// Schema `public` belongs to the database's owner. As that, the role can give it the
+    /// publisher's grants, whereas a grant made here might be one that the publisher lacks.
+    pub(super) fn hand_over_database(&mut self, owner: &str) {
+        if !self.request.schemas.iter().any(|one| one == "public") {
+            return;
+        }
+        let (database, name) = (identifier(self.database), literal(owner));
+        let alter = format!(
+            "ALTER DATABASE {database} OWNER TO {};\n\
+             RAISE NOTICE 'made role \"%\" the owner of the empty database', {name};",
+            identifier(owner)
+        );
+        self.sql += &do_block(&format!(
+            "IF NOT EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid >= 16384) AND EXISTS (
+    SELECT FROM pg_catalog.pg_namespace
+    WHERE nspname = 'public' AND NOT pg_catalog.pg_has_role({name}, nspowner, 'USAGE'))
+THEN\n{}\nEND IF;",
+            attempt(&alter, "NULL;")
+        ));
+    }
+
+    /// Lets the owners have objects in the schemas. `first_owner` gets the new schemas.
+    pub(super) fn allow_creation(&mut self, first_owner: &str) {
+        let (own, request) = (self.role, self.request);
+        for owner in request.owners.iter().filter(|owner| *owner != own) {
+            self.grant_create_on_database(owner);
+        }
+        self.create_schemas(Some(first_owner));
+        for schema in &request.schemas {
+            for owner in &request.owners {
+                self.grant_create_on_schema(owner, schema);
+            }
+        }
+    }
+
+    fn grant_create_on_schema(&mut self, owner: &str, schema: &str) {
+        for privilege in ["USAGE", "CREATE"] {
+            self.scopes.add_local(&["SCHEMA", privilege, owner, schema]);
+        }
+        let (quoted, name) = (identifier(schema), literal(schema));
+        let (grantee, owner) = (identifier(owner), literal(owner));
+        self.sql += &do_block(&format!(
+            "IF NOT pg_catalog.has_schema_privilege({owner}, {name}, 'CREATE') THEN\n    \
+             GRANT USAGE, CREATE ON SCHEMA {quoted} TO {grantee};\n    \
+             RAISE WARNING 'granted CREATE on schema \"%\" to role \"%\"', {name}, {owner}\n\
+             USING HINT = {};\nEND IF;",
+            literal(GRANT_DIFFERS)
+        ));
+    }
+}

@@ -1,0 +1,218 @@
+//! The statements of a script that concern roles: their attributes, settings and memberships.
+
+use walbraid_schemas::quote::{identifier, literal};
+
+use super::GrantScript;
+use crate::init::script::FROM_15;
+use crate::servers::script::{attempt, do_block, text_array};
+
+/// The role that holds the privileges on the replication origin functions in a migration.
+const ORIGINS_ROLE: &str = "walbraid_origins";
+
+/// Origins are optional, so a server that allows no such grant only warns.
+const NO_ORIGINS: &str = "RAISE WARNING 'replication origins are not granted: %', SQLERRM
+    USING HINT = 'One-way replication works without them.';";
+
+impl GrantScript<'_> {
+    /// An SQL condition on the role's row of `pg_roles`.
+    fn test_role(&self, condition: &str) -> String {
+        let name = literal(self.role);
+        format!("(SELECT {condition} FROM pg_catalog.pg_roles WHERE rolname = {name})")
+    }
+
+    /// Returns the statement, which the caller places.
+    fn grant_role(&mut self, group: &str) -> String {
+        self.scopes.add_shared(&["MEMBER", self.role, group]);
+        let (group, role) = (identifier(group), identifier(self.role));
+        format!("GRANT {group} TO {role};\n")
+    }
+
+    /// Amazon RDS has a role instead of the attribute.
+    pub(super) fn allow_replication(&mut self) {
+        self.scopes.add_shared(&["REPLICATION", self.role]);
+        let otherwise = format!(
+            "IF pg_catalog.to_regrole('rds_replication') IS NULL THEN\n    RAISE;\nEND IF;\n{}",
+            self.grant_role("rds_replication").trim_end()
+        );
+        let alter = format!("ALTER ROLE {} REPLICATION;", identifier(self.role));
+        let (has_it, alter) = (
+            self.test_role("rolreplication"),
+            attempt(&alter, &otherwise),
+        );
+        self.sql += &do_block(&format!("IF NOT {has_it} THEN\n{alter}\nEND IF;"));
+    }
+
+    /// With a goal it also covers later tables, because the administrator does not come again.
+    pub(super) fn allow_row_security_bypass(&mut self) {
+        self.scopes.add_shared(&["BYPASSRLS", self.role]);
+        let is_used = format!(
+            "EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n \
+             ON n.oid = relnamespace\n    WHERE relrowsecurity AND nspname = ANY ({}))",
+            text_array(&self.request.schemas)
+        );
+        let alter = attempt(
+            &format!("ALTER ROLE {} BYPASSRLS;", identifier(self.role)),
+            "RAISE WARNING 'BYPASSRLS is not granted: %', SQLERRM\n    \
+             USING HINT = 'Only tables with row-level security need it.';",
+        );
+        let is_needed = if self.request.has_goal {
+            "true"
+        } else {
+            &is_used
+        };
+        let has_it = self.test_role("rolsuper OR rolbypassrls");
+        self.sql += "-- Copies must see all rows of tables with row-level security.\n";
+        self.sql += &do_block(&format!(
+            "IF {is_needed} AND NOT {has_it} THEN\n{alter}\nEND IF;"
+        ));
+    }
+
+    /// For `doctor` and `verify`, which work without it.
+    pub(super) fn allow_monitoring(&mut self) {
+        if self.request.has_goal {
+            let otherwise = "RAISE NOTICE 'walbraid doctor will not see the sessions of other \
+                             roles: %', SQLERRM;";
+            let grant = self.grant_role("pg_read_all_stats");
+            self.sql += &do_block(&attempt(&grant, otherwise));
+        }
+    }
+
+    /// Membership covers future tables, and changes no object's privileges. On the way back, the
+    /// role is a member of the owners, which is enough.
+    pub(super) fn allow_reading_all(&mut self) {
+        let otherwise = match self.request.is_reversible {
+            true => "NULL;".to_owned(),
+            false => self.grant_reading(),
+        };
+        self.scopes
+            .add_shared(&["MEMBER", self.role, "pg_read_all_data"]);
+        let grant = format!("GRANT pg_read_all_data TO {};", identifier(self.role));
+        self.sql += &do_block(&attempt(&grant, &otherwise));
+    }
+
+    /// PostgreSQL 14 cannot parse the grant of a parameter, and some providers refuse it. Replica
+    /// mode then becomes the role's default, but only if no application can be using the role.
+    pub(super) fn allow_replica_mode(&mut self) {
+        self.scopes.add_shared(&["PARAMETER", self.role]);
+        self.scopes.add_local(&["SETTING", self.role]);
+        let (role, name) = (identifier(self.role), literal(self.role));
+        let grant = format!("GRANT SET ON PARAMETER session_replication_role TO {role}");
+        let grant = attempt(&format!("EXECUTE {};", literal(&grant)), "NULL;");
+        let default = format!(
+            "ALTER ROLE {role} IN DATABASE {} SET session_replication_role = replica;\nRETURN;",
+            identifier(self.database)
+        );
+        let mut named = self.request.owners.iter().chain(&self.request.roles);
+        let is_dedicated = named.all(|other| other != self.role);
+        self.sql += &do_block(&format!(
+            "IF {FROM_15} THEN
+{grant}
+    IF pg_catalog.has_parameter_privilege({name}, 'session_replication_role', 'SET') THEN
+        RETURN;
+    END IF;
+ELSIF {} THEN
+    RETURN;
+END IF;
+IF {is_dedicated} AND pg_catalog.current_setting('walbraid.is_own_role')::boolean THEN
+{}
+END IF;
+RAISE WARNING 'role \"%\" was not granted session_replication_role', {name}
+    USING HINT = 'walbraid check shows whether it may set the parameter anyway.';",
+            self.test_role("rolsuper"),
+            attempt(&default, "NULL;")
+        ));
+    }
+
+    pub(super) fn allow_origins(&mut self) {
+        let grant = self.grant_origin_functions(self.role);
+        self.sql += &do_block(&attempt(&grant, NO_ORIGINS));
+    }
+
+    /// `pg_dump` lists privileges on functions, but not memberships.
+    pub(super) fn create_origins_role(&mut self, joins: bool) {
+        self.scopes.add_shared(&["ROLE", ORIGINS_ROLE]);
+        let mut statements = format!(
+            "IF pg_catalog.to_regrole('{ORIGINS_ROLE}') IS NULL THEN\n    \
+             CREATE ROLE {ORIGINS_ROLE};\nEND IF;\n{}",
+            self.grant_origin_functions(ORIGINS_ROLE)
+        );
+        if joins {
+            statements += &self.grant_role(ORIGINS_ROLE);
+        }
+        self.sql += &do_block(&attempt(&statements, NO_ORIGINS));
+    }
+
+    /// Functions are named without their arguments, which differ between PostgreSQL versions.
+    fn grant_origin_functions(&mut self, grantee: &str) -> String {
+        let scope = ["FUNCTION", "EXECUTE", grantee, "pg_catalog"];
+        self.scopes.add_local(&scope);
+        let names = [
+            "create",
+            "drop",
+            "oid",
+            "progress",
+            "session_setup",
+            "session_reset",
+            "xact_setup",
+            "xact_reset",
+        ];
+        let functions = names.map(|name| format!("    pg_catalog.pg_replication_origin_{name}"));
+        let (functions, grantee) = (functions.join(",\n"), identifier(grantee));
+        format!("GRANT EXECUTE ON FUNCTION\n{functions}\nTO {grantee};\n")
+    }
+
+    pub(super) fn require_owners(&mut self, hint: &str) {
+        for owner in &self.request.owners {
+            let (name, hint) = (literal(owner), literal(hint));
+            self.sql += &do_block(&format!(
+                "IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
+                 RAISE EXCEPTION 'owner \"%\" does not exist', {name}\n        \
+                 USING HINT = {hint};\nEND IF;"
+            ));
+        }
+    }
+
+    /// The undo leaves them, because the replicated objects need them.
+    pub(super) fn create_application_roles(&mut self) {
+        let request = self.request;
+        let login = if request.is_migration { " LOGIN" } else { "" };
+        for role in request.owners.iter().chain(&request.roles) {
+            let (name, role) = (literal(role), identifier(role));
+            self.sql += &do_block(&format!(
+                "IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
+                 CREATE ROLE {role}{login};\n    \
+                 RAISE NOTICE 'created role \"%\"', {name};\nEND IF;"
+            ));
+        }
+    }
+
+    /// A role cannot grant itself, which matters where the administrator owns the application.
+    pub(super) fn join_owners(&mut self) {
+        let (own, request) = (self.role, self.request);
+        for owner in request.owners.iter().filter(|owner| *owner != own) {
+            let (name, role) = (literal(owner), literal(own));
+            let otherwise = format!(
+                "RAISE insufficient_privilege USING MESSAGE = SQLERRM, HINT = format(\n    \
+                 'Run init again with %s instead of %s in this server''s URL.', {name}, {role});"
+            );
+            let grant = self.grant_role(owner);
+            self.sql += &do_block(&attempt(&grant, &otherwise));
+        }
+    }
+
+    /// An administrator who is no superuser needs the owners' privileges to publish their tables
+    /// and to grant access to them. The DDL capture, which runs as that role, needs them for good.
+    pub(super) fn join_creators(&mut self) {
+        let grant = attempt(
+            "EXECUTE pg_catalog.format('GRANT %I TO CURRENT_USER', creator);\n\
+             RAISE NOTICE 'made role \"%\" a member of role \"%\"', current_user, creator;",
+            "RAISE WARNING 'cannot act for role \"%\": %', creator, SQLERRM;",
+        );
+        self.sql += &do_block(&format!(
+            "DECLARE creator name;\nBEGIN\nFOR creator IN {}\n    \
+             AND NOT rolsuper AND NOT pg_catalog.pg_has_role(oid, 'USAGE')\n\
+             LOOP\n{grant}\nEND LOOP;\nEND;",
+            self.select_creators()
+        ));
+    }
+}

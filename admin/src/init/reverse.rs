@@ -1,0 +1,46 @@
+//! The function with which `cutover --reverse` makes the subscriber a publisher.
+//!
+//! A publication and event triggers need an administrator, but cannot exist on the subscriber while
+//! its tables are being created and copied. The administrator therefore leaves a SECURITY DEFINER
+//! function, which has no arguments and does nothing else.
+
+use walbraid_schemas::Stop;
+use walbraid_schemas::quote::{identifier, qualified};
+
+use super::publication;
+use super::request::SqlRequest;
+use crate::config::Config;
+use crate::servers::scope::REVERSE_SCHEMA;
+use crate::servers::script::dollar_quote;
+
+/// The configuration of the reverse stream.
+pub(crate) fn configure(config: &Config) -> Result<Config, Stop> {
+    (config.given.reverse()).validate("the configuration of the reverse stream")
+}
+
+/// The qualified name of the function for a reverse stream, with its parentheses.
+pub(crate) fn name_function(reverse: &Config) -> String {
+    qualified(REVERSE_SCHEMA, &reverse.stream) + "()"
+}
+
+/// The statements that create the function.
+pub(super) fn create_function(reverse: &Config, request: &SqlRequest) -> String {
+    let user = reverse.producer.publisher.connect.user();
+    let name = reverse.producer.publisher.publications.first();
+    let statements = publication::statements(reverse, request, name)
+        + &publication::install_capture(reverse, user);
+    let body = format!(" BEGIN EXECUTE {}; END ", dollar_quote(&statements));
+    let (function, role) = (name_function(reverse), identifier(user));
+    format!(
+        "-- \"walbraid cutover --reverse\" calls this function, which publishes the tables here.
+SET LOCAL client_min_messages = warning;
+CREATE SCHEMA IF NOT EXISTS {REVERSE_SCHEMA};
+GRANT USAGE ON SCHEMA {REVERSE_SCHEMA} TO {role};
+DROP FUNCTION IF EXISTS {function};
+CREATE FUNCTION {function} RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {};
+REVOKE ALL ON FUNCTION {function} FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION {function} TO {role};\n",
+        dollar_quote(&body)
+    )
+}

@@ -1,0 +1,97 @@
+//! Options of `init`.
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, ValueEnum};
+
+use super::SqlServer;
+
+pub(crate) const EXAMPLE_SUBSCRIBER: &str = "postgres://walbraid@subscriber.example/app";
+
+/// Options of `init`.
+#[derive(Debug, Args)]
+pub struct InitArgs {
+    /// What the stream is for. The configuration then needs no edit, and each server's SQL is
+    /// complete. Separate several goals with commas
+    #[arg(long = "goal", value_enum, value_name = "GOAL", value_delimiter = ',')]
+    pub goals: Vec<StreamGoal>,
+    /// With a goal, does not replicate schema changes
+    #[arg(long, requires = "goals", conflicts_with = "print_sql")]
+    pub no_ddl: bool,
+    /// With a goal, does not replicate sequences
+    #[arg(long, requires = "goals", conflicts_with = "print_sql")]
+    pub no_sequences: bool,
+    /// For a migration, omits the privileges that cutover --reverse needs
+    #[arg(long, requires = "goals")]
+    pub no_reverse: bool,
+    /// The stream's name, from which the slot's and the topic's names are derived
+    #[arg(long, value_name = "NAME", default_value = "main")]
+    pub stream: String,
+    /// The source database
+    #[arg(
+        long,
+        value_name = "URL",
+        default_value = "postgres://walbraid@publisher.example/app"
+    )]
+    pub publisher: String,
+    /// The target database
+    #[arg(long, value_name = "URL", default_value = EXAMPLE_SUBSCRIBER)]
+    pub subscriber: String,
+    /// Kafka's bootstrap servers
+    #[arg(long, value_name = "HOST:PORT", default_value = "kafka.example:9092")]
+    pub kafka: String,
+    /// The schema registry
+    #[arg(
+        long,
+        value_name = "URL",
+        default_value = "http://registry.example:8081"
+    )]
+    pub registry: String,
+    /// An existing publication [default: the publisher's SQL creates one]
+    #[arg(long, value_name = "NAME")]
+    pub publication: Option<String>,
+    /// A schema with tables to replicate; may be repeated. Without it, the goal "migration"
+    /// covers the whole database [default: public]
+    #[arg(long = "schema", value_name = "NAME")]
+    pub schemas: Vec<String>,
+    /// A role that owns the application's objects; selects the grants for a full migration, and
+    /// may be repeated
+    #[arg(long = "owner", value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
+    pub owners: Vec<String>,
+    /// With a goal, another role that has privileges on the application's objects; may be repeated
+    #[arg(long = "role", value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(requires = "goals")]
+    pub roles: Vec<String>,
+    /// Prints one server's SQL for the existing configuration, for psql, and writes no file
+    #[arg(long, value_enum, value_name = "SERVER")]
+    #[arg(conflicts_with_all = ["stream", "publisher", "subscriber", "kafka", "registry"])]
+    #[arg(conflicts_with = "publication")]
+    pub print_sql: Option<SqlServer>,
+    /// With --print-sql, prints the SQL that removes what that server's script added; run it after
+    /// teardown
+    #[arg(long, requires = "print_sql")]
+    pub undo: bool,
+}
+
+impl InitArgs {
+    /// Whether the stream has a subscriber.
+    pub fn has_subscriber(&self) -> bool {
+        self.goals.is_empty() || self.goals.iter().any(|goal| *goal != StreamGoal::Export)
+    }
+
+    /// The name of the slot, and of the publication that the SQL creates.
+    pub fn name_slot(&self) -> String {
+        let stream = self.stream.to_lowercase().replace(['-', '.'], "_");
+        format!("walbraid_{stream}")
+    }
+}
+
+/// A purpose of a stream.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum StreamGoal {
+    /// Keep a copy of the database
+    Replica,
+    /// Move the application to the subscriber, with a way back
+    Migration,
+    /// Write one topic per table, for other systems
+    Export,
+}

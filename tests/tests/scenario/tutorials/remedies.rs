@@ -1,0 +1,134 @@
+//! The options of `init --goal`, and commands that work as walbraid prints them.
+
+use walbraid_tests::process::run;
+
+use crate::ddl_commands::assert_has;
+
+#[tokio::test]
+async fn init_refuses_goals_that_contradict_its_options_and_writes_no_password_into_a_script() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("walbraid.toml");
+    let init = async |line: &str| run(&file, &Vec::from_iter(line.split(' '))).await;
+    for (line, cause) in [
+        ("init --goal replica", "needs --owner"),
+        (
+            "init --goal migration --no-ddl",
+            "a migration needs --owner",
+        ),
+        ("init --goal export --subscriber host=a", "no subscriber"),
+        ("init --goal export --set kafka.topc=a", "kafka.topic"),
+    ] {
+        assert_has(&init(line).await.stops(2), &[cause]);
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
+    let line = "init --goal replica,export --no-ddl --no-sequences --set export.format=json \
+                --publisher postgres://me:s3cret@a/b";
+    let said = init(line).await.expect(0);
+    let text = std::fs::read_to_string(&file).unwrap();
+    assert_has(
+        &text,
+        &[
+            "format = \"json\"",
+            "on_rewrite = \"again\"",
+            "app?password=",
+        ],
+    );
+    assert!(
+        !text.contains("[ddl]") && !text.contains("[sequences]"),
+        "{text}"
+    );
+    let script = std::fs::read_to_string(file.with_extension("publisher.sql")).unwrap();
+    assert_has(&script, &["SCRAM-SHA-256$"]);
+    assert!(!(script + &said.stdout + &said.stderr).contains("s3cret"));
+}
+
+mod long {
+    use walbraid_tests::managed::Provider;
+
+    use crate::tutorials::reader::TutorialReader;
+    use crate::tutorials::{WORK, upgrade};
+
+    const SERVERS: &str = "--kafka kafka.example:9092 --registry http://registry.example:8081 \
+        --stream shop --publisher postgres://walbraid@db1.example/shop \
+        --subscriber postgres://walbraid@db2.example/shop";
+
+    /// The commands between backticks in the HINT of an error.
+    fn list_commands(error: &str) -> Vec<&str> {
+        let (_, hint) = error.split_once("HINT:").unwrap();
+        hint.split('`').skip(1).step_by(2).collect()
+    }
+
+    #[tokio::test]
+    async fn the_hint_for_the_capture_works_with_any_options_and_file() {
+        let reader = TutorialReader::open("replica.md", None).await;
+        let prepare = format!(
+            "walbraid --config 'my file.toml' init --goal replica,export --no-ddl --owner app \
+             --role reporting {SERVERS}
+             psql postgres://admin@db1.example/shop -f 'my file.publisher.sql'
+             psql postgres://admin@db2.example/shop -f 'my file.subscriber.sql'
+             sed -i '/^.ddl.$/a mode = \"replicate\"' 'my file.toml'"
+        );
+        reader.type_command(&prepare).await.expect(0);
+        let publisher = reader.bed.publisher().await;
+        publisher
+            .run("CREATE ROLE reporting; GRANT SELECT ON orders TO reporting")
+            .await;
+        let setup = "walbraid --config 'my file.toml' setup --create-schema=all";
+        let refused = reader.type_command(setup).await.stops(12);
+        let commands = list_commands(&refused).join("\n");
+        let database = "psql() { command psql \"$@\" postgres://admin@db1.example/shop; }";
+        let typed = format!("{database}\n{commands}");
+        reader.type_command(&typed).await.expect(0);
+        reader.type_command(setup).await.expect(0);
+
+        publisher.run("REVOKE pg_read_all_data FROM walbraid").await;
+        let check = reader
+            .type_command("walbraid --config 'my file.toml' check --verbose")
+            .await;
+        assert_eq!(
+            check
+                .stdout
+                .matches("cannot copy table public.orders")
+                .count(),
+            1
+        );
+        let fixes = check
+            .stdout
+            .lines()
+            .filter(|line| line.trim_start().starts_with("GRANT "));
+        publisher.run(&String::from_iter(fixes)).await;
+        reader
+            .type_command("walbraid --config 'my file.toml' check")
+            .await
+            .expect(0);
+    }
+
+    /// Supabase's administrator often owns the application, and cannot grant its own role.
+    #[tokio::test]
+    async fn the_administrator_can_be_the_owner_and_walbraids_role() {
+        let mut reader = TutorialReader::open("replica.md", Some(Provider::Supabase)).await;
+        let publisher = reader.bed.publisher().await;
+        publisher.run("REASSIGN OWNED BY app TO admin").await;
+        reader.adapt("--owner app", "--owner admin");
+        reader.adapt("walbraid@db2", "admin@db2");
+        reader.follow_until("walbraid wait").await;
+        reader.background.as_mut().unwrap().expect_in_log("origin");
+        let url = crate::ddl_commands::as_role(&reader.bed.publisher_url, "admin");
+        let application = walbraid_tests::session::Session::open(&url).await;
+        application.run(&upgrade(1)).await;
+        application.run(WORK).await;
+        reader
+            .bed
+            .subscriber()
+            .await
+            .run("DELETE FROM visits")
+            .await;
+        let repair = "walbraid wait && walbraid verify --repair --yes";
+        reader.background.as_mut().unwrap().expect_in_log("visits");
+        reader.type_command(repair).await.expect(0);
+        reader.assert_equal().await;
+        let has_default = "SELECT EXISTS (SELECT FROM pg_db_role_setting WHERE setrole <> 0)";
+        assert!(!reader.bed.subscriber().await.holds(has_default).await);
+        reader.background.take().unwrap().terminate().await;
+    }
+}

@@ -1,0 +1,164 @@
+//! `cutover --reverse` beside the tutorial's path.
+
+mod long {
+    use walbraid_tests::bed::Bed;
+    use walbraid_tests::process::{Process, run};
+
+    use crate::ddl::replicating;
+    use crate::ddl_commands::assert_has;
+    use crate::export::reader::FoldingReader;
+    use crate::tutorials::reader::TutorialReader;
+    use crate::tutorials::{WORK, await_exit};
+
+    const REVERSE: &str = "walbraid cutover --quiet-period 0 --reverse";
+
+    #[tokio::test]
+    async fn the_export_continues_through_two_reversals() {
+        let mut reader = TutorialReader::open("migration.md", None).await;
+        reader.adapt("--goal migration", "--goal migration,export");
+        reader.follow_until("walbraid wait").await;
+        let urls = [
+            reader.bed.subscriber_url.clone(),
+            reader.bed.publisher_url.clone(),
+        ];
+        let mut file = "walbraid.toml".to_owned();
+        for url in &urls {
+            let cutover = format!("{REVERSE} --config {file}");
+            reader.type_command(&cutover).await.expect(0);
+            await_exit(&mut reader).await;
+            let again = reader.type_command(&cutover).await.stops(2);
+            assert_has(&again, &["has been reversed already"]);
+            let setup = format!("walbraid setup --config {file} --set snapshot.mode=as_needed");
+            assert_has(
+                &reader.type_command(&setup).await.stops(2),
+                &["the other way"],
+            );
+            file = file.replace(".toml", ".reverse.toml");
+            reader.open_application(url).await.run(WORK).await;
+            reader.start(&format!("walbraid --config {file} run"));
+            let wait = format!("walbraid wait --timeout 100 --config {file}");
+            reader.type_command(&wait).await.expect(0);
+            reader.assert_equal().await;
+        }
+        let status = format!("walbraid status --strict --config {file}");
+        reader.type_command(&status).await.expect(0);
+        let (mut events, publisher) = (
+            FoldingReader::new(&reader.bed),
+            reader.bed.publisher().await,
+        );
+        events.read().await;
+        // A repeated event of the table without a key would be a row too many.
+        for table in ["orders", "visits"] {
+            assert_eq!(events.find_difference(&publisher, table).await, None);
+        }
+        reader.background.take().unwrap().terminate().await;
+    }
+
+    #[tokio::test]
+    async fn missing_privileges_are_an_obstacle_whose_remedy_works() {
+        let mut reader = TutorialReader::open("migration.md", None).await;
+        reader.adapt("--goal migration", "--goal migration --no-reverse");
+        reader.follow_until("walbraid wait").await;
+        let refused = reader.type_command(REVERSE).await.expect(8).stdout;
+        assert!(!reader.locate("walbraid.reverse.toml").exists());
+        let hint = refused
+            .split('`')
+            .find(|part| part.contains("--print-sql"))
+            .unwrap();
+        for (server, host) in [("publisher", "db1"), ("subscriber", "db2")] {
+            let print = hint.replace("SERVER", server);
+            let script = format!("{print} | psql postgres://admin@{host}.example/shop");
+            reader.type_command(&script).await.expect(0);
+        }
+        std::fs::write(reader.locate("taken.toml"), "mine").unwrap();
+        let taken = reader.type_command(&format!("{REVERSE}=taken.toml")).await;
+        assert_has(&taken.expect(8).stdout, &["\"taken.toml\" exists"]);
+
+        // The slot cannot be created beside an open transaction. The stream must survive that.
+        let open = reader.bed.subscriber().await;
+        open.run("BEGIN; SELECT pg_current_xact_id()").await;
+        let impatient = format!("{REVERSE} --set publisher.slot_lock_timeout_ms=200");
+        let failed = reader.type_command(&impatient).await.expect(42).stdout;
+        assert_has(&failed, &["removed   the reverse stream again", "NOT safe"]);
+        open.run("ROLLBACK").await;
+        reader
+            .open_application(&reader.bed.publisher_url)
+            .await
+            .run(WORK)
+            .await;
+        reader.type_command(REVERSE).await.expect(0);
+        await_exit(&mut reader).await;
+        reader.assert_equal().await;
+    }
+
+    #[tokio::test]
+    async fn a_stream_with_a_separate_producer_stays_fenced_and_sends_nothing_back() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY); CREATE TABLE log (id int)")
+            .await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.producer().expect_in_log("");
+        pipeline.catch_up().await;
+        let cutover = ["cutover", "--quiet-period=0", "--reverse"];
+        let unkeyed = pipeline.run(&cutover).await.expect(8).stdout;
+        assert_has(&unkeyed, &["ALTER TABLE public.log REPLICA IDENTITY FULL"]);
+        bed.publisher()
+            .await
+            .run("ALTER TABLE log REPLICA IDENTITY FULL")
+            .await;
+        let report = pipeline.run(&cutover).await.expect(0).stdout;
+        assert_has(&report, &["kept      stream", "It is safe to switch"]);
+        pipeline.consumer().expect_in_log("").stops(31).await;
+
+        let file = pipeline.config.with_extension("reverse.toml");
+        let reverse = Process::start(&file, &["run"]);
+        let new = bed.subscriber().await;
+        new.run("ALTER TABLE t ADD note text; INSERT INTO log VALUES (1)")
+            .await;
+        run(&file, &["wait"]).await.expect(0);
+        pipeline.run(&["consume"]).await.expect(31);
+        for server in [&bed.publisher().await, &new] {
+            let select = "SELECT (SELECT count(*) FROM log) + count(note) FROM t";
+            assert_eq!(server.value(select).await, "1");
+        }
+        pipeline.producer.take().unwrap().terminate().await;
+        bed.publisher().await.until_free(&bed.name).await;
+        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+        run(&file, &["cutover", "--verify", "--quiet-period=0"])
+            .await
+            .expect(0);
+        reverse.terminate().await;
+        new.until_free(&format!("{}_reverse", bed.name)).await;
+        run(&file, &["teardown", "--yes"]).await.expect(0);
+    }
+
+    #[tokio::test]
+    async fn without_automatic_copies_a_schema_change_marks_its_table() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+            .await;
+        let mut config = replicating(&bed);
+        let mut pipeline = bed
+            .pipeline_with(config.text("snapshot", "mode", "never"))
+            .await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run("ALTER TABLE t ADD note text; INSERT INTO t VALUES (2, 'new')")
+            .await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.run(&["status", "--strict"]).await.expect(0);
+        pipeline.consumer().expect_in_log("");
+        publisher
+            .run("ALTER TABLE t ADD chance float8 DEFAULT random()")
+            .await;
+        pipeline.catch_up().await;
+        pipeline.run(&["status", "--check"]).await.expect(0);
+        let strict = pipeline.run(&["status", "--strict"]).await.stops(4);
+        assert_has(&strict, &["not healthy", "1 table out of sync"]);
+        pipeline.run(&["resync", "t", "--yes"]).await.expect(0);
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+}
