@@ -7,6 +7,7 @@ pub(crate) mod materialized_views;
 pub mod obstacle;
 mod relations;
 mod reverse;
+mod roles;
 mod schema;
 pub(crate) mod sequence_writer;
 mod sequences;

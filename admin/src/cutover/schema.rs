@@ -15,17 +15,6 @@ use crate::servers::ddl::reports;
 use crate::servers::schema::{SchemaComparer, SchemaComparison};
 use crate::servers::session::OrStop;
 
-/// This database's settings that change what an application's SQL means, each with the statement
-/// that sets it. A list such as `search_path` is stored in SQL syntax.
-const SETTINGS: &str = "
-SELECT name, format('ALTER %s SET %s = %s',
-    CASE setrole WHEN 0 THEN format('DATABASE %I', $1::text)
-        ELSE format('ROLE %s IN DATABASE %I', setrole::regrole, $1::text) END,
-    name, CASE name WHEN 'search_path' THEN value ELSE quote_literal(value) END)
-FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting,
-     split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value
-WHERE d.datname = current_database() AND name IN ('search_path', 'TimeZone') ORDER BY 2";
-
 const OTHER_TABLES: &str = "
 SELECT n.nspname::text, c.relname::text
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -76,7 +65,7 @@ pub(super) async fn obstacles(
         let text = format!("{report}. {}", reports::MANUAL_REMEDY);
         CutoverObstacle::new(ObstacleKind::Report, &report.object, text)
     }));
-    found.extend(missing_settings(servers).await?);
+    found.extend(super::roles::obstacles(servers, operator).await?);
     for object in servers.list_uncompared(comparison).await? {
         if object.is_missing {
             let text = format!("{object}. Create it there if the application needs it.");
@@ -101,34 +90,6 @@ pub(super) async fn obstacles(
             "note      neither replicated nor compared: {}",
             list(&others)
         ));
-    }
-    Ok(found)
-}
-
-async fn missing_settings(servers: &SchemaComparer) -> Result<Vec<CutoverObstacle>, Stop> {
-    let database = servers
-        .subscriber
-        .query_one("SELECT current_database()::text", &[])
-        .await;
-    let database: String = database.or_stop("subscriber")?.get(0);
-    let wanted = servers
-        .publisher
-        .query(SETTINGS, &[&database])
-        .await
-        .or_stop("publisher")?;
-    let present = servers
-        .subscriber
-        .query(SETTINGS, &[&database])
-        .await
-        .or_stop("subscriber")?;
-    let mut found = Vec::new();
-    for row in &wanted {
-        let (name, sql): (&str, &str) = (row.get(0), row.get(1));
-        if present.iter().all(|other| other.get::<_, &str>(1) != sql) {
-            let text =
-                format!("the publisher's database sets {name}. Run this on the subscriber: {sql};");
-            found.push(CutoverObstacle::new(ObstacleKind::Schema, name, text));
-        }
     }
     Ok(found)
 }
