@@ -138,6 +138,13 @@ impl StepExecutor<'_> {
     ) -> Result<Vec<TableName>, StepFailure<'s>> {
         let (subscriber, mut emptied) = (&self.servers.subscriber, Vec::new());
         for &step in batch {
+            if self
+                .create_as_owner(step)
+                .await
+                .map_err(|error| (step, error))?
+            {
+                continue;
+            }
             let partitions = self.list_resized_partitions(step);
             let fallbacks = [
                 self.restart_sequence(step).await,
@@ -159,6 +166,29 @@ impl StepExecutor<'_> {
             result.map_err(|error| (step, error))?;
         }
         Ok(emptied)
+    }
+
+    /// No statement changes an extension's owner, so that role creates it if it may. Returns
+    /// whether it did.
+    async fn create_as_owner(&self, step: &MigrationStep) -> Result<bool, tokio_postgres::Error> {
+        if step.object.kind != ObjectKind::Extension || step.action != StepAction::Create {
+            return Ok(false);
+        }
+        let select = "SELECT quote_ident(rolname) FROM pg_extension e
+                      JOIN pg_roles r ON r.oid = extowner
+                      WHERE quote_ident(extname) = $1 AND NOT rolsuper";
+        let (publisher, subscriber) = (&self.servers.publisher, &self.servers.subscriber);
+        let Some(row) = publisher.query_opt(select, &[&step.object.name]).await? else {
+            return Ok(false);
+        };
+        let (owner, sql): (&str, _) = (row.try_get(0)?, &step.sql);
+        let as_owner =
+            format!("SAVEPOINT as_owner; SET LOCAL ROLE {owner}; {sql}; SET LOCAL role TO DEFAULT");
+        if subscriber.batch_execute(&as_owner).await.is_ok() {
+            return Ok(true);
+        }
+        subscriber.batch_execute("ROLLBACK TO as_owner").await?;
+        Ok(false)
     }
 
     /// The SQL that empties the step's table and changes the type.
@@ -254,6 +284,9 @@ impl StepExecutor<'_> {
             _ if is_value => {
                 "Run `walbraid resync` for the table, or make the change yourself. Then repeat \
                  the command."
+            }
+            "42501" if step.object.kind == ObjectKind::Extension => {
+                "Have an administrator run the statement on the subscriber, and repeat the command."
             }
             "42501" => {
                 "Run the statement as the object's owner, and repeat the command. For an \
