@@ -21,7 +21,7 @@ use crate::servers::capture::{self, CAPTURE_NAME};
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::recovery::{self, RecoveryAction};
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::unknown_stream;
+use crate::servers::{reversed, unknown_stream};
 
 const APPLICATION: &str = "walbraid resync";
 const PROMOTED: &str = "This subscriber has been promoted. ALL WRITES THAT IT HAS TAKEN SINCE \
@@ -42,6 +42,9 @@ pub async fn request_copies(
     if is_promoted && !is_whole {
         let stop = describe_promoted(&stream.name);
         return Err(stop.detail("Only --all, with \"publisher.url\", makes it a subscriber again."));
+    }
+    if is_promoted {
+        reversed::refuse_loop(config, &subscriber).await?;
     }
     let tables = tables(config, options, &subscriber).await?;
     let mut restorer = None;

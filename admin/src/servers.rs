@@ -17,6 +17,7 @@ pub(crate) mod progress;
 pub(crate) mod recovery;
 pub(crate) mod refusal;
 pub mod resume;
+pub(crate) mod reversed;
 pub(crate) mod same_database;
 pub mod schema;
 pub(crate) mod scope;

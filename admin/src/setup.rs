@@ -54,7 +54,7 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::{SchemaExtent, SetupArgs};
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::{conflicts, copied, fan_out, out_of_sync, resume};
+use crate::servers::{conflicts, copied, fan_out, out_of_sync, resume, reversed};
 use crate::signals::Interrupts;
 
 /// The schema holds row values, so its tables cannot be readable for every role that takes backups.
@@ -93,8 +93,9 @@ async fn set_up(
     }
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
     conflicts::refuse_before_setup(config, &subscriber).await?;
-    if !options.is_reversal {
-        before::refuse_loop(config, publisher, &subscriber).await?;
+    let own_slot = slot::inspect(publisher, &config.producer.publisher.slot).await;
+    if own_slot.or_stop("publisher")?.is_none() && !options.is_reversal {
+        reversed::refuse_loop(config, &subscriber).await?;
     }
     let setup = SetupRun {
         config,

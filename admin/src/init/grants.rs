@@ -92,6 +92,7 @@ impl<'a> GrantScript<'a> {
             self.require_owners("Correct --owner, and run init again.");
         }
         self.join_creators();
+        self.restore_on_database("CONNECT");
         self.allow_replication();
         self.allow_row_security_bypass();
         self.allow_monitoring();
@@ -120,6 +121,7 @@ impl<'a> GrantScript<'a> {
         }
         self.require_owners("Create the role as it is on the publisher, and run this again.");
         self.join_creators();
+        self.restore_on_database("CONNECT");
         self.allow_monitoring();
         let Some(first_owner) = request.owners.first() else {
             self.allow_replica_mode();
@@ -147,6 +149,7 @@ impl<'a> GrantScript<'a> {
     fn allow_applying(&mut self) {
         self.allow_replica_mode();
         self.grant_create_on_database(self.role);
+        self.restore_on_database("TEMPORARY");
         self.create_origins_role(true);
         self.join_owners();
     }

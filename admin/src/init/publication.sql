@@ -27,6 +27,12 @@ FOREACH tried_form IN ARRAY array_remove(ARRAY[
     CASE WHEN used_schemas <@ wanted_schemas AND (has_goal OR NOT is_14) THEN 'FOR ALL TABLES' END,
     table_list], NULL)
 LOOP
+    IF has_goal AND tried_form = table_list THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = 'this role can publish only a list of tables here, which would miss later ones',
+            HINT = 'Start again with --schema for each of these schemas: ' || used_schemas::text
+                || '. Or create a publication that you maintain, and pass --publication.';
+    END IF;
     BEGIN
         EXECUTE format('CREATE PUBLICATION %I %s', new_name, tried_form);
         IF (tried_form = 'FOR ALL TABLES') <> is_whole AND tried_form <> table_list THEN

@@ -65,9 +65,24 @@ impl SqlRequest {
                 field.clone_from(given);
             }
         }
+        let refuse =
+            |message: &str, hint: &str| Err(Stop::new(StopKind::Usage, message).hint(hint));
+        if !self.has_goal && !self.roles.is_empty() {
+            return refuse(
+                "--role needs a goal",
+                "Add --goal, or create the role yourself.",
+            );
+        }
+        if self
+            .roles
+            .iter()
+            .any(|role| role.eq_ignore_ascii_case("public"))
+        {
+            return refuse("PUBLIC is not a role that can be created", "Omit it.");
+        }
         if self.is_migration && self.owners.is_empty() {
-            return Err(Stop::new(StopKind::Usage, "a migration needs --owner")
-                .hint("Pass --owner for each role that owns the application's tables."));
+            let hint = "Pass --owner for each role that owns the application's tables.";
+            return refuse("a migration needs --owner", hint);
         }
         Ok(self)
     }

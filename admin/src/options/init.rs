@@ -59,7 +59,6 @@ pub struct InitArgs {
     pub owners: Vec<String>,
     /// With a goal, another role that has privileges on the application's objects; may be repeated
     #[arg(long = "role", value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
-    #[arg(requires = "goals")]
     pub roles: Vec<String>,
     /// Prints one server's SQL for the existing configuration, for psql, and writes no file
     #[arg(long, value_enum, value_name = "SERVER")]

@@ -272,7 +272,9 @@ impl SchemaComparer {
         Err(Stop::new(StopKind::SubscriberShape, message)
             .detail("They own objects or hold privileges on the publisher.")
             .hint(format!(
-                "Create them with their attributes, and repeat the command: {}",
+                "If init wrote the SQL, name them with --owner or --role, and run the output of \
+                 init --print-sql on each server. Otherwise create them with their attributes, \
+                 and repeat the command: {}",
                 create.join(" ")
             )))
     }

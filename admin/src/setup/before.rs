@@ -10,10 +10,8 @@ use walbraid_subscriber::control::schema::{self, VERSION};
 use walbraid_subscriber::control::stream::{self, Stream};
 
 use super::{SetupRun, copy};
-use crate::config::Config;
-use crate::config::draft::reverse_name;
 use crate::servers::fan_out::JoinableStream;
-use crate::servers::session::{OrStop, Session};
+use crate::servers::session::OrStop;
 use crate::servers::{same_database, subscriber, unknown_stream};
 
 impl SetupRun<'_> {
@@ -104,31 +102,4 @@ pub(super) fn foreign_log(topic: &str, incarnation: Incarnation) -> Stop {
             "Its newest record belongs to incarnation {incarnation}."
         ))
         .hint("Set \"kafka.topic\" to another topic, or delete this one if nothing reads it.")
-}
-
-/// Refuses to create a stream beside its reverse, which `cutover --reverse` has made.
-pub(super) async fn refuse_loop(
-    config: &Config,
-    publisher: &Session,
-    subscriber: &Session,
-) -> Result<(), Stop> {
-    let own = &config.producer.publisher.slot;
-    let opposite = reverse_name(own);
-    let found = slot::inspect(subscriber, &opposite).await;
-    if found.or_stop("subscriber")?.is_none()
-        || config.consumer_options.may_be_two_way()
-        || slot::inspect(publisher, own)
-            .await
-            .or_stop("publisher")?
-            .is_some()
-    {
-        return Ok(());
-    }
-    let message = format!("the subscriber has slot \"{opposite}\", which replicates the other way");
-    Err(Stop::new(StopKind::Usage, message)
-        .detail("With both streams, every change would come back to its server.")
-        .hint(
-            "To change direction, cut that stream over with --reverse. If it is unrelated, choose \
-             another \"publisher.slot\".",
-        ))
 }

@@ -19,8 +19,10 @@ const WORK: &str = "
 
 /// The application's release with this number.
 fn upgrade(release: u32) -> String {
+    let extension = ["hstore", "ltree"][release as usize % 2];
     format!(
-        "CREATE TABLE notes_{release} (id serial, text text);
+        "CREATE EXTENSION {extension}; ALTER TABLE orders ADD extra_{release} {extension};
+         CREATE TABLE notes_{release} (id serial, text text);
          INSERT INTO notes_{release} (text) VALUES ('a'), ('b');
          UPDATE notes_{release} SET text = upper(text);
          ALTER TABLE notes_{release} ADD PRIMARY KEY (id);
@@ -35,7 +37,8 @@ fn upgrade(release: u32) -> String {
     )
 }
 
-/// Only the servers themselves cause warnings: Kafka has one broker, and Supabase no origins.
+/// Only the servers themselves cause warnings: Kafka has one broker, Supabase no origins, and the
+/// imitation of RDS no BYPASSRLS.
 async fn assert_no_warning(reader: &TutorialReader, options: &str, provider: Option<Provider>) {
     let check = reader
         .type_command(&format!("walbraid {options} check --json"))
@@ -47,6 +50,10 @@ async fn assert_no_warning(reader: &TutorialReader, options: &str, provider: Opt
     let mut expected = vec!["kafka: replication factor", "kafka: min.insync.replicas"];
     if provider == Some(Provider::Supabase) {
         expected.push("subscriber: replication origin functions");
+    }
+    let uses_policies = "SELECT EXISTS (SELECT FROM pg_policy)";
+    if provider == Some(Provider::Rds) && reader.bed.publisher().await.holds(uses_policies).await {
+        expected.push("subscriber: DDL privileges");
     }
     assert_eq!(subjects, expected);
 }

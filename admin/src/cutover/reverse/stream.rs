@@ -137,16 +137,28 @@ impl ReverseStream {
     }
 
     fn refuse_leftovers(&self, set_up: SetUp, has_slot: bool) -> Result<(), Stop> {
-        let (name, file) = (&self.config.stream, self.file.display());
-        let (message, hint) = if has_slot || !matches!(set_up, SetUp::No | SetUp::Unknown) {
-            let teardown = self.name_command("teardown --yes");
-            let hint = format!("If an interrupted cutover left it, run `{teardown}`.");
-            (format!("stream \"{name}\" or its slot exists"), hint)
-        } else if self.file.symlink_metadata().is_ok() {
-            let hint = "Remove it, or name another with --reverse=FILE.".to_owned();
-            (format!("file \"{file}\" exists"), hint)
-        } else {
-            return Ok(());
+        let file = shell_word(&self.file.to_string_lossy());
+        let has_stream = has_slot || !matches!(set_up, SetUp::No | SetUp::Unknown);
+        let exists = format!("stream \"{}\" or its slot exists", self.config.stream);
+        let (message, hint) = match (has_stream, self.file.symlink_metadata().is_ok()) {
+            (false, false) => return Ok(()),
+            (false, true) => (
+                format!("file \"{}\" exists", self.file.display()),
+                "Remove it, or name another with --reverse=FILE.".to_owned(),
+            ),
+            (true, true) => {
+                let teardown = self.name_command("teardown --yes");
+                let command = format!("{teardown} && rm {file}");
+                (
+                    exists,
+                    format!("If an interrupted cutover left it, run `{command}`."),
+                )
+            }
+            (true, false) => {
+                let hint = "Omit --reverse, or first tear that stream down for each of its \
+                            subscribers, with their own configurations.";
+                (exists, hint.to_owned())
+            }
         };
         Err(Stop::new(StopKind::Usage, message).hint(hint))
     }

@@ -88,6 +88,17 @@ END;",
         self.sql += &format!("GRANT CREATE ON DATABASE {database} TO {grantee};\n");
     }
 
+    /// Grants a privilege on the database that every role has by default, if that was revoked.
+    pub(super) fn restore_on_database(&mut self, privilege: &str) {
+        self.scopes.add_local(&["DATABASE", privilege, self.role]);
+        let (name, role) = (literal(self.role), identifier(self.role));
+        self.sql += &do_block(&format!(
+            "IF NOT pg_catalog.has_database_privilege({name}, current_database(), '{privilege}') \
+             THEN\n    GRANT {privilege} ON DATABASE {} TO {role};\nEND IF;",
+            identifier(self.database)
+        ));
+    }
+
     pub(super) fn create_schemas(&mut self, owner: Option<&str>) {
         let options = owner.map(|owner| format!(" AUTHORIZATION {}", identifier(owner)));
         for schema in &self.request.schemas {

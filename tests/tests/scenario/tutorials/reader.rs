@@ -30,7 +30,8 @@ SELECT concat_ws(' ', oid::regclass, relkind, relowner::regrole, relreplident, r
     ARRAY(SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conrelid = c.oid ORDER BY 1),
     CASE relkind WHEN 'r' THEN query_to_xml(
         format('SELECT t::text FROM %s t ORDER BY 1', oid::regclass), true, false, '') END)
-FROM pg_class c WHERE relnamespace = 'public'::regnamespace ORDER BY 1";
+FROM pg_class c WHERE relnamespace = 'public'::regnamespace
+UNION ALL SELECT extname || ' ' || extowner::regrole FROM pg_extension ORDER BY 1";
 
 pub(super) struct TutorialReader {
     /// The command that was started with `&`.

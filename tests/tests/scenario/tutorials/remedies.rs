@@ -15,6 +15,10 @@ async fn init_refuses_goals_that_contradict_its_options_and_writes_no_password_i
             "init --goal migration --no-ddl",
             "a migration needs --owner",
         ),
+        (
+            "init --goal replica --no-ddl --role PUBLIC",
+            "PUBLIC is not",
+        ),
         ("init --goal export --subscriber host=a", "no subscriber"),
         ("init --goal export --set kafka.topc=a", "kafka.topic"),
     ] {
@@ -45,6 +49,7 @@ async fn init_refuses_goals_that_contradict_its_options_and_writes_no_password_i
 mod long {
     use walbraid_tests::managed::Provider;
 
+    use crate::ddl_commands::assert_has;
     use crate::tutorials::reader::TutorialReader;
     use crate::tutorials::{WORK, upgrade};
 
@@ -101,6 +106,58 @@ mod long {
             .type_command("walbraid --config 'my file.toml' check")
             .await
             .expect(0);
+    }
+
+    #[tokio::test]
+    async fn cutover_names_the_memberships_and_settings_of_the_applications_roles() {
+        let mut reader = TutorialReader::open("migration.md", None).await;
+        let roles = format!(
+            "CREATE ROLE readers; CREATE USER web IN ROLE readers;
+             CREATE USER batch IN ROLE readers;
+             ALTER ROLE web BYPASSRLS; ALTER ROLE web SET app.key = 'hidden';
+             GRANT SELECT ON orders TO readers; ALTER ROLE web SET search_path = public;
+             REVOKE CONNECT, TEMPORARY ON DATABASE {} FROM PUBLIC",
+            reader.bed.name
+        );
+        reader.bed.publisher().await.run(&roles).await;
+        reader.adapt(
+            "--owner app",
+            "--owner app --role web --role readers --no-reverse",
+        );
+        reader.follow_until("walbraid wait").await;
+        let check = "walbraid cutover --check";
+        let report = reader.type_command(check).await.expect(8).stdout;
+        assert_has(
+            &report,
+            &["only on the publisher: batch", "every role may connect"],
+        );
+        let remedies = report.split("Run this on the subscriber: ").skip(1);
+        let remedies = Vec::from_iter(remedies.map(|rest| rest.split_once(';').unwrap().0));
+        assert!(
+            remedies.len() == 4 && !report.contains("hidden"),
+            "{report}"
+        );
+        let remedies = remedies
+            .join(";")
+            .replace("(its value in pg_db_role_setting)", "'hidden'");
+        reader.bed.subscriber().await.run(&remedies).await;
+        reader.type_command(check).await.expect(0);
+        reader.background.take().unwrap().terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_goal_refuses_a_publication_that_would_miss_later_tables() {
+        let mut reader = TutorialReader::open("events.md", Some(Provider::CloudSql)).await;
+        let application = reader.open_application(&reader.bed.publisher_url).await;
+        application
+            .run("CREATE SCHEMA other; CREATE TABLE other.t (id int PRIMARY KEY)")
+            .await;
+        reader.follow_until("walbraid init").await;
+        let script = "psql postgres://admin@db1.example/shop -f walbraid.publisher.sql";
+        let refused = reader.type_command(script).await.expect(3).stderr;
+        assert_has(&refused, &["would miss later ones", "other"]);
+        let is_unchanged = "SELECT to_regrole('walbraid') IS NULL";
+        assert!(reader.bed.publisher().await.holds(is_unchanged).await);
     }
 
     /// Supabase's administrator often owns the application, and cannot grant its own role.

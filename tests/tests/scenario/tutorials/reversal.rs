@@ -117,6 +117,8 @@ mod long {
             .await;
         run(&file, &["wait"]).await.expect(0);
         pipeline.run(&["consume"]).await.expect(31);
+        let resync = pipeline.run(&["resync", "--all", "--yes"]).await;
+        assert_has(&resync.stops(2), &["the other way"]);
         for server in [&bed.publisher().await, &new] {
             let select = "SELECT (SELECT count(*) FROM log) + count(note) FROM t";
             assert_eq!(server.value(select).await, "1");
