@@ -179,11 +179,10 @@ impl<'a> EncoderFactory<'a> {
             (entry.schemas, entry.first_key) = (schemas, None);
         }
         if let Some(reason) = registration.loss {
-            match &mut state.change_table(&name).mark {
-                _ if are_readers_empty => {}
-                // A migration can pass through several keys, and the mark must end with the last.
-                Some(mark) if registration.has_new_key => extend_mark(mark, &reason),
-                _ => mark_table(state, &name, &reason),
+            match (are_readers_empty, registration.has_new_key) {
+                (true, _) => {}
+                (false, true) => mark_new_key(state, &name, &reason),
+                (false, false) => mark_table(state, &name, &reason),
             }
             self.changed_keys.push(name);
         }
@@ -319,14 +318,17 @@ fn open_registry(config: &ExportConfig) -> Result<RegistryClient, Stop> {
     RegistryClient::new(&source.registry, options, &source.kafka.topic)
 }
 
-/// Adds a later reason to a mark. A long mark keeps only that one.
-fn extend_mark(mark: &mut String, reason: &str) {
-    const MARK_BYTES_MAX: usize = 500;
-    *mark = if mark.len() < MARK_BYTES_MAX {
-        format!("{mark}; then {reason}")
-    } else {
-        format!("after other changes, {reason}")
-    };
+/// Marks a table whose key has other columns. A migration can pass through several keys, so a mark
+/// that names an earlier one is replaced.
+fn mark_new_key(state: &mut ExportState, table: &TableName, reason: &str) {
+    let entry = state.change_table(table);
+    if entry.mark.is_none() {
+        entry.key_mark = Some(reason.to_owned());
+        mark_table(state, table, reason);
+    } else if entry.mark == entry.key_mark {
+        entry.mark = Some(format!("after another change of key, {reason}"));
+        entry.key_mark.clone_from(&entry.mark);
+    }
 }
 
 /// The error for records of a producer that does not serve an export.

@@ -34,6 +34,9 @@ pub(crate) struct TableState {
     pub(crate) hold: Option<TableHold>,
     /// Why its topic may not add up to the table.
     pub(crate) mark: Option<String>,
+    /// The last mark that named the columns of a new key. It counts while it equals `mark`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_mark: Option<String>,
     /// The OID of the table whose changes the topic has, and the commit of the first one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) identity: Option<(u32, Lsn)>,
