@@ -237,7 +237,7 @@ mod long {
         );
         let resync = ["resync", "--all", "--yes"];
         let refused = pipeline.run(&resync).await.expect(12);
-        assert_has(&refused.stderr, &["resync --all --yes > capture.sql"]);
+        assert_has(&refused.stderr, &["setup --print-capture > capture.sql"]);
         let as_superuser = format!("--set=publisher.url={copy}");
         let done = pipeline
             .run(&[&resync[..], &[&as_superuser]].concat())
