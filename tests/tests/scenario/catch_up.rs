@@ -186,8 +186,10 @@ mod long {
             15_000,
         );
         let mut pipeline = bed.pipeline_with(&config).await;
-        pipeline.catch_up().await;
         let (publisher, writer) = (bed.publisher().await, bed.publisher().await);
+        // Without a change, the stream has caught up before the walsender exists.
+        publisher.run("INSERT INTO t DEFAULT VALUES").await;
+        pipeline.catch_up().await;
         let insert = "INSERT INTO t SELECT FROM generate_series(1, 30000)";
         let walsender = format!(
             "SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{}'",
