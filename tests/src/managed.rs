@@ -92,7 +92,7 @@ impl Provider {
         directory
     }
 
-    /// What `admin` is granted, which of its statements are elevated, and what follows them.
+    /// Returns the grants to `admin`, its elevated statements, and the SQL that runs after them.
     fn list_rules(self) -> (String, Vec<&'static str>, String) {
         let reads = "ALTER ROLE admin REPLICATION BYPASSRLS;
                      GRANT pg_read_all_data TO admin WITH ADMIN OPTION";

@@ -10,7 +10,7 @@ pub(crate) const EXAMPLE_SUBSCRIBER: &str = "postgres://walbraid@subscriber.exam
 /// Options of `init`.
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// What the stream is for. The configuration then needs no edit, and each server's SQL is
+    /// The goal of the stream. The configuration then needs no edit, and each server's SQL is
     /// complete. Separate several goals with commas
     #[arg(long = "goal", value_enum, value_name = "GOAL", value_delimiter = ',')]
     pub goals: Vec<StreamGoal>,

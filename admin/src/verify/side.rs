@@ -14,8 +14,7 @@ use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use walbraid_schemas::{Stop, quote};
-use walbraid_wire::ConnectOptions;
-use walbraid_wire::ENTER_REPLICA_MODE;
+use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE};
 
 use crate::operator::{Operator, ProgressDisplay};
 use crate::servers::session::{OrStop, Session};
