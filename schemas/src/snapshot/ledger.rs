@@ -37,6 +37,8 @@ type LedgerKey = (Id, TableName);
 pub struct Ledger {
     entries: BTreeMap<LedgerKey, Entry>,
     copies: HashMap<Id, LedgerKey>,
+    /// The types of each `AcceptBinary` whose request has yet to follow.
+    accepted: BTreeMap<LedgerKey, ColumnTypes>,
     inventory_requests: u64,
 }
 
@@ -69,25 +71,27 @@ impl Ledger {
                 subscriber,
                 table,
             } => {
-                self.entries
-                    .entry((request, table.clone()))
-                    .or_insert(Entry {
-                        request,
-                        subscriber,
-                        table,
-                        copy: None,
-                        manifest: None,
-                        failure: None,
-                        binary_types: ColumnTypes::new(),
-                    });
+                let key = (request, table.clone());
+                let binary_types = self.accepted.remove(&key).unwrap_or_default();
+                self.entries.entry(key).or_insert(Entry {
+                    request,
+                    subscriber,
+                    table,
+                    copy: None,
+                    manifest: None,
+                    failure: None,
+                    binary_types,
+                });
             }
             Message::AcceptBinary {
                 request,
                 table,
                 types,
             } => {
-                if let Some(entry) = self.entries.get_mut(&(request, table)) {
-                    entry.binary_types = types;
+                let key = (request, table);
+                match self.entries.get_mut(&key) {
+                    Some(entry) => entry.binary_types = types,
+                    None => drop(self.accepted.insert(key, types)),
                 }
             }
             Message::Release { request, table } => {

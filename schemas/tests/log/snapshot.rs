@@ -5,7 +5,7 @@ use proptest::test_runner::RngSeed;
 use walbraid_schemas::snapshot::{ChunkHeader, Id, Joiner, Ledger, Message, PieceKey};
 
 /// One message of each type. `R` and `C` stand for the ids of the request and the copy.
-const SAMPLES: [&str; 6] = [
+const SAMPLES: [&str; 7] = [
     r#"{"type":"request","request":"R","subscriber":"g","table":{"schema":"s","name":"t"}}"#,
     r#"{"type":"start","request":"R","copy":{"id":"C","lsn":"1/A0","definition":{"schema":"s",
         "name":"t","identity":"default","columns":[["id","pg_catalog.int4",-1,true]]},
@@ -16,6 +16,8 @@ const SAMPLES: [&str; 6] = [
         "failure":{"kind":"denied","message":"m","hint":null}}"#,
     r#"{"type":"release","request":"R","table":{"schema":"s","name":"t"}}"#,
     r#"{"type":"leave","subscriber":"g"}"#,
+    r#"{"type":"accept_binary","request":"R","table":{"schema":"s","name":"t"},
+        "types":{"id":["pg_catalog.int4",-1]}}"#,
 ];
 
 /// A step such as `start2` is the message of that type for copy 2.
@@ -65,6 +67,20 @@ fn the_last_start_wins_until_a_copy_is_finished() {
                 entry.manifest.is_some(),
             )
         });
+        assert_eq!(found, expected, "{steps}");
+    }
+}
+
+#[test]
+fn a_request_accepts_binary_chunks_from_its_first_moment() {
+    for (steps, expected) in [
+        ("accept_binary", None),
+        ("accept_binary request", Some(1)),
+        ("request accept_binary", Some(1)),
+        ("accept_binary request release request", Some(0)),
+    ] {
+        let ledger = ledger(steps);
+        let found = ledger.entries().next().map(|one| one.binary_types.len());
         assert_eq!(found, expected, "{steps}");
     }
 }

@@ -1,6 +1,7 @@
 //! Binary chunks, and primary keys that wait for the load.
 
 mod long {
+    use rdkafka::Message;
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::log::event;
     use walbraid_tests::topic::Topic;
@@ -9,16 +10,15 @@ mod long {
     const KEYS: &str = "SELECT string_agg(conname, ' ' ORDER BY conname) FROM pg_constraint
                         WHERE connamespace = 'public'::regnamespace AND contype <> 'n'";
 
-    async fn count_control_messages(bed: &Bed, text: &str) -> usize {
+    /// The offsets of the control messages that contain `text`.
+    async fn find_control_messages(bed: &Bed, text: &str) -> Vec<i64> {
         let control = Topic {
             name: format!("{}.control", bed.topic.name),
             ..bed.topic.clone()
         };
-        let records = control.records().await;
-        let values = records.iter().filter_map(rdkafka::Message::payload);
-        values
-            .filter(|value| String::from_utf8_lossy(value).contains(text))
-            .count()
+        let mut records = control.records().await;
+        records.retain(|one| String::from_utf8_lossy(one.payload().unwrap()).contains(text));
+        Vec::from_iter(records.iter().map(Message::offset))
     }
 
     #[tokio::test]
@@ -42,10 +42,17 @@ mod long {
             .consumer()
             .expect_in_log(event("table_copy_failed"))
             .expect_in_log("retyped");
-        until("the copies are requested", PATIENCE, async || {
-            (count_control_messages(&bed, "accept_binary").await == 4).then_some(())
+        let first_request = until("the copies are requested", PATIENCE, async || {
+            let requests = find_control_messages(&bed, r#""type":"request""#).await;
+            requests.get(3).map(|_| requests[0])
         })
         .await;
+        // A producer that has read only a request would start a copy as text.
+        let accepted = find_control_messages(&bed, "accept_binary").await;
+        assert!(
+            accepted.len() == 4 && accepted[3] < first_request,
+            "{accepted:?}"
+        );
         // The bytes of an integer would be a valid float.
         bed.subscriber()
             .await
@@ -61,7 +68,7 @@ mod long {
         })
         .await;
         bed.assert_equal().await;
-        assert_eq!(count_control_messages(&bed, "is_binary").await, 3);
+        assert_eq!(find_control_messages(&bed, "is_binary").await.len(), 3);
         pipeline.terminate().await;
     }
 

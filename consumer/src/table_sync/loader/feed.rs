@@ -73,28 +73,30 @@ impl ChunkFeed {
                 });
             }
         }
-        let (mut requests, mut names) = (Vec::new(), Vec::new());
+        let (mut requests, mut direct, mut names) = (Vec::new(), Vec::new(), Vec::new());
         for (&request, table) in tables {
             if table.needs_copy() && ledger.get(request, &table.row.name).is_none() {
-                messages.push(Message::Request {
+                requests.push(Message::Request {
                     request,
                     subscriber: self.subscriber.clone(),
                     table: table.row.name.clone(),
                 });
                 if table.row.loads_directly() && table.row.failures == 0 {
-                    requests.push(request);
+                    direct.push(request);
                     names.push(&table.row.name);
                 }
             }
         }
         let types = in_time(context.answer_limit(), read_binary_types(sql, &names)).await?;
-        for ((request, table), types) in requests.into_iter().zip(names).zip(types) {
+        for ((request, table), types) in direct.into_iter().zip(names).zip(types) {
             messages.push(Message::AcceptBinary {
                 request,
                 table: table.clone(),
                 types,
             });
         }
+        // The producer can start a copy as soon as it has read the request, so that comes last.
+        messages.extend(requests);
         if !messages.is_empty() {
             self.control.send(&messages).await?;
         }
