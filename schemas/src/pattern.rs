@@ -106,8 +106,16 @@ impl Pattern {
     /// Whether the table and column parts are given, and have no wildcard.
     #[doc(hidden)]
     pub fn names_one_column(&self) -> bool {
-        let mut tokens = self.table.0.iter().chain(&self.column.0);
-        tokens.all(|token| matches!(token, GlobToken::Literal(_)))
+        self.table.is_literal() && self.column.is_literal()
+    }
+
+    /// Whether the pattern would name this column, if its table's name were corrected or its
+    /// leading parts were added. Wildcards in those two names rule that out.
+    #[doc(hidden)]
+    pub fn resembles_column(&self, table: &str, column: &str) -> bool {
+        let is_short = self.table.is_literal() && self.column.0 == [GlobToken::Any];
+        self.names_one_column() && self.column.matches(column)
+            || is_short && self.matches_table(table, column)
     }
 }
 
@@ -129,6 +137,10 @@ impl fmt::Display for Pattern {
 }
 
 impl GlobPattern {
+    fn is_literal(&self) -> bool {
+        (self.0.iter()).all(|token| matches!(token, GlobToken::Literal(_)))
+    }
+
     fn to_like(&self) -> String {
         let mut like = String::new();
         for token in &self.0 {

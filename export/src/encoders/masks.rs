@@ -1,8 +1,8 @@
-//! Keeps a masked column from escaping its pattern when it or its table is renamed.
+//! Keeps a masked column from escaping its pattern through a new or misspelled name.
 
-use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::inventory::{Member, TableName};
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Stop, StopKind, Table};
+use walbraid_schemas::{Column, Stop, StopKind, Table};
 
 use crate::config::ExportConfig;
 use crate::listing::check_former_name;
@@ -56,6 +56,7 @@ pub(super) fn follow_masks(
         }
     }
     check_former_name(state, config, (table, facts))?;
+    check_unknown_tables(state, config, (table, facts))?;
     let before = state.tables().get(&name).map(|one| &one.masked_columns);
     // A table that had this name may still exist under another.
     let exists = |oid: u32| {
@@ -71,6 +72,41 @@ pub(super) fn follow_masks(
     masked.extend(others.cloned());
     if has_masks && before != Some(&masked) {
         state.change_table(&name).masked_columns = masked;
+    }
+    Ok(())
+}
+
+/// Fails if a mask names a table that the stream has never had, and this table has an unmasked
+/// column that the mask could mean.
+fn check_unknown_tables(
+    state: &ExportState,
+    config: &ExportConfig,
+    (table, facts): (&Table, &TableFacts),
+) -> Result<(), Stop> {
+    let name = TableName::new(&table.schema, &table.name);
+    let members = state.inventory().into_iter().flat_map(|one| &one.members);
+    let known = members.map(Member::target).chain(state.tables().keys());
+    for pattern in config.events.masks.columns.iter().map(|mask| &mask.columns) {
+        let is_meant = |column: &&Column| {
+            pattern.resembles_column(&table.name, &column.name)
+                && !config.is_masked(&name, &column.name)
+                && config.may_export((table, facts), column)
+        };
+        let is_named = |one: &TableName| pattern.matches_table(&one.schema, &one.name);
+        if let Some(Column { name: column, .. }) = table.columns.iter().find(is_meant)
+            && !known.clone().any(is_named)
+        {
+            let message =
+                format!("cannot export column \"{column}\" of table {name} without a mask");
+            return Err(Stop::new(StopKind::SubscriberShape, message)
+                .detail(format!(
+                    "The mask '{pattern}' names no published table, and could mean this column."
+                ))
+                .hint(
+                    "Write it as schema.table.column, or remove it. If its table may be absent, \
+                     end the pattern with *.",
+                ));
+        }
     }
     Ok(())
 }

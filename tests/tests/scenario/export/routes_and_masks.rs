@@ -132,6 +132,47 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_mask_for_a_misspelled_table_stops_the_export_before_the_first_value() {
+        let bed = Bed::new().await;
+        let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
+        let create = "CREATE TABLE users (id int PRIMARY KEY, card text, note text);
+                      CREATE TABLE other (id int PRIMARY KEY, note text);
+                      INSERT INTO users VALUES (1, 'secret', 'clear')";
+        publisher.run(create).await;
+        let mut config = alone(&bed);
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        for pattern in ["public.user.card", "app.users.card", "users.card", "card"] {
+            config.text("export", "mask_columns", &format!("{pattern}=3"));
+            bed.write(&config, "walbraid");
+            let refusal = start_marking(&pipeline, "export").stops(26).await;
+            assert!(refusal.contains("names no published table"), "{refusal}");
+        }
+        let patterns = [
+            "public.users.card=3",
+            "public.other.note=3",
+            "public.later.note*=3",
+        ];
+        config.set("export", "mask_columns", format!("{patterns:?}"));
+        bed.write(&config, "walbraid");
+        let exporter = start(&pipeline, "export");
+        wait(&pipeline).await;
+        let rows = Vec::from_iter(
+            topics
+                .read()
+                .await
+                .into_iter()
+                .map(|one| one.value["after"].clone()),
+        );
+        assert_eq!(
+            rows,
+            [serde_json::json!({"id": 1, "card": "***", "note": "clear"})]
+        );
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_hashed_key_that_values_leave_out_does_not_escape_its_mask() {
         for rename in ["RENAME email TO address", "RENAME TO u"] {
             let bed = Bed::new().await;
