@@ -190,8 +190,9 @@ pub fn describe_promoted(stream: &str) -> Stop {
     Stop::new(StopKind::LaneOwnedElsewhere, message)
         .detail("It takes its own writes, so no consumer may apply the publisher's.")
         .hint(
-            "Remove the stream with \"walbraid teardown\". To discard the subscriber's writes and \
-             follow the publisher again, run \"walbraid resync --all\".",
+            "After \"walbraid cutover --reverse\", follow that command's output. Otherwise remove \
+             the stream with \"walbraid teardown\". To discard the subscriber's writes and follow \
+             the publisher again, run \"walbraid resync --all\".",
         )
 }
 
