@@ -69,6 +69,19 @@ pub struct TeardownArgs {
     /// Deletes transactions that have not been applied without asking for confirmation
     #[arg(long, short)]
     pub yes: bool,
+    /// Set if a reverse stream takes over. That stream needs the capture and what `init` has added,
+    /// so the capture stays, and the report does not suggest removing the rest.
+    #[arg(skip)]
+    pub(crate) is_reversal: bool,
+}
+
+impl TeardownArgs {
+    pub(crate) fn of_reversal() -> Self {
+        Self {
+            is_reversal: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// Options of `schema apply`.

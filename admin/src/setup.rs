@@ -146,10 +146,7 @@ use AnnouncementOutcome::{Ready, Unfinished};
 async fn fit(config: &Config, session: &Session) -> Result<SystemIdentity, Stop> {
     let settings = &config.producer.publisher;
     let facts = facts::facts(session).await.or_stop("publisher")?;
-    let unfit = facts::unfit(&facts).or_else(|| facts::too_old(&facts, settings));
-    if let Some(stop) = unfit {
-        return Err(stop);
-    }
+    facts::require_usable(&facts, settings)?;
     let names = &settings.publications;
     let found = publication::existing(session, &facts, names)
         .await

@@ -57,11 +57,10 @@ pub async fn tear_down(
 ) -> Result<(), Stop> {
     let export = ExportTeardown::prepare(config, options, on_loss, report).await?;
     if !options.export_only && config.lone_export().is_none() {
-        let (without_slot, all) = (options.without_slot, options.all_subscribers);
-        remove_from(config, without_slot, all, on_loss, report).await?;
+        remove_from(config, options, on_loss, report).await?;
     }
     match export {
-        Some(export) => Box::pin(export.remove(report)).await,
+        Some(export) => Box::pin(export.remove(options, report)).await,
         None => Ok(()),
     }
 }
@@ -73,7 +72,11 @@ pub async fn remove(
     on_loss: OnLoss,
 ) -> Result<Vec<String>, Stop> {
     let mut report = TeardownReport::default();
-    remove_from(config, without_slot, false, on_loss, &mut report).await?;
+    let options = TeardownArgs {
+        without_slot,
+        ..TeardownArgs::default()
+    };
+    remove_from(config, &options, on_loss, &mut report).await?;
     Ok(report.removed)
 }
 
@@ -92,16 +95,15 @@ async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bo
 /// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
 async fn remove_from(
     config: &Config,
-    without_slot: bool,
-    all_subscribers: bool,
+    options: &TeardownArgs,
     on_loss: OnLoss,
     report: &mut TeardownReport,
 ) -> Result<(), Stop> {
     let (subscriber, found) = open_subscriber(config).await?;
     if let Some((stream, ready)) = found {
         let mut sharing =
-            StreamSharing::read(config, &subscriber, &stream, all_subscribers).await?;
-        let connect = async || match without_slot {
+            StreamSharing::read(config, &subscriber, &stream, options.all_subscribers).await?;
+        let connect = async || match options.without_slot {
             true => Ok(None),
             false => idle_publisher(config, &stream).await.map(Some),
         };
@@ -134,6 +136,7 @@ async fn remove_from(
             let publisher = connect().await?;
             remove_shared(
                 config,
+                options,
                 publisher.as_ref(),
                 Some(&subscriber),
                 (&stream, ready),
@@ -148,7 +151,9 @@ async fn remove_from(
         if stream::remove(&subscriber, &stream.name).await? {
             let what = format!("stream \"{}\" with its origins", stream.name);
             report.removed.push(what);
-            report.note_subscriber();
+            if !options.is_reversal {
+                report.note_subscriber();
+            }
         }
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!(event = "stream_unknown", "{hint}");
@@ -193,6 +198,7 @@ async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Sto
 /// Removes the slot, the DDL capture, the subjects and the topics.
 async fn remove_shared(
     config: &Config,
+    options: &TeardownArgs,
     publisher: Option<&Session>,
     subscriber: Option<&Session>,
     (stream, ready): (&Stream, bool),
@@ -207,7 +213,7 @@ async fn remove_shared(
             {
                 report.removed.push(format!("slot \"{}\"", stream.slot));
             }
-            if !report.is_reversal {
+            if !options.is_reversal {
                 capture::remove(publisher, report).await?;
             }
         }
@@ -220,7 +226,9 @@ async fn remove_shared(
             report.kept.push(kept);
         }
     }
-    report.note_publisher(config, publisher).await?;
+    if !options.is_reversal {
+        report.note_publisher(config, publisher).await?;
+    }
     let mut producer = config.producer.clone();
     producer.kafka.topic.clone_from(&stream.topic);
     let mut made = sharing.inherits_topic();

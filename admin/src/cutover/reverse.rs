@@ -116,8 +116,7 @@ impl CutoverProcedure<'_> {
     /// The fence keeps a stream that stays from doing harm, but not its export.
     async fn remove_stream(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
         let (config, deadline) = (self.config, Instant::now() + EXIT_PATIENCE);
-        let mut report = TeardownReport::of_reversal();
-        let options = TeardownArgs::default();
+        let (options, mut report) = (TeardownArgs::of_reversal(), TeardownReport::default());
         let outcome = loop {
             report.kept.clear();
             let removal = teardown::tear_down(config, &options, OnLoss::Ignore, &mut report);

@@ -89,7 +89,11 @@ impl<'a> ExportTeardown<'a> {
         }))
     }
 
-    pub(super) async fn remove(self, report: &mut TeardownReport) -> Result<(), Stop> {
+    pub(super) async fn remove(
+        self,
+        options: &TeardownArgs,
+        report: &mut TeardownReport,
+    ) -> Result<(), Stop> {
         let (config, export) = (self.config, self.export);
         if let Some(state) = self.state {
             state.remove_export(export).await?;
@@ -102,8 +106,8 @@ impl<'a> ExportTeardown<'a> {
             ));
         }
         if let Some((stream, sharing, publisher)) = &self.stream {
-            let publisher = publisher.as_ref();
-            return remove_shared(config, publisher, None, (stream, true), sharing, report).await;
+            let (publisher, stream) = (publisher.as_ref(), (stream, true));
+            return remove_shared(config, options, publisher, None, stream, sharing, report).await;
         }
         // The last user stays in the roster, so that a later teardown can remove the slot.
         let (roster, id) = (fan_out::roster(config), roster_id(export));

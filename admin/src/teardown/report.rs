@@ -16,19 +16,9 @@ pub struct TeardownReport {
     pub kept: Vec<String>,
     /// The statements that the publisher's role may not run.
     pub for_superuser: Option<&'static str>,
-    /// Set beforehand if a reverse stream takes over. The capture then stays, and the report omits
-    /// what `init` has added, because that stream needs it.
-    pub(crate) is_reversal: bool,
 }
 
 impl TeardownReport {
-    pub(crate) fn of_reversal() -> Self {
-        Self {
-            is_reversal: true,
-            ..Self::default()
-        }
-    }
-
     /// Names what stays on the publisher once the slot is gone. `publisher` is `None` if that
     /// server is not to be asked.
     pub(super) async fn note_publisher(
@@ -36,9 +26,6 @@ impl TeardownReport {
         config: &Config,
         publisher: Option<&Session>,
     ) -> Result<(), Stop> {
-        if self.is_reversal {
-            return Ok(());
-        }
         let mut publications = config.producer.publisher.publications.clone();
         let mut consequence = "a published table without a replica identity".to_owned();
         if let Some(publisher) = publisher {
@@ -68,9 +55,6 @@ impl TeardownReport {
 
     /// Names what stays on the subscriber once the stream is gone.
     pub(super) fn note_subscriber(&mut self) {
-        if self.is_reversal {
-            return;
-        }
         let tables = "the replicated tables and their rows on the subscriber";
         self.kept
             .extend([tables.to_owned(), describe_role("subscriber")]);

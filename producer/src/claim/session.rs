@@ -217,11 +217,7 @@ impl SessionOpening<'_> {
                 facts::stand_by(),
             ));
         }
-        let asked = &self.config.publisher;
-        let unfit = facts::unfit(&facts).or_else(|| facts::too_old(&facts, asked));
-        if let Some(stop) = unfit {
-            return Err(stop.into());
-        }
+        facts::require_usable(&facts, &self.config.publisher)?;
         let names = &self.config.publisher.publications;
         let found = publication::existing(self.sql, &facts, names).await?;
         if let Some(stop) = publication::unpublished(names, &found)

@@ -199,6 +199,13 @@ pub async fn refuse_stand_by(client: &Client) -> Result<(), Stop> {
     }
 }
 
+/// Fails if the server cannot be a publisher with these settings.
+#[doc(hidden)]
+pub fn require_usable(facts: &Facts, settings: &config::Publisher) -> Result<(), Stop> {
+    let found = unfit(facts).or_else(|| too_old(facts, settings));
+    found.map_or(Ok(()), Err)
+}
+
 /// What is asked of pgoutput that this publisher is too old for.
 pub fn too_old(facts: &Facts, asked: &config::Publisher) -> Option<Stop> {
     let major = facts.major();

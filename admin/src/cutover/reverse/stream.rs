@@ -126,10 +126,7 @@ impl ReverseStream {
         let slot = slot::inspect(&new, &config.producer.publisher.slot).await;
         self.refuse_leftovers(set_up, slot.or_stop("subscriber")?.is_some())?;
         let facts = facts::facts(&new).await.or_stop("subscriber")?;
-        let settings = &config.producer.publisher;
-        if let Some(stop) = facts::unfit(&facts).or(facts::too_old(&facts, settings)) {
-            return Err(stop);
-        }
+        facts::require_usable(&facts, &config.producer.publisher)?;
         session::identify(config).await?;
         self.publish(forward, old, &new).await?;
         findings.extend(tables::look(config, &new).await?);
@@ -283,7 +280,7 @@ impl ReverseStream {
 
     /// Removes the stream and its file. The publication and the capture stay for the next attempt.
     pub(super) async fn remove(&self, operator: &dyn Operator) -> Result<(), Stop> {
-        let (options, mut report) = (TeardownArgs::default(), TeardownReport::of_reversal());
+        let (options, mut report) = (TeardownArgs::of_reversal(), TeardownReport::default());
         let removal = teardown::tear_down(&self.config, &options, OnLoss::Ignore, &mut report);
         if let Err(stop) = Box::pin(removal).await {
             let teardown = self.name_command("teardown --yes");
