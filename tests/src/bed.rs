@@ -254,30 +254,27 @@ async fn clear(name: String, publisher_url: String, subscriber_url: String, topi
     for url in [with_database(&publisher_url, &name), publisher_url.clone()] {
         roll_back_prepared(&url, &name).await;
     }
-    let drop_database = format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)");
-    if let Ok(publisher) = Session::try_open(&publisher_url).await {
-        let end_walsenders = format!(
-            "SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots
-             WHERE database = '{name}' AND active"
-        );
-        let drop_slots = format!(
+    // A reverse or two-way stream has its slot on the subscriber, and its origins on the publisher.
+    let statements = [
+        format!(
+            "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE datname = '{name}'"
+        ),
+        format!(
             "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
              WHERE database = '{name}'"
-        );
-        for sql in [&end_walsenders, &drop_slots, &drop_database] {
-            drop(publisher.batch_execute(sql).await);
-        }
-    }
-    if let Ok(subscriber) = Session::try_open(&subscriber_url).await {
-        let drop_origins = format!(
+        ),
+        format!(
             "SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin o, pg_database d
              WHERE d.datname = '{name}' AND o.roname LIKE format('walbraid\\_%s\\_%%', d.oid)"
-        );
-        let end_sessions = format!(
-            "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE datname = '{name}'"
-        );
-        for sql in [&end_sessions, &drop_origins, &drop_database] {
-            drop(subscriber.batch_execute(sql).await);
+        ),
+        format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)"),
+    ];
+    for url in [publisher_url, subscriber_url] {
+        let Ok(server) = Session::try_open(&url).await else {
+            continue;
+        };
+        for sql in &statements {
+            drop(server.batch_execute(sql).await);
         }
     }
 }

@@ -176,7 +176,8 @@ mod long {
 
     #[tokio::test]
     async fn a_large_transaction_leaves_a_running_walsender_only_if_that_is_behind() {
-        let bed = Bed::new().await;
+        // A replication origin in any database keeps a large transaction on the walsender.
+        let bed = Bed::on(Stack::own(18, 18).await).await;
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut config = bed.config();
         // An early status update could confirm a part of the first transaction.
