@@ -48,8 +48,10 @@ PACKAGING = (
 BROWSER = (
     Package("chromium", "it renders the status page", "chromium"),
 )
-LINTING = (
-    Package("git", "it lists the files to check", "git"),
+GIT = (
+    Package("git", "it lists the files that have changed, and those to check", "git"),
+)
+LINTING = GIT + (
     Package("shellcheck", "it checks shell scripts", "shellcheck"),
     Package("npm", "it installs and runs the JavaScript checkers", "npm"),
 )

@@ -19,6 +19,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from .history import History, TestRecord
+
 # The folders of the crates that have no I/O and no clock.
 PURE_CRATES = ("schemas", "catalog", "producer/decode", "consumer/apply")
 # The tests of these modules run in one process, because they share a Kafka Connect worker or take
@@ -41,6 +43,7 @@ class Executable:
     path: Path
     crate: Path
     only_computes: bool
+    main_file: Path
 
     @property
     def needs_servers(self) -> bool:
@@ -51,6 +54,16 @@ class Executable:
                                  stdout=subprocess.PIPE, text=True, check=True)
         return re.findall(r"^(\S+): test$", listing.stdout, re.MULTILINE)
 
+    def label(self, test: str) -> str:
+        return f"{self.name}: {test}"
+
+    def find_file(self, test: str) -> Path:
+        """Returns the source file that defines a test."""
+        modules = test.split("::")[:-1]
+        files = (self.main_file.parent.joinpath(*modules[:depth]).with_suffix(".rs")
+                 for depth in range(len(modules), 0, -1))
+        return next(filter(Path.exists, files), self.main_file)
+
 
 @dataclass(frozen=True)
 class Job:
@@ -58,6 +71,11 @@ class Job:
 
     executable: Executable
     tests: list[str]
+
+    @property
+    def label(self) -> str:
+        more = f" and {len(self.tests) - 1} more" if len(self.tests) > 1 else ""
+        return self.executable.label(self.tests[0]) + more
 
 
 @dataclass(frozen=True)
@@ -70,6 +88,16 @@ class Outcome:
     seconds: dict[str, float]
     failed_tests: list[str]
     problem: str | None
+    cpu_s: float
+
+    def list_records(self) -> dict[str, TestRecord]:
+        """A problem counts against the tests without a result, or against all if none is."""
+        tests = self.job.tests
+        unfinished = [test for test in tests if test not in self.seconds]
+        failed = {*self.failed_tests, *((unfinished or tests) if self.problem else ())}
+        cpu_s = round(self.cpu_s, 2) if len(tests) == 1 else None
+        return {self.job.executable.label(test):
+                TestRecord(test not in failed, self.seconds.get(test), cpu_s) for test in tests}
 
 
 def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
@@ -84,38 +112,51 @@ def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
         else:
             layer = name if crate == root / "tests" else "parts"
         only_computes = layer == "style" or any(crate == root / pure for pure in PURE_CRATES)
-        found.append(Executable(name, layer, Path(message["executable"]), crate, only_computes))
+        path, main_file = Path(message["executable"]), Path(message["target"]["src_path"])
+        found.append(Executable(name, layer, path, crate, only_computes, main_file))
     return found
 
 
-def plan_jobs(tests: dict[Executable, list[str]], is_long: Callable[[str], bool],
-              whole: bool, start: float = 0) -> list[Job]:
-    """Returns the jobs in the order in which to start them. `whole` splits no executable."""
+def plan_jobs(tests: dict[Executable, list[str]], whole: bool) -> list[Job]:
+    """Divides the tests into jobs. `whole` splits no executable."""
     jobs: dict[tuple[Executable, str], Job] = {}
     for executable, names in tests.items():
         for name in names:
             group = next((group for group in GROUPS if name.startswith(group)), name)
             key = (executable, group if executable.needs_servers and not whole else "")
             jobs.setdefault(key, Job(executable, [])).tests.append(name)
+    return list(jobs.values())
 
-    def position(job: Job) -> tuple[float, bool]:
+
+def order_jobs(jobs: list[Job], history: History, rank_by_edits: Callable[[Executable, str], int],
+               is_long: Callable[[str], bool], start: float = 0) -> list[Job]:
+    """Puts the jobs that are most likely to fail first: by their history, and then by the edits."""
+    def position(job: Job) -> tuple[tuple[int, int], float, bool]:
+        executable = job.executable
+        rank = min((history.rank(executable.label(test)), rank_by_edits(executable, test))
+                   for test in job.tests)
         if len(job.tests) > 1:
-            return 0, job.executable.name not in ("style", "simulation")
+            return rank, 0, executable.name not in ("style", "simulation")
         # The tests of a module are equally heavy or need the same servers. A hash spreads them,
         # and gives each run the same order.
         spread = (zlib.crc32(job.tests[0].encode()) / 2**32 - start) % 1
-        return spread * (LONG_SHARE if is_long(job.tests[0]) else 1), True
+        return rank, spread * (LONG_SHARE if is_long(job.tests[0]) else 1), True
 
-    return sorted(jobs.values(), key=position)
+    return sorted(jobs, key=position)
 
 
 class Runner:
-    """Runs jobs in the environment that `prepare` returns, and kills one after `limit_s`."""
+    """Runs jobs in the environment that `prepare` returns, and kills one after `limit_s`.
 
-    def __init__(self, prepare: Callable[[], dict[str, str]], limit_s: float | None) -> None:
+    The results are saved in `history`, also if the run is interrupted.
+    """
+
+    def __init__(self, prepare: Callable[[], dict[str, str]], limit_s: float | None,
+                 history: History) -> None:
         self.prepare = prepare
         self.limit_s = limit_s
-        self.lock = threading.Lock()  # guards standard output, the queues, `running` and `stopped`
+        self.lock = threading.Lock()  # guards standard output, the queues and the fields below
+        self.history = history
         self.running: set[int] = set()
         self.stopped = False
 
@@ -134,6 +175,7 @@ class Runner:
                     self.stopped = True
                     for pid in self.running:
                         _kill(pid)
+                    self.history.save()
 
     def _drain(self, *queues: deque[Job]) -> list[Outcome]:
         outcomes: list[Outcome] = []
@@ -168,7 +210,9 @@ class Runner:
                 rest.append(line)
         timed_out = timer.finished.is_set()
         timer.cancel()
-        status, text = process.wait(), "".join(rest)
+        _, wait_status, usage = os.wait4(process.pid, 0)
+        status = process.returncode = os.waitstatus_to_exitcode(wait_status)
+        text = "".join(rest)
         counts = COUNTS.findall(text)
         passed, failed, ignored = map(int, counts[-1] if counts else (0, 0, 0))
         label = f"{name} {job.tests[0]}" if len(job.tests) == 1 else name
@@ -179,11 +223,15 @@ class Runner:
             problem = f"{label} ignored {ignored} tests"
         elif passed + failed != len(job.tests) or (status != 0 and failed == 0):
             problem = f"{label} ended with status {status}"
+        cpu_s = usage.ru_utime + usage.ru_stime
+        outcome = Outcome(job, passed, failed, seconds, failed_tests, problem, cpu_s)
         with self.lock:
             self.running.remove(process.pid)
+            if not self.stopped:
+                self.history.tests |= outcome.list_records()
             if failed or problem:
                 print(f"\n== {job.executable.layer}: {label}\n{text.strip()}\n", flush=True)
-        return Outcome(job, passed, failed, seconds, failed_tests, problem)
+        return outcome
 
 
 def _start(job: Job, environment: dict[str, str]) -> "subprocess.Popen[str]":

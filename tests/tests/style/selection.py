@@ -1,0 +1,110 @@
+"""Tests of how `bin/test` selects and orders tests. `selection.rs` runs them."""
+
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[3]
+sys.path.insert(0, str(ROOT / "tests"))
+
+from stack import affected, runner  # noqa: E402
+from stack.history import History, TestRecord, list_changed  # noqa: E402
+from stack.report import Failure  # noqa: E402
+
+SCENARIOS = "tests/tests/scenario/"
+NAMES = ("cutover debezium export export/again export/keys export/whole promotion tutorials "
+         "tutorials/reversal verify")
+FILES = {f"{SCENARIOS}{name}.rs" for name in NAMES.split()}
+EXECUTABLE = runner.Executable("scenario", "scenario", Path(), Path(), False,
+                               ROOT / SCENARIOS / "main.rs")
+
+
+class Table(unittest.TestCase):
+    def test_every_path_exists(self) -> None:
+        paths = {*affected.TABLE, *(path for paths in affected.TABLE.values() for path in paths)}
+        missing = [path for path in sorted(paths)
+                   if not (ROOT / path).exists() and not (ROOT / f"{path}.rs").exists()]
+        self.assertEqual(missing, [])
+
+    def test_edits_select_their_tests(self) -> None:
+        for changed, expected in [
+            ("", ""),
+            ("README.md docs/guides/export.md", ""),
+            ("docs/start/events.md", "export tutorials"),
+            ("admin/src/cutover.rs", "cutover tutorials tutorials/reversal"),
+            ("admin/src/cutover/reverse/new.rs", "cutover tutorials tutorials/reversal"),
+            ("admin/src/cutover/obstacle.rs", "cutover promotion"),
+            ("admin/src/cutover_new.rs", NAMES),
+            ("export/src/lib.rs", "export export/again"),
+            ("export/src/encoders/masks.rs admin/src/verify.rs", "export export/keys verify"),
+            ("export/debezium/src/tests/random.rs", "debezium"),
+            ("consumer/src/lane.rs README.md", NAMES),
+            ("Cargo.lock", NAMES),
+            ("tests/src/bed.rs", NAMES),
+            (f"{SCENARIOS}export/keys.rs", "export/keys"),
+            (f"{SCENARIOS}tutorials.rs", "tutorials tutorials/reversal"),
+            (f"{SCENARIOS}tutorials/application.sql", "tutorials tutorials/reversal"),
+            (f"{SCENARIOS}case.rs", NAMES),
+            (f"{SCENARIOS}main.rs", ""),
+            ("admin/tests/archives/new.dump", ""),
+        ]:
+            with self.subTest(changed):
+                files = {f"{SCENARIOS}{name}.rs" for name in expected.split()}
+                self.assertEqual(affected.select(changed.split(), FILES), files)
+
+    def test_a_test_belongs_to_the_file_that_defines_it(self) -> None:
+        for test, file in [("export::long::a", "export.rs"), ("export::keys::a", "export/keys.rs"),
+                           ("members::long::a", "members/long.rs"), ("a", "main.rs")]:
+            self.assertEqual(EXECUTABLE.find_file(test), ROOT / SCENARIOS / file)
+
+
+class Order(unittest.TestCase):
+    def setUp(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+
+    def test_failed_new_edited_and_affected_tests_start_in_this_order(self) -> None:
+        expected = ["promotion", "debezium", "export", "verify", "cutover"]
+        history = History(self.folder / "history.json")
+        history.tests = {EXECUTABLE.label(test): TestRecord(test != "promotion", 1, 1)
+                         for test in expected if test != "debezium"}
+        history.save()
+        ranks = affected.rank([f"{SCENARIOS}export.rs", "admin/src/verify.rs", "Cargo.lock"], FILES)
+        jobs = runner.order_jobs(
+            runner.plan_jobs({EXECUTABLE: sorted(expected)}, False), History(history.path),
+            lambda _, test: ranks[f"{SCENARIOS}{test}.rs"], lambda _: False)
+        self.assertEqual([job.tests[0] for job in jobs], expected)
+
+    def test_a_damaged_history_is_an_empty_one(self) -> None:
+        (self.folder / "history.json").write_text("{")
+        self.assertEqual(History(self.folder / "history.json").tests, {})
+
+    def test_a_crash_counts_against_the_tests_without_a_result(self) -> None:
+        job = runner.Job(EXECUTABLE, ["passed", "failed", "crashed"])
+        outcome = runner.Outcome(job, 0, 0, {"passed": 1, "failed": 2}, ["failed"], "crash", 5)
+        self.assertEqual(list(outcome.list_records().values()), [
+            TestRecord(True, 1, None), TestRecord(False, 2, None), TestRecord(False, None, None)])
+
+    def test_the_default_is_the_uncommitted_changes_or_else_the_last_commit(self) -> None:
+        def git(*arguments: str) -> None:
+            author = ["-c", "user.name=Test", "-c", "user.email=test@example.com"]
+            subprocess.run(["git", *author, "-c", "commit.gpgsign=false", *arguments],
+                           cwd=self.folder, check=True, capture_output=True)
+
+        git("init")
+        for name in ("first", "second", "third"):
+            (self.folder / name).write_text(name)
+            git("add", name)
+            git("commit", "-m", name)
+        self.assertEqual(list_changed(self.folder, None), ["third"])
+        (self.folder / "first").rename(self.folder / "new name")
+        self.assertEqual(list_changed(self.folder, None), ["first", "new name"])
+        self.assertEqual(list_changed(self.folder, "HEAD~"), ["first", "new name", "third"])
+        self.assertRaises(Failure, list_changed, self.folder, "unknown")
+
+
+if __name__ == "__main__":
+    unittest.main()
