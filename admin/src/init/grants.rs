@@ -4,6 +4,9 @@
 //! Each statement is built together with its scope, from which [`super::undo`] knows what the
 //! script may have added.
 //!
+//! A script starts with one transaction, which locks no table and holds every refusal that can be
+//! foreseen. The steps after it change one table at a time, and publish last.
+//!
 //! The administrator of a managed server is no superuser. The script therefore tries each
 //! statement that such a server may refuse, and continues with another form of it.
 
@@ -38,10 +41,11 @@ pub fn statements(
     let hash = connection(server, config).hash_password();
     let hash = hash.filter(|_| request.has_goal);
     Ok(format!(
-        "-- On the {}, as its administrator.\n{}{}",
+        "-- On the {}, as its administrator.\nBEGIN;\n{}{}COMMIT;\n{}",
         server.name(),
         script.scopes.create_role_and_record(hash.as_deref()),
-        script.sql
+        script.sql,
+        script.later_sql
     ))
 }
 
@@ -63,6 +67,8 @@ struct GrantScript<'a> {
     /// The reverse stream, if the script prepares it.
     reverse: Option<Config>,
     sql: String,
+    /// The steps after the first transaction.
+    later_sql: String,
     scopes: ScriptScopes,
 }
 
@@ -76,6 +82,7 @@ impl<'a> GrantScript<'a> {
             request,
             reverse: reverse.transpose()?,
             sql: String::new(),
+            later_sql: String::new(),
             scopes: ScriptScopes::new(connect.user(), server, &config.stream),
         };
         match server {
@@ -91,13 +98,14 @@ impl<'a> GrantScript<'a> {
         if request.has_goal {
             self.require_owners("Correct --owner, and run init again.");
         }
-        self.join_creators();
+        self.join_table_owners(false);
         self.restore_on_database("CONNECT");
         self.allow_replication();
+        self.limit_temporary_files();
         self.allow_row_security_bypass();
         self.allow_monitoring();
         if request.owners.is_empty() {
-            let grants = self.grant_reading();
+            let grants = self.grant_reading("true");
             self.sql += &do_block(&grants);
         } else {
             self.allow_reading_all();
@@ -110,8 +118,8 @@ impl<'a> GrantScript<'a> {
             }
         }
         self.add_publisher_scopes(request.publication.as_ref());
-        self.sql += &publication::statements(config, request, request.publication.as_ref());
-        self.sql += &publication::install_capture(config, self.role);
+        self.sql += &publication::rehearse(config, request);
+        self.later_sql += &publication::publish(config, request, self.role);
     }
 
     fn prepare_subscriber(&mut self) {
@@ -120,7 +128,7 @@ impl<'a> GrantScript<'a> {
             self.create_application_roles();
         }
         self.require_owners("Create the role as it is on the publisher, and run this again.");
-        self.join_creators();
+        self.join_table_owners(true);
         self.restore_on_database("CONNECT");
         self.allow_monitoring();
         let Some(first_owner) = request.owners.first() else {
@@ -130,7 +138,8 @@ impl<'a> GrantScript<'a> {
             self.create_schemas(None);
             let on_tables = ["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"];
             let on_sequences = ["SELECT", "USAGE", "UPDATE"];
-            let grants = self.grant_on_objects(&["USAGE", "CREATE"], &on_tables, &on_sequences);
+            let grants =
+                self.grant_on_objects(&["USAGE", "CREATE"], &on_tables, &on_sequences, "true");
             self.sql += &do_block(&grants);
             return;
         };
@@ -159,6 +168,7 @@ impl<'a> GrantScript<'a> {
         self.sql += &do_block(REQUIRE_WAL_LEVEL);
         self.sql += &publication::require_event_triggers(reverse);
         self.allow_replication();
+        self.limit_temporary_files();
         self.allow_reading_all();
         self.add_publisher_scopes(reverse.producer.publisher.publications.first());
         self.scopes.add_local(&["NEW SCHEMA", REVERSE_SCHEMA]);

@@ -6,8 +6,8 @@ use walbraid_schemas::quote::literal;
 use super::request::SqlRequest;
 use crate::config::{Config, KeylessTables};
 use crate::servers::capture;
-use crate::servers::keyless::{self, KeylessHandling};
-use crate::servers::script::{PIN_SEARCH_PATH, do_block, text_array};
+use crate::servers::keyless::{self, SCHEMA_CHANGES};
+use crate::servers::script::{PIN_SEARCH_PATH, do_block, locks, text_array};
 
 const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a table that is created \
     later without a key'\n        USING HINT = 'Give such a table REPLICA IDENTITY FULL. walbraid \
@@ -17,22 +17,52 @@ const NO_EVENT_TRIGGERS: &str = "RAISE insufficient_privilege USING\n        \
     MESSAGE = 'this role may not create event triggers, which replicated DDL needs',\n        \
     HINT = 'Run the script as the server''s administrator, or start again with init --no-ddl.';";
 
-/// Creates the publication `name`, if there is one to create, and handles its tables without a key.
+/// Creates the publication `name`, if there is one to create. With `keyless_tables = "full"`, the
+/// caller must give its tables their identities before it commits this.
 pub(crate) fn statements(config: &Config, request: &SqlRequest, name: Option<&String>) -> String {
-    let sets_full = config.keyless_tables == Some(KeylessTables::Full);
-    let publications = &config.producer.publisher.publications;
-    let mut sql = match name {
-        Some(name) => {
-            let handles_later_tables = sets_full && config.producer_options.replicates_ddl;
-            create_publication(name, request, sets_full, handles_later_tables)
-        }
-        None => {
-            "-- The configured publication must exist. This script does not create it.\n".into()
-        }
+    let Some(name) = name else {
+        return String::new();
     };
+    let sets_full = config.keyless_tables == Some(KeylessTables::Full);
+    let handles_later_tables = sets_full && config.producer_options.replicates_ddl;
+    create_publication(name, request, sets_full, handles_later_tables)
+}
+
+/// Creates the publication and rolls that back, so that a refusal leaves the server unchanged.
+pub(super) fn rehearse(config: &Config, request: &SqlRequest) -> String {
+    let Some(name) = &request.publication else {
+        return "-- The configured publication must exist. This script does not create it.\n"
+            .into();
+    };
+    let trial = locks::rehearse(&locks::execute(&statements(config, request, Some(name))));
+    format!(
+        "-- Tries the publication, and rolls it back.\n{}",
+        do_block(&locks::give_way(&trial, SCHEMA_CHANGES))
+    )
+}
+
+/// The last steps of the publisher's script, outside its transaction. The publication and the
+/// capture, which handles later tables, take effect together.
+pub(super) fn publish(config: &Config, request: &SqlRequest, role: &str) -> String {
+    let mut steps = vec![
+        statements(config, request, request.publication.as_ref()),
+        install_capture(config, role),
+    ];
+    steps.retain(|step| !step.is_empty());
+    let sets_full = config.keyless_tables == Some(KeylessTables::Full);
+    let mut sql = String::new();
+    if sets_full && request.publication.is_some() {
+        let publications = &config.producer.publisher.publications;
+        sql += "-- Gives one table after the other an identity, and then publishes them.\n";
+        sql += &locks::procedure(&keyless::publish_after_identities(publications, &steps));
+    } else if !steps.is_empty() {
+        // The rehearsal has shown the warnings.
+        let quiet = "SET LOCAL client_min_messages = error;\n".to_owned();
+        sql += &locks::run_giving_way(&(quiet + &steps.concat()), SCHEMA_CHANGES);
+    }
     if sets_full {
-        sql += "-- For the tables that were published already.\n";
-        sql += &keyless::set_full_statement(publications);
+        sql += "-- For the tables that were published already, or were created just now.\n";
+        sql += &locks::procedure(&keyless::set_identities(config));
     }
     sql
 }
@@ -51,7 +81,7 @@ pub(crate) fn install_capture(config: &Config, role: &str) -> String {
         return String::new();
     }
     let script = capture::build_script(config, role);
-    format!("-- The rest installs the DDL capture.\nSET LOCAL lock_timeout = '3s';\n{script}")
+    format!("-- Installs the DDL capture.\n{script}")
 }
 
 /// The tables are checked in the statement that publishes them, so no other session ever sees a
@@ -62,11 +92,7 @@ fn create_publication(
     sets_full: bool,
     handles_later_tables: bool,
 ) -> String {
-    let handling = KeylessHandling {
-        sets_full,
-        refuses: true,
-    };
-    let check = keyless::handle_tables(&[name.to_owned()], handling);
+    let check = keyless::check_new_publication(name, sets_full);
     let later_tables = if handles_later_tables {
         "NULL;"
     } else {
@@ -74,6 +100,7 @@ fn create_publication(
     };
     let statement = do_block(&format!(
         "{PIN_SEARCH_PATH}
+PERFORM set_config('walbraid.sets_identities', 'on', true);
 DECLARE
     new_name name := {};
     wanted_schemas name[] := {};

@@ -12,7 +12,16 @@ use crate::servers::script::do_block;
 
 pub(super) const FROM_15: &str = "pg_catalog.current_setting('server_version_num')::int >= 150000";
 
-/// A script for psql. It changes nothing in another database, and nothing if a statement fails.
+/// The statements that wait for locks limit their own time, and must see each other's commits.
+const SETTINGS: &str =
+    "\\set ON_ERROR_STOP on\n\\set QUIET on\n\\set AUTOCOMMIT on\n\\encoding UTF8
+SET statement_timeout = 0;
+SET default_transaction_isolation = 'read committed';\n";
+
+/// Holds on Neon, which refuses the hash of a password.
+pub(super) const IS_NEON: &str = "pg_catalog.to_regrole('neon_superuser') IS NOT NULL";
+
+/// A script for psql. It changes nothing in another database, and stops at the first error.
 pub fn for_psql(server: SqlServer, config: &Config, statements: &str) -> String {
     let (name, database) = (
         server.name(),
@@ -24,8 +33,7 @@ pub fn for_psql(server: SqlServer, config: &Config, statements: &str) -> String 
          'Connect to it, or correct {name}.url and run: walbraid init --print-sql {name}';\n\
          END IF;"
     ));
-    let settings = "\\set ON_ERROR_STOP on\n\\set QUIET on\n\\encoding UTF8";
-    format!("{settings}\nBEGIN;\n{guard}\n{statements}COMMIT;\n")
+    format!("{SETTINGS}{guard}{statements}")
 }
 
 /// Like [`for_psql`], and then asks for the password of each role of a migrated application that
@@ -39,7 +47,7 @@ pub fn with_prompts(server: SqlServer, config: &Config, request: &SqlRequest, sq
             let (role, variable) = (literal(role), format!("new_role_{number}"));
             let _ = writeln!(
                 before,
-                "SELECT CASE count(*) WHEN 0 THEN {role} END AS {variable} \
+                "SELECT CASE WHEN count(*) = 0 AND NOT ({IS_NEON}) THEN {role} END AS {variable} \
                  FROM pg_catalog.pg_roles WHERE rolname = {role} \\gset"
             );
             let _ = writeln!(

@@ -8,15 +8,23 @@
 //! The record is the last line of the role's comment. No dump of the database contains it, and it
 //! ends with the role. Without a record, the undo removes no privilege and only lists them.
 
-use walbraid_producer::REMOVE_CAPTURE;
 use walbraid_schemas::quote::literal;
 
 use super::reverse::name_function;
+use super::script::IS_NEON;
 use crate::config::Config;
 use crate::options::SqlServer;
-use crate::servers::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::servers::capture::{self, DROP_TRIGGERS, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::servers::keyless;
-use crate::servers::script::{PIN_SEARCH_PATH, do_block, text_array};
+use crate::servers::script::locks::{self, TableLock};
+use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
+
+const HIDE_NOTICES: &str = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true);";
+
+/// Selects the statements of `undo/remove.sql` for each table.
+const TABLE_STATEMENTS: &str = "SELECT id, id::regclass::text, string_agg(statement, '; ')
+FROM jsonb_to_recordset(additions) AS a (step text, id oid, statement text)
+WHERE step = 'table' GROUP BY id";
 
 /// The scopes of one server's script for one stream.
 pub(super) struct ScriptScopes {
@@ -52,12 +60,13 @@ impl ScriptScopes {
     pub(super) fn create_role_and_record(&self, hash: Option<&str>) -> String {
         let hash = hash.map_or("NULL".to_owned(), literal);
         let body = format!(
-            "DECLARE\n    password_hash text := {hash};\n{}",
+            "DECLARE\n    password_hash text := {hash};\n    \
+             takes_hash boolean := NOT ({IS_NEON});\n{}",
             include_str!("undo/record.sql")
         );
         format!(
             "-- Creates the role. Its comment records what existed before, for the undo.\n{}",
-            self.statement(&body)
+            do_block(&self.with_record(&body))
         )
     }
 
@@ -71,29 +80,37 @@ impl ScriptScopes {
     ) -> String {
         let mut parts = vec![(server, config)];
         parts.extend(reverse.map(|reverse| (server.reverse(), reverse)));
-        let (mut first, mut last) = (PIN_SEARCH_PATH.to_owned(), String::new());
+        let (mut refusals, mut first) = (PIN_SEARCH_PATH.to_owned(), HIDE_NOTICES.to_owned());
+        let mut last = String::new();
         for (server, config) in parts {
-            first += "\n";
-            first += &release_server(server, config);
+            refusals.extend(["\n", &refuse_stream(server, config)]);
             if let SqlServer::Publisher = server {
-                last = keyless::restore_statement();
+                first += &if_capture_is_unused(DROP_TRIGGERS);
+                let removal = if_capture_is_unused(&capture::drop_schema());
+                last = do_block(&format!("{PIN_SEARCH_PATH}{removal}"));
+                last += &keyless::restore_identities();
             }
         }
         if let (SqlServer::Subscriber, Some(reverse)) = (server, reverse) {
             first.extend(["\nDROP FUNCTION IF EXISTS ", &name_function(reverse), ";"]);
         }
+        let revoke = attempt(
+            "EXECUTE next_table.change;",
+            "RAISE WARNING '%', SQLERRM;\nis_complete := false;",
+        );
+        let revoke = locks::change_tables(TABLE_STATEMENTS, TableLock::AgainstDdl, &revoke);
+        let removal = include_str!("undo/remove.sql").replace("{revoke on tables}", &revoke);
+        let removal = format!("{refusals}\n{first}\n{}", self.with_record(&removal));
         format!(
-            "-- On the {}, as its administrator. Removes what init's script added.\n\
-             SET LOCAL client_min_messages = warning;\n{}{}{last}",
+            "-- On the {}, as its administrator. Removes what init's script added.\n{}{last}",
             server.name(),
-            do_block(&first),
-            self.statement(include_str!("undo/remove.sql"))
+            locks::procedure(&removal)
         )
     }
 
-    /// A DO statement that reads the record and the additions, runs `body`, and stores the record.
-    fn statement(&self, body: &str) -> String {
-        do_block(&format!(
+    /// A block that reads the record and the additions, runs `body`, and stores the record.
+    fn with_record(&self, body: &str) -> String {
+        format!(
             "{PIN_SEARCH_PATH}\nDECLARE\n    role_name name := {};\n    \
              script_name text := current_database() || ' ' || {};\n    \
              shared_scopes text[] := {};\n    local_scopes text[] := {};\n{}{}{body}{}",
@@ -104,12 +121,20 @@ impl ScriptScopes {
             include_str!("undo/read.sql"),
             include_str!("undo/additions.sql"),
             include_str!("undo/store.sql").trim_end()
-        ))
+        )
     }
 }
 
-/// Fails if the server still has the stream. On a publisher, removes a capture that is unused.
-fn release_server(server: SqlServer, config: &Config) -> String {
+/// A statement that runs `statements` if the database has a capture, and no slot that may need it.
+fn if_capture_is_unused(statements: &str) -> String {
+    format!(
+        "\nIF EXISTS ({INSTALLED_CAPTURE})\n    AND NOT EXISTS ({SLOTS_OF_DATABASE})\n\
+         THEN\n{statements}\nEND IF;"
+    )
+}
+
+/// Fails if the server still has the stream.
+fn refuse_stream(server: SqlServer, config: &Config) -> String {
     let stream = literal(&config.stream);
     let refuse = format!(
         "RAISE EXCEPTION 'stream \"%\" still exists', {stream}\n        \
@@ -117,9 +142,7 @@ fn release_server(server: SqlServer, config: &Config) -> String {
     );
     match server {
         SqlServer::Publisher => format!(
-            "IF {} IN ({SLOTS_OF_DATABASE}) THEN\n    {refuse}\n\
-             ELSIF EXISTS ({INSTALLED_CAPTURE})\n    \
-             AND NOT EXISTS ({SLOTS_OF_DATABASE})\nTHEN\n{REMOVE_CAPTURE}\nEND IF;",
+            "IF {} IN ({SLOTS_OF_DATABASE}) THEN\n    {refuse}\nEND IF;",
             literal(&config.producer.publisher.slot)
         ),
         SqlServer::Subscriber => format!(

@@ -1,13 +1,15 @@
 //! The DDL capture on the publisher, as the commands see and install it.
 
+use std::sync::LazyLock;
+
 use tokio_postgres::types::PgLsn;
 use walbraid_producer::config::Publisher;
-use walbraid_producer::{CaptureStatus, capture_script, capture_status};
+use walbraid_producer::{CaptureStatus, REMOVE_CAPTURE, capture_script, capture_status};
 use walbraid_schemas::ddl::PREFIX;
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
-use super::keyless;
-use super::script::{do_block, run_script};
+use super::keyless::{self, SCHEMA_CHANGES};
+use super::script::{do_block, locks, run_script};
 use super::session::{OrStop, Session};
 use crate::config::{Config, KeylessTables};
 use crate::operator::Operator;
@@ -23,6 +25,29 @@ pub(crate) const SLOTS_OF_DATABASE: &str = "SELECT slot_name FROM pg_replication
 /// Selects a row if the database has a capture that setup has installed.
 pub(crate) const INSTALLED_CAPTURE: &str = "SELECT FROM pg_namespace WHERE nspname = 'walbraid_ddl'
     AND starts_with(obj_description(oid, 'pg_namespace'), 'walbraid')";
+
+/// The first step of the capture's removal. It waits for no lock, and must be committed before
+/// [`drop_schema`], so that no command of the application waits for a function that is dropped.
+pub(crate) const DROP_TRIGGERS: &str = "\
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_start;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_rewrite;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_drop;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;";
+
+/// Both steps of the removal, for the inside of a transaction block.
+pub(crate) static REMOVAL: LazyLock<String> = LazyLock::new(|| {
+    let last = do_block(&drop_schema());
+    format!(
+        "{DROP_TRIGGERS}\nCOMMIT;\nBEGIN READ WRITE;\n{}",
+        last.trim_end()
+    )
+});
+
+/// A block for the second step of the removal.
+pub(crate) fn drop_schema() -> String {
+    let quiet = "PERFORM set_config('client_min_messages', 'warning', true);";
+    locks::give_way(&format!("{quiet}\n{REMOVE_CAPTURE}"), SCHEMA_CHANGES)
+}
 
 /// The reason why the capture must be installed again.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -134,21 +159,21 @@ pub(crate) fn build_script(config: &Config, role: &str) -> String {
     script
 }
 
-/// The whole transaction that an administrator runs for a role that may not install the capture.
+/// The script that an administrator runs for a role that may not install the capture.
 pub async fn write_administrator_script(
     config: &Config,
     publisher: &Session,
 ) -> Result<String, Stop> {
-    let mut script = build_script(config, &read_role(publisher).await?);
-    if config.keyless_tables == Some(KeylessTables::Full) {
-        script += &keyless::set_full_statement(&config.producer.publisher.publications);
-    }
-    // The application's DDL waits while the script waits for a lock.
-    Ok(format!(
+    let installation = build_script(config, &read_role(publisher).await?);
+    let mut script = format!(
         "-- Installs walbraid's DDL capture. Run it as an administrator, in the publisher's \
-         database.\nBEGIN READ WRITE;\nSET LOCAL lock_timeout = '3s';\n{}\nCOMMIT;",
-        script.trim_end()
-    ))
+         database.\nBEGIN READ WRITE;\n{}COMMIT;\n",
+        locks::run_giving_way(&installation, SCHEMA_CHANGES)
+    );
+    if config.keyless_tables == Some(KeylessTables::Full) {
+        script += &locks::procedure(&keyless::set_identities(config));
+    }
+    Ok(script.trim_end().to_owned())
 }
 
 async fn read_role(publisher: &Session) -> Result<String, Stop> {
@@ -167,7 +192,8 @@ pub(crate) async fn install(
     operator: &dyn Operator,
 ) -> Result<bool, Stop> {
     let role = read_role(publisher).await?;
-    if let Some(refusal) = run_script(publisher, &build_script(config, &role)).await? {
+    let script = locks::run_giving_way(&build_script(config, &role), SCHEMA_CHANGES);
+    if let Some(refusal) = run_script(publisher, &script).await? {
         if !config.producer_options.replicates_ddl {
             tracing::warn!(
                 event = "capture_not_replaced",

@@ -5,18 +5,39 @@
 
 use walbraid_producer::REPLICA_IDENTITIES;
 use walbraid_schemas::Stop;
+use walbraid_schemas::quote::literal;
 
-use super::script::{PIN_SEARCH_PATH, do_block, run_script, text_array};
+use super::script::locks::{self, TableLock};
+use super::script::{attempt, do_block, text_array};
 use super::session::{OrStop, Session};
+use crate::config::Config;
 
-/// ALTER TABLE blocks a table's users while it waits for its lock.
-const LIMIT_LOCK_WAITS: &str = "PERFORM set_config('lock_timeout', '3s', true);";
+/// What a block waits for while it creates a publication or installs the capture.
+pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
+
+/// How often the tables are listed before a publication is given up.
+const ROUNDS_MAX: u32 = 20;
+
+/// The tables of a description that get an identity with which UPDATE and DELETE work.
+const IS_PENDING: &str = "set_identity IS NOT NULL AND NOT has_hidden_column";
+
+/// A transaction that creates a table locks its schema. The table is invisible until it commits.
+const AWAIT_NEW_TABLES: &str = "IF EXISTS (
+    SELECT FROM pg_locks JOIN pg_database d ON d.oid = database
+    JOIN pg_namespace n ON (n.tableoid, n.oid) = (classid, objid)
+    WHERE datname = current_database() AND pid IS DISTINCT FROM pg_backend_pid()
+        AND locktype = 'object' AND NOT starts_with(nspname, 'pg_'))
+THEN
+    RAISE lock_not_available;
+END IF;";
 
 /// Describes the tables whose updates or deletes these publications publish.
 fn describe_published(publications: &[String]) -> String {
     format!(
         "WITH published (id, root, publication) AS (
-    SELECT leaf, nullif(c.oid, leaf), to_jsonb(p)
+    SELECT leaf, nullif(c.oid, leaf), to_jsonb(p) || jsonb_build_object('columns', (
+        SELECT to_jsonb(r) -> 'prattrs' FROM pg_publication_rel r
+        WHERE (prrelid, prpubid) = (c.oid, p.oid)))
     FROM pg_publication p JOIN pg_publication_tables USING (pubname)
     JOIN pg_namespace n ON nspname = schemaname
     JOIN pg_class c ON (relnamespace, relname) = (n.oid, tablename), LATERAL (
@@ -28,89 +49,195 @@ fn describe_published(publications: &[String]) -> String {
     )
 }
 
-/// What a block does about tables that have no replica identity.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KeylessHandling {
-    /// It gives them REPLICA IDENTITY FULL.
-    pub(crate) sets_full: bool,
-    /// It fails if a table would still refuse UPDATE and DELETE, and lists those tables.
-    pub(crate) refuses: bool,
-}
-
-/// A block for the tables of these publications.
-pub(crate) fn handle_tables(publications: &[String], handling: KeylessHandling) -> String {
-    let unidentified = if handling.sets_full {
-        "EXECUTE one.set_full;
-        RAISE NOTICE 'set REPLICA IDENTITY FULL on table %, which has no key', one.name;"
-    } else {
-        "remedies := remedies || format('ALTER TABLE %s REPLICA IDENTITY FULL;', one.name);"
-    };
-    let alternative = if handling.sets_full {
-        ""
-    } else {
-        " To have this script run them, set keyless_tables = \"full\" in [publisher], and print it \
-         again with: walbraid init --print-sql publisher"
-    };
-    let refusal = if handling.refuses {
-        format!(
-            "IF remedies <> '{{}}' THEN
-    RAISE EXCEPTION 'publishing would make UPDATE and DELETE fail on % table(s) without a usable \
-             replica identity', cardinality(remedies) USING
-        DETAIL = E'Nothing was published. These tables need a change first:\\n'
-            || array_to_string(remedies, E'\\n'),
-        HINT = 'Give each table a primary key, or run the statements above.{alternative}';
-END IF;\n"
-        )
-    } else {
-        String::new()
-    };
+/// A block that publishes stored generated columns if a table's identity needs that, and `condition`
+/// holds for the publication `omitter`.
+fn publish_generated_columns(publications: &[String], condition: &str) -> String {
+    let alter = attempt(
+        "EXECUTE format('ALTER PUBLICATION %I SET (publish_generated_columns = stored)', omitter);
+RAISE WARNING 'publication \"%\" publishes stored generated columns', omitter
+    USING DETAIL = 'A replica identity includes one, so UPDATE and DELETE need that.';",
+        "RAISE WARNING 'could not publish generated columns: %', SQLERRM;",
+    );
     format!(
-        "DECLARE one record; remedies text[] := '{{}}';
+        "DECLARE omitter text;
 BEGIN
-{PIN_SEARCH_PATH}
-{LIMIT_LOCK_WAITS}
-FOR one IN {} LOOP
-    IF one.has_hidden_column THEN
-        remedies := remedies || format('-- %s needs a primary key without a generated column',
-            to_json(one.name::text));
-    ELSIF one.lacks_key AND NOT one.is_full THEN
-        {unidentified}
-    END IF;
+FOR omitter IN SELECT DISTINCT unnest(omitting_publications) FROM ({}) t LOOP
+CONTINUE WHEN NOT ({condition});
+{alter}
 END LOOP;
-{refusal}END;",
+END;",
         describe_published(publications)
     )
 }
 
-/// A statement that gives the keyless tables of existing publications REPLICA IDENTITY FULL.
-pub(crate) fn set_full_statement(publications: &[String]) -> String {
-    let handling = KeylessHandling {
-        sets_full: true,
-        refuses: false,
+/// A block for a publication that its transaction has created. It fails, and lists the tables, if
+/// one would refuse UPDATE and DELETE. With `sets_full`, it accepts the tables to which
+/// [`publish_after_identities`] gives an identity.
+pub(crate) fn check_new_publication(name: &str, sets_full: bool) -> String {
+    let publications = [name.to_owned()];
+    let (first, is_left, alternative) = if sets_full {
+        (
+            publish_generated_columns(&publications, "true"),
+            "NOT pg_has_role(coalesce(nullif(current_setting('role'), 'none'), session_user),
+        one.relowner, 'USAGE')",
+            " Only a member of a table's owner can change it.",
+        )
+    } else {
+        (
+            String::new(),
+            "true",
+            " To have this script run them, set keyless_tables = \"full\" in [publisher], and \
+             print it again with: walbraid init --print-sql publisher",
+        )
     };
-    do_block(&handle_tables(publications, handling))
+    format!(
+        "{first}
+DECLARE one record; remedies text[] := '{{}}';
+BEGIN
+FOR one IN {} LOOP
+    IF one.has_hidden_column THEN
+        remedies := remedies || format('-- %s needs a primary key without a generated column',
+            to_json(one.name::text));
+    ELSIF one.set_identity IS NOT NULL AND {is_left} THEN
+        remedies := remedies || format('ALTER TABLE %s REPLICA IDENTITY %s;', one.name, one.identity);
+    END IF;
+END LOOP;
+IF remedies <> '{{}}' THEN
+    RAISE EXCEPTION 'publishing would make UPDATE and DELETE fail on % table(s) without a usable \
+         replica identity', cardinality(remedies) USING
+        DETAIL = E'Nothing was published. These tables need a change first:\\n'
+            || array_to_string(remedies, E'\\n'),
+        HINT = {};
+END IF;
+END;",
+        describe_published(&publications),
+        literal(&format!(
+            "Give each table a primary key, or run the statements above.{alternative}"
+        ))
+    )
 }
 
-/// Runs [`set_full_statement`] if a table needs it, and returns the number of those tables. If the
-/// role does not own them all, nothing changes.
-pub(crate) async fn set_full(publisher: &Session, publications: &[String]) -> Result<usize, Stop> {
-    let select = format!(
-        "SELECT FROM ({}) t WHERE lacks_key AND NOT is_full AND NOT has_hidden_column",
+/// A statement that stores the tables that need an identity in the variable `pending`.
+fn list_pending(publications: &[String]) -> String {
+    format!(
+        "SELECT jsonb_agg(jsonb_build_array(name::oid, name::text, set_identity))
+INTO pending FROM ({}) t WHERE {IS_PENDING};",
         describe_published(publications)
+    )
+}
+
+/// A block that gives the tables in `pending` their identities.
+fn change_pending() -> String {
+    locks::change_tables(
+        "SELECT (one ->> 0)::oid, one ->> 1, one ->> 2 FROM jsonb_array_elements(pending) one",
+        TableLock::Exclusive,
+        "EXECUTE next_table.change;
+        RAISE NOTICE 'set a replica identity on table %, which has no key', next_table.name;",
+    )
+}
+
+/// The body of a procedure that runs `steps`, which create publications, in one transaction. While
+/// that would publish a table without an identity, it is rolled back, and the tables get theirs.
+/// So no other session ever sees such a table published.
+pub(crate) fn publish_after_identities(publications: &[String], steps: &[String]) -> String {
+    let steps = Vec::from_iter(steps.iter().map(|step| locks::quote_statements(step)));
+    let trial = format!(
+        "BEGIN
+FOREACH step IN ARRAY ARRAY[{}] LOOP
+-- The script has shown these warnings already.
+PERFORM set_config('client_min_messages', 'error', true);
+EXECUTE step;
+{AWAIT_NEW_TABLES}
+{}
+IF pending IS NOT NULL THEN
+    RAISE SQLSTATE 'WB001';
+END IF;
+END LOOP;
+EXCEPTION WHEN SQLSTATE 'WB001' THEN
+    NULL;
+END;",
+        steps.join(", "),
+        list_pending(publications)
     );
-    let tables = publisher.query(&select, &[]).await.or_stop("publisher")?;
-    if tables.is_empty() {
+    format!(
+        "DECLARE step text; pending jsonb;
+BEGIN
+FOR round IN 1..{ROUNDS_MAX} LOOP
+{}
+IF pending IS NULL THEN
+    RETURN;
+END IF;
+{}
+END LOOP;
+RAISE EXCEPTION 'published nothing, because new tables without a key keep appearing'
+    USING HINT = 'Run the script again while the application creates no tables.';
+END;",
+        locks::give_way(&trial, SCHEMA_CHANGES),
+        change_pending()
+    )
+}
+
+/// Gives an identity to each table without a key that `statements` would publish. The statements
+/// themselves are rolled back. If the role may not, the result is the server's message.
+pub(crate) async fn prepare_publishing(
+    publisher: &Session,
+    publications: &[String],
+    statements: &str,
+) -> Result<Option<String>, Stop> {
+    let trial = format!(
+        "{}\n{}",
+        locks::execute(statements),
+        list_pending(publications)
+    );
+    let body = format!(
+        "DECLARE pending jsonb;\nBEGIN\n{}\n{}\nEND;",
+        locks::give_way(&locks::rehearse(&trial), SCHEMA_CHANGES),
+        change_pending()
+    );
+    locks::run_procedure(publisher, &body).await
+}
+
+/// The body of a procedure that gives the keyless tables of existing publications an identity.
+pub(crate) fn set_identities(config: &Config) -> String {
+    let settings = &config.producer.publisher;
+    // Another consumer of the publication may not accept more columns.
+    let is_private = format!(
+        "starts_with(omitter, 'walbraid_') OR NOT EXISTS (
+    SELECT FROM pg_replication_slots WHERE database = current_database() AND plugin = 'pgoutput'
+        AND NOT temporary AND slot_name <> {})",
+        literal(&settings.slot)
+    );
+    let listing = format!(
+        "PERFORM set_config('walbraid.sets_identities', 'on', true);\n{}\n{}",
+        publish_generated_columns(&settings.publications, &is_private),
+        list_pending(&settings.publications)
+    );
+    format!(
+        "DECLARE pending jsonb;\nBEGIN\n{}\n{}\nEND;",
+        locks::give_way(&listing, SCHEMA_CHANGES),
+        change_pending()
+    )
+}
+
+/// Runs [`set_identities`] if a table needs it, and returns the number of tables that it repaired.
+pub(crate) async fn set_full(config: &Config, publisher: &Session) -> Result<usize, Stop> {
+    let select = format!(
+        "SELECT FROM ({}) t WHERE {IS_PENDING} OR omitting_publications IS NOT NULL",
+        describe_published(&config.producer.publisher.publications)
+    );
+    let before = publisher.query(&select, &[]).await.or_stop("publisher")?;
+    if before.is_empty() {
         return Ok(0);
     }
-    let Some(refusal) = run_script(publisher, &set_full_statement(publications)).await? else {
-        return Ok(tables.len());
-    };
-    tracing::warn!(
-        event = "keyless_tables_refused",
-        hint = "Have an administrator run the output of `walbraid init --print-sql publisher`.",
-        "could not set REPLICA IDENTITY FULL on the published tables without a key: {refusal}"
-    );
-    Ok(0)
+    if let Some(refusal) = locks::run_procedure(publisher, &set_identities(config)).await? {
+        tracing::warn!(
+            event = "keyless_tables_refused",
+            hint = "Have an administrator run the output of `walbraid init --print-sql publisher`.",
+            "could not set REPLICA IDENTITY FULL on the published tables without a key: {refusal}"
+        );
+    }
+    let after = publisher.query(&select, &[]).await.or_stop("publisher")?;
+    Ok(before.len().saturating_sub(after.len()))
 }
 
 /// Describes the tables whose replica identity walbraid has replaced.
@@ -120,41 +247,50 @@ fn describe_replaced() -> String {
 WITH published (id, root, publication) AS (
     SELECT typrelid, NULL::oid, NULL::jsonb FROM pg_type t
     JOIN pg_description ON (classoid, objoid) = (t.tableoid, t.oid) WHERE typrelid <> 0)
-{}) t WHERE former IS NOT NULL AND is_full",
+{}) t WHERE is_replaced",
         REPLICA_IDENTITIES.trim_end()
     )
 }
 
-/// The names of the tables that have REPLICA IDENTITY FULL because of walbraid.
-pub(crate) async fn list_replaced(publisher: &Session) -> Result<Vec<String>, Stop> {
-    let select = format!("SELECT name::text FROM ({}) t", describe_replaced());
-    let rows = publisher.query(&select, &[]).await.or_stop("publisher")?;
+/// The names of the tables whose identity walbraid has replaced with FULL, or else with an index.
+pub(crate) async fn list_replaced(publisher: &Session, is_full: bool) -> Result<Vec<String>, Stop> {
+    let select = format!(
+        "SELECT name::text FROM ({}) t WHERE is_full = $1",
+        describe_replaced()
+    );
+    let rows = publisher.query(&select, &[&is_full]).await;
+    let rows = rows.or_stop("publisher")?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
-/// A statement that restores the former replica identity of the tables that are no longer
+/// The statements that restore the former replica identity of the tables that are no longer
 /// published.
-pub(crate) fn restore_statement() -> String {
-    do_block(&format!(
-        "DECLARE one record; needed oid[];
-BEGIN
-{PIN_SEARCH_PATH}
-{LIMIT_LOCK_WAITS}
-PERFORM set_config('walbraid.installs', 'on', true);
-needed := ARRAY(
+pub(crate) fn restore_identities() -> String {
+    let listing = "needed := ARRAY(
     SELECT unnest(id || ARRAY(SELECT relid FROM pg_partition_tree(id)))
     FROM pg_publication JOIN pg_publication_tables USING (pubname),
         to_regclass(format('%I.%I', schemaname, tablename)) id
-    WHERE pubupdate OR pubdelete);
+    WHERE pubupdate OR pubdelete);";
+    locks::procedure(&format!(
+        "DECLARE one record; needed oid[]; pending jsonb[];
+BEGIN
+{}
 FOR one IN {} LOOP
-    IF one.lacks_key AND one.name = ANY (needed) THEN
-        RAISE WARNING 'table % keeps REPLICA IDENTITY FULL, because it is published', one.name;
+    IF one.needs_replacement AND one.name = ANY (needed) THEN
+        RAISE WARNING 'table % keeps its replica identity, because it is published', one.name;
     ELSE
-        EXECUTE one.set_former;
+        pending := pending || jsonb_build_array(one.name::oid, one.name::text, one.set_former);
     END IF;
 END LOOP;
+{}
 END;",
-        describe_replaced()
+        locks::give_way(listing, SCHEMA_CHANGES),
+        describe_replaced(),
+        locks::change_tables(
+            "SELECT (t ->> 0)::oid, t ->> 1, t ->> 2 FROM unnest(pending) t",
+            TableLock::Exclusive,
+            "EXECUTE next_table.change;"
+        )
     ))
 }
 

@@ -1,5 +1,7 @@
 //! Builds and runs the SQL scripts that change the publisher.
 
+pub(crate) mod locks;
+
 use tokio_postgres::error::SqlState;
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::literal;
@@ -40,16 +42,23 @@ pub(crate) fn text_array(items: &[impl AsRef<str>]) -> String {
 /// result is the server's message.
 pub(crate) async fn run_script(publisher: &Session, script: &str) -> Result<Option<String>, Stop> {
     let transaction = format!("BEGIN READ WRITE;\n{script}\nCOMMIT");
-    let Err(error) = publisher.batch_execute(&transaction).await else {
+    let refusal = read_refusal(publisher.batch_execute(&transaction).await)?;
+    if refusal.is_some() {
+        let rollback = publisher.batch_execute("ROLLBACK").await;
+        rollback.or_stop("publisher")?;
+    }
+    Ok(refusal)
+}
+
+/// The server's message, if the role lacked a privilege.
+fn read_refusal(outcome: Result<(), tokio_postgres::Error>) -> Result<Option<String>, Stop> {
+    let Err(error) = outcome else {
         return Ok(None);
     };
-    let refusal = error
-        .as_db_error()
-        .filter(|error| *error.code() == SqlState::INSUFFICIENT_PRIVILEGE);
-    let Some(refusal) = refusal else {
-        return Err(error).or_stop("publisher");
-    };
-    let rollback = publisher.batch_execute("ROLLBACK").await;
-    rollback.or_stop("publisher")?;
-    Ok(Some(refusal.message().to_owned()))
+    match error.as_db_error() {
+        Some(refusal) if *refusal.code() == SqlState::INSUFFICIENT_PRIVILEGE => {
+            Ok(Some(refusal.message().to_owned()))
+        }
+        _ => Err(error).or_stop("publisher"),
+    }
 }

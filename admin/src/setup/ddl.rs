@@ -27,10 +27,10 @@ impl SourceSetup<'_> {
         if config.keyless_tables != Some(KeylessTables::Full) {
             return Ok(false);
         }
-        let changed = keyless::set_full(publisher, &config.producer.publisher.publications).await?;
+        let changed = keyless::set_full(config, publisher).await?;
         if changed > 0 {
             let tables = count_of(changed, "published table");
-            let what = format!("REPLICA IDENTITY FULL on {tables} without a key");
+            let what = format!("a replica identity for {tables} without a key");
             made.say(true, &what);
         }
         Ok(changed > 0)

@@ -2,11 +2,10 @@
 //!
 //! One capture serves all streams of a database, so it stays while the database has another slot.
 
-use walbraid_producer::REMOVE_CAPTURE;
 use walbraid_schemas::Stop;
 
 use super::report::TeardownReport;
-use crate::servers::capture::{CAPTURE_NAME, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::servers::capture::{CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_OF_DATABASE};
 use crate::servers::copy_targets::list;
 use crate::servers::script::run_script;
 use crate::servers::session::{OrStop, Session};
@@ -26,10 +25,10 @@ pub(super) async fn remove(publisher: &Session, report: &mut TeardownReport) -> 
         let slots = list(&slots);
         let kept = format!("{CAPTURE_NAME}: other streams may use it (slots {slots})");
         report.kept.push(kept);
-    } else if let Some(refusal) = run_script(publisher, REMOVE_CAPTURE).await? {
+    } else if let Some(refusal) = run_script(publisher, &REMOVAL).await? {
         let kept = format!("{CAPTURE_NAME}: this role may not remove it");
         report.kept.push(kept);
-        report.for_superuser = Some(REMOVE_CAPTURE);
+        report.for_superuser = Some(&REMOVAL);
         tracing::warn!(
             event = "capture_not_removed",
             hint = "Have an administrator run the statements on standard output.",

@@ -38,10 +38,13 @@ impl TeardownReport {
             if !refusing.is_empty() {
                 consequence = format!("{consequence}, such as {}", list(&refusing));
             }
-            let replaced = keyless::list_replaced(publisher).await?;
-            if !replaced.is_empty() {
-                let tables = list(&replaced);
-                self.kept.push(format!("REPLICA IDENTITY FULL on {tables}"));
+            for (is_full, identity) in [(true, "FULL"), (false, "USING INDEX")] {
+                let replaced = keyless::list_replaced(publisher, is_full).await?;
+                if !replaced.is_empty() {
+                    let tables = list(&replaced);
+                    self.kept
+                        .push(format!("REPLICA IDENTITY {identity} on {tables}"));
+                }
             }
         }
         for name in publications {

@@ -251,7 +251,9 @@ fn create_files(configuration: &NewFile, scripts: &[NewFile]) -> Result<(), Stop
             let hint = match error.kind() {
                 ErrorKind::AlreadyExists if file.path == configuration.path => {
                     "To see its SQL, run \"walbraid init --print-sql publisher\" (or subscriber). \
-                     Remove the file to start again, or choose another name with --config."
+                     To change a setting, edit it. To start again, first run the SQL of \
+                     \"--print-sql SERVER --undo\", and then rename the file: it may have the only \
+                     copy of the role's password. For another stream, use --config."
                 }
                 ErrorKind::AlreadyExists => {
                     "It holds other SQL than these options need. Move both servers' SQL files \

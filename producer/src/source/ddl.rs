@@ -44,9 +44,12 @@ const SCRIPT: &str = concat!(
 /// | Column | Meaning |
 /// |---|---|
 /// | `lacks_key` | The table or its root has no key that can serve as the replica identity. |
-/// | `has_hidden_column` | The identity, or else FULL, has a column that is not published. |
-/// | `former` | The identity that walbraid replaced with FULL. |
-/// | `set_full`, `set_former`, `forget_former` | The statements that replace, restore, forget it. |
+/// | `has_hidden_column` | The identity, or its replacement, has a column that is not published. |
+/// | `omitting_publications` | Those that would repair that by publishing generated columns. |
+/// | `former` | The identity that walbraid replaced with FULL, or with a unique index. |
+/// | `is_replaced`, `needs_replacement` | The replacement is in force; `former` would not do. |
+/// | `identity`, `set_identity` | The replacement, and its statements if the table needs them. |
+/// | `set_former`, `forget_former` | The statements that restore it, and that forget it. |
 ///
 /// `former` is the last line of the comment on the table's row type. That follows a rename, ends
 /// with the table, survives a crash and the capture, and appears in no dump.

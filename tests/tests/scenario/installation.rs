@@ -35,7 +35,7 @@ async fn the_configuration_and_grants_of_init_are_enough_to_replicate() {
         run(&file, &["init"])
             .await
             .stops(2)
-            .contains("Remove the file")
+            .contains("only copy of the role's password")
     );
     let (first, second) = sql.split_at(sql.find("-- On the subscriber").unwrap());
     publisher.run(first).await;

@@ -9,6 +9,7 @@ use walbraid_tests::stack::Stack;
 
 use crate::ddl::{assert_same, migrate, replicating};
 use crate::ddl_commands::assert_has;
+use crate::init_scripts::await_pause;
 use crate::leaving::InitializedStream;
 
 /// The first five tables have no replica identity, each for another reason.
@@ -59,22 +60,113 @@ async fn the_script_refuses_tables_without_an_identity_or_gives_them_one() {
     check_publisher_script(&Bed::new().await).await;
 }
 
+const STORED: &str = "b int GENERATED ALWAYS AS (a + 1) STORED";
+const IDENTITIES: &str =
+    "SELECT string_agg(relname || '=' || relreplident::text, ' ' ORDER BY relname)
+    FROM pg_class WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace";
+const PUBLISHES_GENERATED: &str = "SELECT pubgencols = 's' FROM pg_publication";
+
 #[tokio::test]
-async fn the_script_refuses_a_table_that_full_identity_does_not_help() {
+async fn the_script_gives_a_table_with_a_generated_column_an_identity_that_works_or_refuses() {
     let (bed, programs) = (Bed::new().await, Client::find("psql").await);
     let full = ["--set=publisher.keyless_tables=full"];
     let stream = InitializedStream::new(&bed, &programs, &bed.name, &full).await;
     let publisher = bed.publisher().await;
     publisher
-        .run(
-            "CREATE TABLE sums (a int, b int GENERATED ALWAYS AS (a + 1) STORED);
-             CREATE TABLE codes (a int, b int GENERATED ALWAYS AS (a + 1) STORED PRIMARY KEY);
-             CREATE TABLE fine (a int PRIMARY KEY, b int GENERATED ALWAYS AS (a + 1) STORED)",
-        )
+        .run(&format!(
+            "CREATE TABLE indexed (a int NOT NULL UNIQUE, {STORED});
+             CREATE TABLE keyed (a int PRIMARY KEY, {STORED});
+             CREATE TABLE virtual (a int UNIQUE, b int GENERATED ALWAYS AS (a + 1) VIRTUAL)"
+        ))
         .await;
     let refused = stream.run_script("publisher", &[]).await.expect(3).stderr;
-    assert_has(&refused, &["on 2 table(s)", "public.sums", "public.codes"]);
+    assert_has(&refused, &["on 1 table(s)", "public.virtual"]);
+    publisher
+        .run("ALTER TABLE virtual ALTER a SET NOT NULL")
+        .await;
+    stream.run_script("publisher", &[]).await.expect(0);
+    publisher
+        .run("DELETE FROM indexed; DELETE FROM virtual")
+        .await;
+    assert!(!publisher.holds(PUBLISHES_GENERATED).await);
+    stream.run_script("publisher", &["--undo"]).await.expect(0);
+    assert_eq!(
+        publisher.value(IDENTITIES).await,
+        "indexed=d keyed=d virtual=d"
+    );
+
+    publisher
+        .run(&format!(
+            "CREATE TABLE sums (a int, {STORED}); CREATE TABLE codes (a int, {STORED} PRIMARY KEY)"
+        ))
+        .await;
+    stream.run_script("publisher", &[]).await.expect(0);
     publisher.run("DELETE FROM sums; DELETE FROM codes").await;
+    assert!(publisher.holds(PUBLISHES_GENERATED).await);
+}
+
+#[tokio::test]
+async fn setup_and_the_capture_keep_tables_with_generated_columns_writable() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    bed.both(&format!(
+        "CREATE TABLE old (a int NOT NULL UNIQUE, {STORED})"
+    ))
+    .await;
+    publisher.run("INSERT INTO old VALUES (1)").await;
+    let same_identity = "ALTER TABLE old REPLICA IDENTITY USING INDEX old_a_key";
+    bed.subscriber().await.run(same_identity).await;
+    let mut pipeline = bed.pipeline_with(&with_full_identity(&bed)).await;
+    assert_same(&bed, &pipeline).await;
+    for (migration, expected, publishes_generated) in [
+        (
+            "CREATE TABLE t (a int NOT NULL UNIQUE); INSERT INTO t VALUES (1)",
+            "old=i t=f",
+            false,
+        ),
+        (&format!("ALTER TABLE t ADD {STORED}"), "old=i t=i", false),
+        ("ALTER TABLE old ADD PRIMARY KEY (a)", "old=d t=i", false),
+        ("ALTER TABLE t DROP CONSTRAINT t_a_key", "old=d t=f", true),
+        (
+            &format!(
+                "CREATE TABLE u (a int, {STORED}); INSERT INTO u VALUES (1); UPDATE u SET a = 2"
+            ),
+            "old=d t=f u=f",
+            true,
+        ),
+    ] {
+        let updates = "UPDATE t SET a = a + 1; UPDATE old SET a = a + 1";
+        publisher.run(&format!("{migration}; {updates}")).await;
+        assert_eq!(publisher.value(IDENTITIES).await, expected, "{migration}");
+        assert_eq!(
+            publisher.holds(PUBLISHES_GENERATED).await,
+            publishes_generated
+        );
+    }
+    assert_same(&bed, &pipeline).await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn the_capture_gives_way_when_a_publication_gains_tables_that_are_in_use() {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE a (id int); CREATE TABLE z (id int)",
+    )
+    .await;
+    let (administrator, application) = (bed.publisher().await, bed.publisher().await);
+    let publish =
+        format!("DROP PUBLICATION {PUBLICATION}; CREATE PUBLICATION {PUBLICATION} FOR TABLE t");
+    administrator.run(&publish).await;
+    bed.set_up(&with_full_identity(&bed)).await;
+    application.run("BEGIN; DELETE FROM z").await;
+    let work = async {
+        await_pause(&bed.publisher().await).await;
+        application.run("DELETE FROM a; COMMIT").await;
+    };
+    let add = format!("ALTER PUBLICATION {PUBLICATION} ADD TABLE a, z");
+    tokio::join!(administrator.run(&add), work);
+    assert_eq!(application.value(FULL_TABLES).await, "a z");
 }
 
 fn with_full_identity(bed: &Bed) -> Config {

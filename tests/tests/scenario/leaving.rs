@@ -56,18 +56,26 @@ impl<'a> InitializedStream<'a> {
         } else {
             &self.bed.subscriber_url
         };
+        self.psql_at(url, script).await
+    }
+
+    pub(crate) async fn psql_at(&self, url: &str, script: &str) -> Outcome {
         let path = self.file.with_extension("sql");
         std::fs::write(&path, script).unwrap();
-        let variables = [("URL", &**url), ("SCRIPT", path.to_str().unwrap())];
+        let variables = [("URL", url), ("SCRIPT", path.to_str().unwrap())];
         let psql = r#"psql -q -v ON_ERROR_STOP=1 -f "$SCRIPT" "$URL""#;
         self.programs.shell(psql, &variables).await
     }
 
+    pub(crate) async fn print_script(&self, server: &str, options: &[&str]) -> String {
+        let print = [&["init", "--print-sql", server], options].concat();
+        self.run(&print).await.expect(0).stdout
+    }
+
     /// Runs the output of `init --print-sql` as a superuser.
     pub(crate) async fn run_script(&self, server: &str, options: &[&str]) -> Outcome {
-        let print = [&["init", "--print-sql", server], options].concat();
-        let script = self.run(&print).await.expect(0).stdout;
-        self.psql(server, &script).await
+        self.psql(server, &self.print_script(server, options).await)
+            .await
     }
 }
 

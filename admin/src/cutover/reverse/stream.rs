@@ -13,8 +13,8 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::control::{promotion, schema, stream};
 
-use crate::config::Config;
 use crate::config::draft::ConfigDraft;
+use crate::config::{Config, KeylessTables};
 use crate::init::request::SqlRequest;
 use crate::init::{publication, reverse};
 use crate::operator::Operator;
@@ -22,13 +22,14 @@ use crate::options::diagnosis::CutoverArgs;
 use crate::options::{SetupArgs, TeardownArgs};
 use crate::servers::copy_targets::{self, list};
 use crate::servers::scope::{PublishedScope, REVERSE_SCHEMA};
+use crate::servers::script::locks;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::subscriber::{self, SetUp};
-use crate::servers::{capture, tables};
+use crate::servers::{capture, keyless, tables};
 use crate::teardown::report::TeardownReport;
 use crate::teardown::{self, OnLoss};
 use crate::text::shell_word;
-use crate::{check, setup};
+use crate::{check, setup, writers};
 
 const APPLICATION: &str = "walbraid cutover";
 
@@ -122,6 +123,7 @@ impl ReverseStream {
     ) -> Result<(), Stop> {
         let config = &self.config;
         let new = session::primary(config, APPLICATION).await?;
+        writers::require_whole_tables(forward, old, &new).await?;
         let set_up = subscriber::look(config, old, findings).await?;
         let slot = slot::inspect(&new, &config.producer.publisher.slot).await;
         self.refuse_leftovers(set_up, slot.or_stop("subscriber")?.is_some())?;
@@ -164,6 +166,7 @@ impl ReverseStream {
     async fn publish(&self, forward: &Config, old: &Session, new: &Session) -> Result<(), Stop> {
         let (config, scope) = (&self.config, PublishedScope::read(forward, old).await?);
         let statements = self.choose_statements(&scope, new).await?;
+        let statements = locks::run_giving_way(&statements, keyless::SCHEMA_CHANGES);
         let begun = new
             .batch_execute(&format!("BEGIN READ WRITE;\n{statements}"))
             .await;
@@ -192,6 +195,27 @@ impl ReverseStream {
         Err(Stop::new(StopKind::Publication, message).hint(format!(
             "Give publication \"{name}\" on the subscriber the same tables as the publisher's."
         )))
+    }
+
+    /// Gives the tables without a key that `publish` will publish an identity, one at a time.
+    async fn set_identities(
+        &self,
+        forward: &Config,
+        old: &Session,
+        new: &Session,
+    ) -> Result<(), Stop> {
+        if self.config.keyless_tables != Some(KeylessTables::Full) {
+            return Ok(());
+        }
+        let scope = PublishedScope::read(forward, old).await?;
+        let statements = self.choose_statements(&scope, new).await?;
+        let publications = &self.config.producer.publisher.publications;
+        match keyless::prepare_publishing(new, publications, &statements).await? {
+            Some(refusal) => {
+                Err(Stop::new(StopKind::MissingRight, refusal).hint(ASK_ADMINISTRATOR))
+            }
+            None => Ok(()),
+        }
     }
 
     /// The administrator's function, or else the same statements as walbraid's role.
@@ -256,6 +280,7 @@ impl ReverseStream {
     ) -> Result<Vec<Stop>, Stop> {
         let config = &self.config;
         let new = session::primary(config, APPLICATION).await?;
+        self.set_identities(forward, old, &new).await?;
         self.publish(forward, old, &new).await?;
         new.batch_execute("COMMIT").await.or_stop("subscriber")?;
         operator.report(&format!(

@@ -4,7 +4,8 @@ use walbraid_schemas::quote::{identifier, literal};
 
 use super::GrantScript;
 use crate::init::script::list;
-use crate::servers::script::{attempt, do_block, text_array};
+use crate::servers::script::locks::{self, TableLock};
+use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 
 const GRANT_DIFFERS: &str = "cutover reports this as a difference, unless the publisher has the \
     same grant. If the role owns the database or schema there, make it the owner here too, and \
@@ -14,7 +15,7 @@ const ALTER_DEFAULTS: &str = "'ALTER DEFAULT PRIVILEGES FOR ROLE ' || quote_iden
 
 impl GrantScript<'_> {
     /// Selects the names of the other roles that create tables in the schemas.
-    pub(super) fn select_creators(&self) -> String {
+    fn select_creators(&self) -> String {
         format!(
             "SELECT rolname FROM pg_catalog.pg_roles
     WHERE rolname !~ '^pg_' AND rolname <> {} AND (rolname = ANY ({}) OR oid IN (
@@ -31,19 +32,21 @@ impl GrantScript<'_> {
         )
     }
 
-    /// Returns PL/pgSQL statements, which the caller places.
-    pub(super) fn grant_reading(&mut self) -> String {
-        self.grant_on_objects(&["USAGE"], &["SELECT"], &["SELECT"])
+    /// Like [`Self::grant_on_objects`], for reading.
+    pub(super) fn grant_reading(&mut self, condition: &str) -> String {
+        self.grant_on_objects(&["USAGE"], &["SELECT"], &["SELECT"], condition)
     }
 
-    /// Returns PL/pgSQL statements for the present objects, and for those that the administrator
-    /// and the present creators add later.
+    /// Returns PL/pgSQL statements for the schemas, and for the objects that the administrator and
+    /// the present creators add later. The present objects get a later step, if `condition` holds.
     pub(super) fn grant_on_objects(
         &mut self,
         on_schemas: &[&str],
         on_tables: &[&str],
         on_sequences: &[&str],
+        condition: &str,
     ) -> String {
+        self.grant_on_present_objects(on_tables, on_sequences, condition);
         let on_schemas = self.list_privileges("SCHEMA", on_schemas);
         let on_tables = self.list_privileges("TABLE", on_tables);
         let on_sequences = self.list_privileges("SEQUENCE", on_sequences);
@@ -61,8 +64,6 @@ impl GrantScript<'_> {
         );
         format!(
             "GRANT {on_schemas} ON SCHEMA {schemas} TO {role};
-GRANT {on_tables} ON ALL TABLES IN SCHEMA {schemas} TO {role};
-GRANT {on_sequences} ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};
 -- For tables created later. Run the script again if another role starts to create them.
 DECLARE creator name;
 BEGIN
@@ -70,6 +71,31 @@ FOR creator IN SELECT current_user UNION {}\nLOOP\n{defaults}\nEND LOOP;
 END;",
             self.select_creators()
         )
+    }
+
+    fn grant_on_present_objects(
+        &mut self,
+        on_tables: &[&str],
+        on_sequences: &[&str],
+        condition: &str,
+    ) {
+        let tables = format!(
+            "SELECT c.oid, c.oid::regclass::text, format('GRANT %s ON %s %s TO %I',
+    array_to_string(wanted, ', '), kind, c.oid::regclass, rolname)
+FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_roles r ON rolname = {},
+    LATERAL (SELECT 'SEQUENCE', {} WHERE relkind = 'S'
+        UNION ALL SELECT 'TABLE', {} WHERE relkind IN ('r', 'p', 'v', 'm', 'f')) k (kind, wanted)
+WHERE nspname = ANY ({}) AND {condition} AND NOT wanted <@ ARRAY(
+    SELECT privilege_type FROM aclexplode(relacl) WHERE grantee = r.oid)",
+            literal(self.role),
+            text_array(on_sequences),
+            text_array(on_tables),
+            text_array(&self.request.schemas)
+        );
+        let grants =
+            locks::change_tables(&tables, TableLock::AgainstDdl, "EXECUTE next_table.change;");
+        self.later_sql += "-- Grants the privileges on one table after the other.\n";
+        self.later_sql += &locks::procedure(&format!("{PIN_SEARCH_PATH}\n{grants}"));
     }
 
     /// Adds the scopes of privileges on a kind of object in each schema, and lists the privileges.

@@ -13,6 +13,35 @@ const ORIGINS_ROLE: &str = "walbraid_origins";
 const NO_ORIGINS: &str = "RAISE WARNING 'replication origins are not granted: %', SQLERRM
     USING HINT = 'One-way replication works without them.';";
 
+/// The groups whose members, also indirect ones, can no longer log in with a password.
+const LOGIN_GROUPS: [&str; 8] = [
+    "rds_iam",
+    "rds_ad",
+    "cloudsqliamuser",
+    "cloudsqliamserviceaccount",
+    "cloudsqliamgroup",
+    "cloudsqliamgroupuser",
+    "cloudsqliamgroupserviceaccount",
+    "alloydbiamuser",
+];
+
+/// The producer sets the same limit for its session, if it may.
+const TEMP_FILE_LIMIT: &str = "2GB";
+
+/// An SQL expression for a login group that `member` would enter by joining `group`, or NULL. Both
+/// are expressions for names. `pg_has_role` would count a superuser as a member of every role.
+fn find_login_group(group: &str, member: &str) -> String {
+    format!(
+        "(WITH RECURSIVE joined (origin, id) AS (
+        SELECT rolname, oid FROM pg_catalog.pg_roles WHERE rolname IN ({group}, {member})
+        UNION SELECT origin, roleid FROM joined JOIN pg_catalog.pg_auth_members ON member = id)
+    SELECT rolname FROM joined JOIN pg_catalog.pg_roles ON oid = id
+    WHERE rolname = ANY ({})
+    GROUP BY rolname HAVING every(origin <> {member}) LIMIT 1)",
+        text_array(&LOGIN_GROUPS)
+    )
+}
+
 impl GrantScript<'_> {
     /// An SQL condition on the role's row of `pg_roles`.
     fn test_role(&self, condition: &str) -> String {
@@ -80,9 +109,13 @@ impl GrantScript<'_> {
     /// Membership covers future tables, and changes no object's privileges. On the way back, the
     /// role is a member of the owners, which is enough.
     pub(super) fn allow_reading_all(&mut self) {
-        let otherwise = match self.request.is_reversible {
-            true => "NULL;".to_owned(),
-            false => self.grant_reading(),
+        let otherwise = if self.request.is_reversible {
+            "NULL;".to_owned()
+        } else {
+            let name = literal(self.role);
+            self.grant_reading(&format!(
+                "NOT pg_has_role({name}, 'pg_read_all_data', 'USAGE')"
+            ))
         };
         self.scopes
             .add_shared(&["MEMBER", self.role, "pg_read_all_data"]);
@@ -102,8 +135,7 @@ impl GrantScript<'_> {
             "ALTER ROLE {role} IN DATABASE {} SET session_replication_role = replica;\nRETURN;",
             identifier(self.database)
         );
-        let mut named = self.request.owners.iter().chain(&self.request.roles);
-        let is_dedicated = named.all(|other| other != self.role);
+        let is_dedicated = self.test_dedication();
         self.sql += &do_block(&format!(
             "IF {FROM_15} THEN
 {grant}
@@ -113,12 +145,62 @@ impl GrantScript<'_> {
 ELSIF {} THEN
     RETURN;
 END IF;
-IF {is_dedicated} AND pg_catalog.current_setting('walbraid.is_own_role')::boolean THEN
+IF {is_dedicated} THEN
 {}
 END IF;
 RAISE WARNING 'role \"%\" was not granted session_replication_role', {name}
     USING HINT = 'walbraid check shows whether it may set the parameter anyway.';",
             self.test_role("rolsuper"),
+            attempt(&default, "NULL;")
+        ));
+    }
+
+    /// An SQL condition that holds if no application can be using the role.
+    fn test_dedication(&self) -> String {
+        let mut named = self.request.owners.iter().chain(&self.request.roles);
+        let is_unnamed = named.all(|other| other != self.role);
+        format!("{is_unnamed} AND pg_catalog.current_setting('walbraid.is_own_role')::boolean")
+    }
+
+    /// Lets the producer limit the temporary file of its catch-up session, unless the server has a
+    /// limit, which the role could then lift. The fallback is a default for all the role's sessions.
+    /// A role that is also a subscriber's does not get that, because its index builds would fail.
+    pub(super) fn limit_temporary_files(&mut self) {
+        self.scopes.add_shared(&["TEMP PARAMETER", self.role]);
+        self.scopes.add_local(&["TEMP SETTING", self.role]);
+        let (role, name) = (identifier(self.role), literal(self.role));
+        let grant = format!("GRANT SET ON PARAMETER temp_file_limit TO {role}");
+        let default = format!(
+            "ALTER ROLE {role} IN DATABASE {} SET temp_file_limit = '{TEMP_FILE_LIMIT}';\nRETURN;",
+            identifier(self.database)
+        );
+        self.sql += "-- Catching up writes a temporary file, which must not fill the disk.\n";
+        self.sql += &do_block(&format!(
+            "IF {} OR EXISTS (
+    SELECT FROM pg_catalog.pg_settings WHERE name = 'temp_file_limit' AND setting <> '-1'
+        AND source NOT IN ('user', 'database user', 'client', 'session')
+) OR EXISTS (
+    SELECT FROM pg_catalog.pg_db_role_setting LEFT JOIN pg_catalog.pg_database d
+        ON d.oid = setdatabase, pg_catalog.unnest(setconfig) one
+    WHERE pg_catalog.pg_get_userbyid(setrole) = {name} AND one ~ '^temp_file_limit=[^-]'
+        AND (setdatabase = 0 OR datname = pg_catalog.current_database()))
+THEN
+    RETURN;
+ELSIF {FROM_15} THEN
+{}
+    IF pg_catalog.has_parameter_privilege({name}, 'temp_file_limit', 'SET') THEN
+        RETURN;
+    END IF;
+END IF;
+IF {} AND {} THEN
+{}
+END IF;
+RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
+    USING HINT = 'Set that parameter for the server if you can. walbraid check shows the effect.';",
+            self.test_role("rolsuper"),
+            attempt(&format!("EXECUTE {};", literal(&grant)), "NULL;"),
+            !self.request.is_reversible,
+            self.test_dedication(),
             attempt(&default, "NULL;")
         ));
     }
@@ -195,24 +277,62 @@ RAISE WARNING 'role \"%\" was not granted session_replication_role', {name}
                 "RAISE insufficient_privilege USING MESSAGE = SQLERRM, HINT = format(\n    \
                  'Run init again with %s instead of %s in this server''s URL.', {name}, {role});"
             );
-            let grant = self.grant_role(owner);
-            self.sql += &do_block(&attempt(&grant, &otherwise));
+            let grant = attempt(&self.grant_role(owner), &otherwise);
+            self.sql += &do_block(&format!(
+                "DECLARE login_group name := {};
+BEGIN
+IF login_group IS NOT NULL THEN
+    RAISE EXCEPTION 'role \"%\" cannot join owner \"%\", which is a member of \"%\"',
+        {role}, {name}, login_group USING
+        DETAIL = 'It could no longer log in with a password, nor could its administrator.',
+        HINT = 'Let a role outside that group own the tables here, or take the owner out of the '
+            'group while the stream exists. The publisher needs this only without --no-reverse.';
+END IF;
+{grant}
+END;",
+                find_login_group(&name, &role)
+            ));
         }
     }
 
     /// An administrator who is no superuser needs the owners' privileges to publish their tables
     /// and to grant access to them. The DDL capture, which runs as that role, needs them for good.
-    pub(super) fn join_creators(&mut self) {
+    /// A schema's owner is needed only to grant what not every role has.
+    ///
+    /// The grantee is named, because supautils before 3.2.3 crashes the server on CURRENT_USER.
+    pub(super) fn join_table_owners(&mut self, grants_creation: bool) {
         let grant = attempt(
-            "EXECUTE pg_catalog.format('GRANT %I TO CURRENT_USER', creator);\n\
-             RAISE NOTICE 'made role \"%\" a member of role \"%\"', current_user, creator;",
-            "RAISE WARNING 'cannot act for role \"%\": %', creator, SQLERRM;",
+            "EXECUTE pg_catalog.format('GRANT %I TO %I', owner_name, current_user);\n\
+             RAISE NOTICE 'made role \"%\" a member of role \"%\"', current_user, owner_name;",
+            "RAISE WARNING 'cannot act for role \"%\": %', owner_name, SQLERRM;",
         );
         self.sql += &do_block(&format!(
-            "DECLARE creator name;\nBEGIN\nFOR creator IN {}\n    \
-             AND NOT rolsuper AND NOT pg_catalog.pg_has_role(oid, 'USAGE')\n\
-             LOOP\n{grant}\nEND LOOP;\nEND;",
-            self.select_creators()
+            "DECLARE owner_name name; login_group name;
+BEGIN
+FOR owner_name IN SELECT rolname FROM pg_catalog.pg_roles
+    WHERE rolname !~ '^pg_' AND rolname <> {} AND NOT rolsuper AND (rolname = ANY ({}) OR oid IN (
+        WITH space AS (SELECT * FROM pg_catalog.pg_namespace WHERE nspname = ANY ({}))
+        SELECT relowner FROM pg_catalog.pg_class JOIN space ON space.oid = relnamespace
+        WHERE relkind IN ('r', 'p')
+        UNION SELECT CASE nspowner WHEN 'pg_database_owner'::regrole THEN datdba ELSE nspowner END
+        FROM space, pg_catalog.pg_database WHERE datname = pg_catalog.current_database() AND (
+            {grants_creation} OR NOT pg_catalog.has_schema_privilege('public', space.oid, 'USAGE'))))
+LOOP
+CONTINUE WHEN pg_catalog.pg_has_role(owner_name, 'USAGE');
+login_group := {};
+IF login_group IS NOT NULL THEN
+    RAISE WARNING 'cannot act for role \"%\", which is a member of \"%\"', owner_name, login_group
+        USING DETAIL = 'By joining it, this role could no longer log in with a password.',
+            HINT = 'If its tables are replicated, run the script as a member of that group.';
+    CONTINUE;
+END IF;
+{grant}
+END LOOP;
+END;",
+            literal(self.role),
+            text_array(&self.request.owners),
+            text_array(&self.request.schemas),
+            find_login_group("owner_name", "current_user")
         ));
     }
 }

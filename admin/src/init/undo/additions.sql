@@ -15,7 +15,8 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     FROM pg_default_acl JOIN pg_namespace n ON defaclnamespace IN (0, n.oid)
     WHERE defaclobjtype IN ('r', 'S')
 ), entry (step, scope, id, statement, is_default, is_needed) AS (
-    SELECT 'A', concat_ws(' ', current_database(), kind, privilege_type, rolname, nspname), id,
+    SELECT CASE WHEN kind IN ('TABLE', 'SEQUENCE') AND defaults IS NULL THEN 'table' ELSE 'A' END,
+        concat_ws(' ', current_database(), kind, privilege_type, rolname, nspname), id,
         concat(defaults, format('REVOKE %s ON %s FROM %I', privilege_type,
             coalesce(kind || ' ' || name, kind || 'S'), rolname), (
             -- REVOKE also takes the privileges on single columns.
@@ -35,7 +36,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
         pg_get_userbyid(relowner), nspname), 0::oid, '-- is an owner', false, true
     FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace,
         unnest(ARRAY['USAGE', 'CREATE']) privilege
-    UNION ALL SELECT 'B', concat_ws(' ', current_database(), 'PUBLICATION', pubname), oid,
+    UNION ALL SELECT 'publication', concat_ws(' ', current_database(), 'PUBLICATION', pubname), oid,
         format('DROP PUBLICATION %I', pubname), false, false
     FROM pg_publication
     UNION ALL SELECT 'B', concat_ws(' ', current_database(), 'NEW SCHEMA', nspname), oid,
@@ -56,7 +57,16 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
         AND 'session_replication_role=replica' = ANY (setconfig)
     UNION ALL SELECT 'C ' || role_name, 'PARAMETER ' || role_name, NULL,
         format('REVOKE SET ON PARAMETER session_replication_role FROM %I', role_name), false, false
-    WHERE sets_parameter
+    WHERE 'session_replication_role' = ANY (settable)
+    UNION ALL SELECT 'A', concat_ws(' ', datname, 'TEMP SETTING', role_name), NULL,
+        format('ALTER ROLE %I IN DATABASE %I RESET temp_file_limit', role_name, datname),
+        false, false
+    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
+    WHERE pg_get_userbyid(setrole) = role_name AND datname = current_database()
+        AND 'temp_file_limit=2GB' = ANY (setconfig)
+    UNION ALL SELECT 'C ' || role_name, 'TEMP PARAMETER ' || role_name, NULL,
+        format('REVOKE SET ON PARAMETER temp_file_limit FROM %I', role_name), false, false
+    WHERE 'temp_file_limit' = ANY (settable)
     UNION ALL SELECT 'C ' || role_name, concat_ws(' ', 'MEMBER', role_name, pg_get_userbyid(roleid)),
         NULL, format('REVOKE %s FROM %I', roleid::regrole, role_name), false, false
     FROM pg_auth_members WHERE pg_get_userbyid(member) = role_name
@@ -66,7 +76,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
 ), hashed AS (
     -- An entry is recognized by its name or by its OID. Default privileges that existed before
     -- vouch for their whole scope, because they cover the tables that were created since.
-    SELECT step, statement, starts_with(scope, 'ROLE ') AS is_last, is_needed
+    SELECT step, id, statement, starts_with(scope, 'ROLE ') AS is_last, is_needed
             AND NOT (ledger -> 'before') @> to_jsonb(hashtextextended(scope || ' 0', 0)) AS is_needed,
         hashtextextended(scope, 0) AS scope, is_default,
         ARRAY[hashtextextended(scope || statement, 0), hashtextextended(

@@ -11,12 +11,11 @@
             jsonb_array_elements(value) scope
         WHERE classoid = 'pg_authid'::regclass
             AND (objoid::regrole::text, key) <> (quote_ident(role_name), script_name));
-    sets_parameter boolean := false;
+    settable text[] := '{}';
     additions jsonb;
 BEGIN
 IF current_setting('server_version_num')::integer >= 150000 THEN
-    sets_parameter := EXISTS (
-        SELECT FROM pg_parameter_acl, aclexplode(paracl)
-        WHERE parname = 'session_replication_role' AND privilege_type = 'SET'
-            AND pg_get_userbyid(grantee) = role_name);
+    settable := ARRAY(
+        SELECT parname FROM pg_parameter_acl, aclexplode(paracl)
+        WHERE privilege_type = 'SET' AND pg_get_userbyid(grantee) = role_name);
 END IF;

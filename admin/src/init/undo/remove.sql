@@ -4,22 +4,30 @@ DECLARE
     one record;
     cause text;
 BEGIN
+    SELECT coalesce(jsonb_agg(a), '[]') INTO additions
+    FROM jsonb_to_recordset(additions) AS a (step text, id oid, statement text, is_needed boolean,
+        is_last boolean, scope int8, is_default boolean, keys int8[])
+    WHERE coalesce(recorded, scopes) @> to_jsonb(scope) AND NOT others_scopes @> to_jsonb(scope)
+        AND NOT is_needed AND NOT keys || CASE WHEN NOT is_default THEN scope END
+            && ARRAY(SELECT jsonb_array_elements(ledger -> 'before')::int8);
+    IF recorded IS NULL AND additions <> '[]' THEN
+        RAISE WARNING 'removed no privilege and no publication' USING
+            DETAIL = E'There is no record of what the script added: it was undone already, '
+                'or is from an earlier release. It may have added what these remove:\n' || (
+                SELECT string_agg(statement, E';\n' ORDER BY is_last) || ';'
+                FROM jsonb_to_recordset(additions) AS a (statement text, is_last boolean)),
+            HINT = 'Run those that you want.';
+        RETURN;
+    END IF;
+    -- The publication ends together with the capture's triggers, and the role ends last.
     FOR one IN
-        SELECT string_agg(statement, E';\n' ORDER BY is_last) || ';' AS statements
-        FROM jsonb_to_recordset(additions) AS a (step text, statement text, is_needed boolean,
-            is_last boolean, scope int8, is_default boolean, keys int8[])
-        WHERE coalesce(recorded, scopes) @> to_jsonb(scope) AND NOT others_scopes @> to_jsonb(scope)
-            AND NOT is_needed AND NOT keys || CASE WHEN NOT is_default THEN scope END
-                && ARRAY(SELECT jsonb_array_elements(ledger -> 'before')::int8)
-        GROUP BY CASE WHEN recorded IS NOT NULL THEN step END ORDER BY min(step)
+        SELECT step, string_agg(statement, E';\n' ORDER BY is_last) AS statements
+        FROM jsonb_to_recordset(additions) AS a (step text, statement text, is_last boolean)
+        GROUP BY step ORDER BY step <> 'publication', step <> 'table', step
     LOOP
-        IF recorded IS NULL THEN
-            RAISE WARNING 'removed no privilege and no publication' USING
-                DETAIL = E'There is no record of what the script added: it was undone already, '
-                    'or is from an earlier release. It may have added what these remove:\n'
-                    || one.statements,
-                HINT = 'Run those that you want.';
-            RETURN;
+        IF one.step = 'table' THEN
+{revoke on tables}
+            CONTINUE;
         END IF;
         BEGIN
             EXECUTE one.statements;

@@ -213,6 +213,8 @@ BEGIN
                 AND NOT t.facts ? 'is_unlogged' AND t.facts -> 'coverage' <> '[]'
             THEN walbraid_ddl.sum_rows(s.top, s.was ? 'is_unlogged')
                 || jsonb_build_object('recomputed', s.was -> 'rewritten',
+                    'all_columns', ARRAY(SELECT attname FROM pg_attribute
+                        WHERE attrelid = s.top AND attnum > 0 AND NOT attisdropped),
                     'was_unlogged', s.was ? 'is_unlogged') END) ORDER BY s.top)
     INTO subjects
     FROM subject s LEFT JOIN walbraid_ddl.describe(wanted) ON owning = s.top, LATERAL (
@@ -379,6 +381,10 @@ BEGIN
     BEGIN
         PERFORM walbraid_ddl.keep_identities(tg_event, tg_tag);
     EXCEPTION WHEN OTHERS THEN
+        -- To publish a table without an identity would make the application's writes fail.
+        IF SQLSTATE = '55P03' AND tg_tag LIKE '% PUBLICATION' THEN
+            RAISE;
+        END IF;
         RAISE WARNING 'walbraid could not adjust a replica identity: %', SQLERRM;
     END;
 END

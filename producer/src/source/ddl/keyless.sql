@@ -1,6 +1,32 @@
+-- Locks the tables, or none of them, and returns whether it did. The command may hold only weak
+-- locks on them, so a long wait would block the application, or deadlock with it.
+CREATE OR REPLACE FUNCTION walbraid_ddl.lock_tables(tables regclass[]) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '100ms' AS $$
+DECLARE
+    deadline timestamptz;
+    one regclass;
+BEGIN
+    FOR attempt IN 1..30 LOOP
+        BEGIN
+            deadline := clock_timestamp() + interval '300 ms';
+            FOREACH one IN ARRAY tables LOOP
+                CONTINUE WHEN NOT has_table_privilege(one, 'UPDATE, DELETE, TRUNCATE');
+                EXECUTE format('LOCK TABLE ONLY %s IN ACCESS EXCLUSIVE MODE %s', one,
+                    CASE WHEN clock_timestamp() > deadline THEN 'NOWAIT' END);
+            END LOOP;
+            RETURN true;
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            PERFORM pg_sleep(0.2);
+        END;
+    END LOOP;
+    RETURN false;
+END
+$$;
+
 -- publisher.keyless_tables = "full": a published table has REPLICA IDENTITY FULL while it has no
 -- key. That applies to the publications that are labels of enum walbraid_ddl.keyless_publication,
--- which every kind of dump keeps.
+-- which every kind of dump keeps. PostgreSQL 18 refuses FULL with an unpublished generated column.
+-- Such a table gets a unique index as its identity, or else the column is published.
 CREATE OR REPLACE FUNCTION walbraid_ddl.keep_identities(event text, tag text) RETURNS void
 LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
@@ -8,9 +34,17 @@ DECLARE
     installs text := current_setting('walbraid.installs', true);
     tables oid[];
     one record;
+    altered regclass[] := '{}';
+    changes text[] := '{}';
+    change text;
+    omitters text[];
+    omitter text;
 BEGIN
     -- ALTER TABLE is handled at its end, after the capture has described it.
     IF event <> 'ddl_command_end' AND (event <> 'sql_drop' OR tag = 'ALTER TABLE') THEN
+        RETURN;
+    -- walbraid's scripts handle the tables themselves, one at a time.
+    ELSIF current_setting('walbraid.sets_identities', true) = 'on' THEN
         RETURN;
     END IF;
     publications := ARRAY(
@@ -55,25 +89,52 @@ BEGIN
                 AND (relkind = 'r' OR covering -> 'level' = '1'))
         {identities}
     LOOP
-        IF one.lacks_key AND NOT one.is_full THEN
-            EXECUTE one.set_full;
-        ELSIF one.former IS NULL THEN
+        change := one.set_identity;
+        IF change IS NOT NULL OR one.former IS NULL THEN
             NULL;
-        -- Asking for FULL changes no catalog if the table has it, so only the command's text shows it.
-        ELSIF NOT one.is_full OR strpos(
+        -- Asking for an identity that the table has changes no catalog, so only the text shows it.
+        ELSIF NOT one.is_replaced OR strpos(
             regexp_replace(lower(current_query() COLLATE "C"), '[\s"]+', ' ', 'g'),
-            regexp_replace(lower(one.relname || ' replica identity full'), '[\s"]+', ' ', 'g')) > 0
+            regexp_replace(lower(one.relname || ' replica identity '
+                || CASE WHEN one.is_full THEN 'full' ELSE 'using' END), '[\s"]+', ' ', 'g')) > 0
         THEN
             EXECUTE one.forget_former;
-        ELSIF NOT one.lacks_key AND one.former = 'DEFAULT' THEN
-            EXECUTE one.set_former;
+        ELSIF NOT one.needs_replacement THEN
+            change := one.set_former;
         END IF;
-        IF one.has_hidden_column AND one.is_full AND one.lacks_key THEN
+        -- A change calls this function again, which then looks at the columns.
+        IF change IS NOT NULL THEN
+            altered := altered || one.name;
+            changes := changes || change;
+        -- Another consumer of the publication may not accept more columns.
+        ELSIF one.omitting_publications IS NOT NULL AND (
+            'walbraid_' = ALL (SELECT left(unnest(one.omitting_publications), 9))
+            OR (SELECT count(*) FROM pg_replication_slots
+                WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary) <= 1)
+        THEN
+            omitters := omitters || one.omitting_publications;
+        ELSIF one.has_hidden_column AND one.is_full AND one.lacks_key THEN
             RAISE WARNING 'UPDATE and DELETE fail on published table %', one.name USING
                 DETAIL = 'It has no key, and REPLICA IDENTITY FULL includes columns that are not '
                     'published: generated ones, or those outside a column list.',
                 HINT = 'Add a primary key.';
         END IF;
+    END LOOP;
+    IF NOT walbraid_ddl.lock_tables(altered) THEN
+        RAISE lock_not_available USING
+            MESSAGE = 'could not lock tables that need a replica identity: '
+                || array_to_string(altered[1:10], ', '),
+            HINT = 'Set REPLICA IDENTITY FULL on one table at a time, and repeat the command.';
+    END IF;
+    FOREACH change IN ARRAY changes LOOP
+        EXECUTE change;
+    END LOOP;
+    FOR omitter IN SELECT DISTINCT unnest(omitters) LOOP
+        PERFORM set_config('walbraid.sets_identities', 'on', true);
+        EXECUTE format('ALTER PUBLICATION %I SET (publish_generated_columns = stored)', omitter);
+        PERFORM set_config('walbraid.sets_identities', '', true);
+        RAISE WARNING 'publication "%" now publishes stored generated columns', omitter
+            USING DETAIL = 'A replica identity includes one, so UPDATE and DELETE need that.';
     END LOOP;
     PERFORM set_config('walbraid.installs', coalesce(installs, ''), true);
 END
