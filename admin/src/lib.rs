@@ -27,3 +27,4 @@ pub mod teardown;
 pub mod text;
 pub mod verify;
 pub mod wait;
+mod writers;

@@ -22,6 +22,7 @@ use crate::servers::copy_targets::{self, count, list};
 use crate::servers::recovery::{self, RecoveryAction};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::{reversed, unknown_stream};
+use crate::writers::{self, SharedTable};
 
 const APPLICATION: &str = "walbraid resync";
 const PROMOTED: &str = "This subscriber has been promoted. ALL WRITES THAT IT HAS TAKEN SINCE \
@@ -46,7 +47,8 @@ pub async fn request_copies(
     if is_promoted {
         reversed::refuse_loop(config, &subscriber).await?;
     }
-    let tables = tables(config, options, &subscriber).await?;
+    let mut tables = tables(config, options, &subscriber).await?;
+    let shared = remove_shared(config, options, &subscriber, &mut tables).await?;
     let mut restorer = None;
     if is_whole && restore::is_wanted(config) {
         restorer = Some(SchemaRestorer::open(config, options, &stream, operator).await?);
@@ -94,10 +96,10 @@ pub async fn request_copies(
     }
     let tables = if let Some(action) = recovery {
         let target = (&subscriber, &stream);
-        recover(config, action, target, restorer.as_mut(), operator).await?
+        recover(config, action, target, restorer.as_mut(), &shared, operator).await?
     } else {
         restorer = None;
-        request(&subscriber, &stream.name, &tables).await?;
+        request(&subscriber, &stream.name, &tables, &shared).await?;
         tables
     };
     operator.report(&format!(
@@ -105,6 +107,12 @@ pub async fn request_copies(
         count(tables.len()),
         list(&tables)
     ));
+    for (table, writer) in &shared {
+        operator.report(&format!(
+            "marked table {table} instead of copying it, because {writer}; see `walbraid help \
+             shared-tables`"
+        ));
+    }
     if options.all {
         export::reset_if_lost(config, operator).await?;
     }
@@ -116,12 +124,32 @@ pub async fn request_copies(
     Ok(true)
 }
 
+/// Takes the tables with another writer's rows out of `tables`. Fails if the user has named one.
+async fn remove_shared(
+    config: &Config,
+    options: &ResyncArgs,
+    subscriber: &Session,
+    tables: &mut Vec<TableName>,
+) -> Result<Vec<SharedTable>, Stop> {
+    let mut publisher = None;
+    if config.sides.publisher {
+        publisher = Some(session::primary(config, APPLICATION).await?);
+    }
+    let shared = writers::find_shared(config, publisher.as_ref(), subscriber, tables).await?;
+    if let Some(table) = shared.first().filter(|_| !options.all) {
+        return Err(writers::refuse_shared("copy", table));
+    }
+    tables.retain(|table| shared.iter().all(|(one, _)| one != table));
+    Ok(shared)
+}
+
 /// Restarts the stream, and returns the tables that are copied.
 async fn recover(
     config: &Config,
     action: RecoveryAction,
     (subscriber, stream): (&Session, &Stream),
     restorer: Option<&mut SchemaRestorer<'_>>,
+    shared: &[SharedTable],
     operator: &dyn Operator,
 ) -> Result<Vec<TableName>, Stop> {
     let start = action.begin(config, subscriber, stream, operator).await?;
@@ -129,7 +157,15 @@ async fn recover(
     if let Some(restorer) = restorer {
         schema = Some(restorer.restore().await.map_err(recovery::unfinished)?);
     }
-    (start.restart(config, subscriber, stream, schema.as_ref(), operator)).await
+    (start.restart(
+        config,
+        subscriber,
+        stream,
+        schema.as_ref(),
+        shared,
+        operator,
+    ))
+    .await
 }
 
 /// A restored publisher has no working capture. It must have one before the new slot starts.
@@ -143,12 +179,20 @@ async fn repair_capture(config: &Config, operator: &dyn Operator) -> Result<(), 
     Ok(())
 }
 
-async fn request(subscriber: &Session, stream: &str, tables: &[TableName]) -> Result<(), Stop> {
+async fn request(
+    subscriber: &Session,
+    stream: &str,
+    tables: &[TableName],
+    shared: &[SharedTable],
+) -> Result<(), Stop> {
     subscriber
         .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
         .await
         .or_stop("subscriber")?;
     table_sync::request(subscriber, stream, tables, Reason::Resync).await?;
+    for (table, writer) in shared {
+        table_sync::mark_withheld(subscriber, stream, table, writer).await?;
+    }
     subscriber
         .batch_execute("COMMIT")
         .await

@@ -34,6 +34,7 @@ mod export;
 mod initial;
 mod join;
 mod source;
+mod tracking;
 
 use uuid::Uuid;
 use walbraid_producer::claim::slot_position;
@@ -121,7 +122,7 @@ async fn set_up(
         }
         None => setup.run(stream, plan.as_mut(), &mut made).await?,
     }
-    if conflicts::track_deletes(config, &subscriber).await? {
+    if tracking::track_deletes(config).await? {
         made.say(true, "triggers that track deletes on the subscriber");
     }
     export::create_topics(config, &mut made).await?;
@@ -276,6 +277,7 @@ impl SetupRun<'_> {
         }
         walbraid_subscriber::out_of_sync::set_baseline(self.subscriber, &stream.name, inventory)
             .await?;
+        self.record_shared_tables().await?;
         let lanes = config.kafka.partitions.unsigned_abs();
         stream::create(self.subscriber, &stream, lanes).await?;
         let Stream {

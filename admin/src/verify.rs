@@ -86,12 +86,10 @@ pub async fn unequal_tables(
     if pair.may_be_two_way() {
         in_flight::clear(&pair, &directions, &mut tables).await?;
     }
-    let differs = |tables: &[VerifyOutcome]| {
-        tables
-            .iter()
-            .any(|one| one.status == VerifyStatus::Different)
-    };
-    if options.repair && differs(&tables) {
+    if options.repair {
+        repair::refuse_shared(&pair, &mut tables).await?;
+    }
+    if options.repair && tables.iter().any(VerifyOutcome::is_repairable) {
         if !options.json {
             show(&VerifyReport::new(&pair, &tables, lsn));
         }
@@ -102,10 +100,7 @@ pub async fn unequal_tables(
             options.yes,
         )
         .await?;
-        for table in tables
-            .iter_mut()
-            .filter(|one| one.status == VerifyStatus::Different)
-        {
+        for table in tables.iter_mut().filter(|one| one.is_repairable()) {
             match repair::run(&pair, table).await {
                 Ok(()) => table.status = VerifyStatus::Pending,
                 Err(stop) => table.error = Some(stop),

@@ -17,6 +17,7 @@ mod reports;
 mod row_mapper;
 mod row_worker;
 mod schema_change;
+mod shared_tables;
 mod skipped_tables;
 mod steps;
 mod transaction;

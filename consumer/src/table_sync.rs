@@ -24,7 +24,9 @@ pub use holders::settled_holders;
 pub use joining::{mark_copied_earlier, peer_streams};
 pub(crate) use progress::table_name;
 pub use progress::{Progress, State, read};
+#[doc(hidden)]
+pub use request::mark_withheld;
 pub use request::{Reason, due, is_copied_automatically, request, reset};
 pub use undrained::mark_undrained;
 #[doc(hidden)]
-pub use writers::filled_by;
+pub use writers::{OtherWriter, OtherWriters, filled_by};

@@ -258,6 +258,10 @@ pub struct RewriteChecksum {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub recomputed: Option<Vec<String>>,
+    /// Every published column of the table. `None` from a capture that does not tell.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub all_columns: Option<Vec<String>>,
     /// Whether the command made the table logged.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]

@@ -24,9 +24,12 @@ use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::ddl::reports;
-use crate::servers::schema::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison};
+use crate::servers::schema::{
+    CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
+};
 use crate::servers::session::OrStop;
 use crate::servers::{delay, out_of_sync};
+use crate::writers;
 
 struct ApplyCommand<'a> {
     config: &'a Config,
@@ -45,6 +48,7 @@ pub async fn migrate_schema(
     operator: &'static dyn Operator,
 ) -> Result<bool, Stop> {
     let mut servers = SchemaComparer::open(config, "walbraid schema apply").await?;
+    servers.owner_policy = OwnerPolicy::Substitute;
     let stream = find_stream(config, &servers).await?;
     if stream.is_some() {
         let reason = "It would bring the publisher's changes early, including a mistaken one.";
@@ -107,7 +111,7 @@ impl ApplyCommand<'_> {
             );
         }
         let (statements, copied) = (runnable(&plan).count(), Vec::from_iter(copied));
-        copy_targets::require_readable(&self.migration.servers.publisher, &copied).await?;
+        self.require_copyable(&copied).await?;
         runnable(&plan).for_each(|step| self.operator.show_statement(&step.sql));
         let mut consequence = "This runs the statements above on the subscriber.".to_owned();
         if !copied.is_empty() {
@@ -138,6 +142,21 @@ impl ApplyCommand<'_> {
         table_sync::clear_deferred(subscriber, stream).await?;
         self.migration.copied.extend(misfits);
         Ok(())
+    }
+
+    async fn require_copyable(&self, tables: &[TableName]) -> Result<(), Stop> {
+        let (publisher, subscriber) = {
+            let servers = &self.migration.servers;
+            (&servers.publisher, &servers.subscriber)
+        };
+        copy_targets::require_readable(publisher, tables).await?;
+        let shared = writers::find_shared(self.config, Some(publisher), subscriber, tables).await?;
+        shared.first().map_or(Ok(()), |table| {
+            Err(writers::refuse_shared("migrate and copy", table).hint(
+                "Run the statements of `walbraid schema diff --sql` yourself. Then restore the \
+                 publisher's values with `walbraid verify --repair --ignore-extra`.",
+            ))
+        })
     }
 
     async fn refuse_overtaken(&self) -> Result<(), Stop> {

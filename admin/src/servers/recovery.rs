@@ -11,7 +11,7 @@
 mod diagnosis;
 
 use uuid::Uuid;
-use walbraid_consumer::table_sync::{self, Reason, restart};
+use walbraid_consumer::table_sync::{self, OtherWriter, Reason, restart};
 use walbraid_producer::first_heartbeat_with_options;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
@@ -149,13 +149,15 @@ impl RecoveryAction {
 }
 
 impl RestartPoint {
-    /// Moves the subscriber here, and requests a copy of every table. Returns those tables.
+    /// Moves the subscriber here. Marks the `shared` tables, and requests a copy of all others.
+    /// Returns those.
     pub(crate) async fn restart(
         self,
         config: &Config,
         subscriber: &Session,
         old: &Stream,
         schema: Option<&RestoredSchema>,
+        shared: &[(TableName, OtherWriter)],
         operator: &dyn Operator,
     ) -> Result<Vec<TableName>, Stop> {
         let identity = session::identify(config).await?;
@@ -168,12 +170,13 @@ impl RestartPoint {
         };
         // Read after the start is fixed, so that each table is either copied or reported as new.
         let inventory = out_of_sync::inventory(config).await?;
-        let tables = if let Some(schema) = schema {
+        let mut tables = if let Some(schema) = schema {
             schema.tables.clone()
         } else {
             let publisher = session::primary(config, APPLICATION).await?;
             copy_targets::replicated(config, &publisher).await?
         };
+        tables.retain(|table| shared.iter().all(|(one, _)| one != table));
         let switch = async {
             let begin = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; \
                          SET LOCAL lock_timeout = '1min'";
@@ -185,6 +188,9 @@ impl RestartPoint {
             walbraid_subscriber::out_of_sync::set_baseline(subscriber, &new.name, inventory)
                 .await?;
             table_sync::request(subscriber, &new.name, &tables, Reason::Resync).await?;
+            for (table, writer) in shared {
+                table_sync::mark_withheld(subscriber, &new.name, table, writer).await?;
+            }
             Ok::<_, Failure>(subscriber.batch_execute("COMMIT").await?)
         };
         switch

@@ -1,8 +1,10 @@
 //! Compares the schemas of both servers, for `schema`, `setup` and `cutover`.
 
 mod executor;
+mod owners;
 mod reader;
 mod refused;
+mod shared;
 mod uncompared;
 pub(crate) mod value_types;
 
@@ -11,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::error::SqlState;
 use walbraid_catalog::{
-    CatalogSchema, MigrationPlan, ObjectId, ObjectKind, ReplicatedTable, SchemaDifference,
-    SchemaScope, StepTiming, compare, find_respellings,
+    CatalogSchema, MigrationPlan, ObjectId, ObjectKind, OwnerSubstitutions, ReplicatedTable,
+    SchemaDifference, SchemaScope, StepTiming, compare, find_respellings,
 };
 use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
@@ -21,6 +23,7 @@ use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::{Stop, StopKind};
 
 pub use self::executor::{CopyPolicy, StepExecutor};
+pub(crate) use self::owners::OwnerPolicy;
 pub(crate) use self::refused::RefusedObjects;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
@@ -79,12 +82,16 @@ pub struct SchemaComparer {
     /// The publisher's description as it was first read.
     source: Option<CatalogSchema>,
     pub(crate) scope: SchemaScope,
+    pub(crate) owner_policy: OwnerPolicy,
+    /// The subscriber's tables that also hold another writer's rows.
+    shared: BTreeSet<TableName>,
 }
 
 /// Both descriptions, reduced to what is compared.
 pub struct SchemaComparison {
     pub source: CatalogSchema,
     pub target: CatalogSchema,
+    pub(crate) owners: OwnerSubstitutions,
 }
 
 impl SchemaComparison {
@@ -95,6 +102,13 @@ impl SchemaComparison {
     /// Once no statement is left to run, the plan names every difference that remains.
     pub fn plan(&self, allows_drop: bool) -> MigrationPlan {
         let mut plan = MigrationPlan::new(&self.source, &self.target, allows_drop);
+        for id in self.owners.unresolved.keys() {
+            // Otherwise the plan has a statement for the owner.
+            if (self.source.get(id)).is_some_and(|one| one.fact("owner").is_none()) {
+                let remedy = self.find_owner_remedy(id);
+                plan.left.extend(remedy.map(|text| (id.clone(), text)));
+            }
+        }
         if (plan.steps.iter()).all(|step| step.timing == StepTiming::Cutover) {
             let stepped = plan.steps.iter().map(|step| &step.object);
             let named = BTreeSet::from_iter(stepped.chain(plan.left.iter().map(|(id, _)| id)));
@@ -132,6 +146,8 @@ impl SchemaComparer {
             source: None,
             published,
             scope,
+            owner_policy: OwnerPolicy::Accept,
+            shared: BTreeSet::new(),
         })
     }
 
@@ -197,13 +213,20 @@ impl SchemaComparer {
                         || is_skipped_work_table(&config.consumer_options, schema, name)
                 }));
         }
+        self.omit_foreign(config, &source, &target).await?;
         self.scope.restrict(&mut source, &mut target);
         let [first, second] = self.majors();
         if (first < 15) != (second < 15) {
             ignore_public_defaults(&mut source, &mut target);
         }
         self.unify_spelling(&source, &mut target).await?;
-        Ok(SchemaComparison { source, target })
+        let rules = self.read_owner_rules().await?;
+        let owners = rules.substitute(&mut source, &mut target);
+        Ok(SchemaComparison {
+            source,
+            target,
+            owners,
+        })
     }
 
     /// Gives the target the source's spelling of each fact that the subscriber reads as the same.

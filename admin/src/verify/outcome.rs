@@ -47,6 +47,10 @@ impl VerifyOutcome {
         self.comparison = comparison;
     }
 
+    pub(super) fn is_repairable(&self) -> bool {
+        self.status == VerifyStatus::Different && self.error.is_none()
+    }
+
     pub(super) fn fail(&mut self, stop: Stop) {
         (self.status, self.error) = (VerifyStatus::Error, Some(stop));
     }
@@ -101,6 +105,7 @@ pub(super) fn describe_repair(tables: &[VerifyOutcome]) -> String {
     let total = |kind: DifferenceKind| -> i64 {
         tables
             .iter()
+            .filter(|table| table.is_repairable())
             .map(|table| table.comparison.counts[kind as usize])
             .sum()
     };

@@ -15,8 +15,30 @@ use super::plan::{ComparedColumn, ComparisonPlan};
 use super::recheck::{self, BATCH_ROWS};
 use super::row_writer::{self, TextParameter};
 use crate::servers::session::OrStop;
+use crate::writers;
 
 const PIPELINED_MAX: usize = 32;
+
+/// Gives an error to each differing table whose extra rows may be another writer's.
+pub(super) async fn refuse_shared(
+    pair: &ServerPair<'_>,
+    tables: &mut [VerifyOutcome],
+) -> Result<(), Stop> {
+    if pair.options.ignore_extra {
+        return Ok(());
+    }
+    let name = |table: &VerifyOutcome| Some(table.plan.as_ref()?.name.clone());
+    let differing = tables.iter().filter(|table| table.is_repairable());
+    let differing = Vec::from_iter(differing.filter_map(name));
+    let found = writers::find_shared(pair.config, Some(&pair.source), &pair.control, &differing);
+    for shared in found.await? {
+        let mut tables = tables.iter_mut();
+        if let Some(table) = tables.find(|one| name(one).as_ref() == Some(&shared.0)) {
+            table.error = Some(writers::refuse_shared("repair", &shared));
+        }
+    }
+    Ok(())
+}
 
 pub(super) async fn run(pair: &ServerPair<'_>, table: &mut VerifyOutcome) -> Result<(), Stop> {
     let Some(plan) = &table.plan else {

@@ -11,7 +11,7 @@
 pub(crate) mod parking;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use walbraid_schemas::envelope::Change;
@@ -67,6 +67,7 @@ pub struct Mapped {
     excluded: bool,
     parking: Option<parking::ParkingKey>,
     omits_nulls: bool,
+    truncate_guard: Mutex<Option<String>>,
 }
 
 /// Why a table of the publisher cannot be applied to the subscriber.
@@ -244,6 +245,7 @@ impl Mapped {
             excluded: false,
             parking: None,
             omits_nulls: false,
+            truncate_guard: Mutex::default(),
         }
     }
 
@@ -289,6 +291,19 @@ impl Mapped {
         if let Some(new) = former_labels::replace_in_row(self.table(), &self.former_labels, row) {
             *row = new;
         }
+    }
+
+    /// Sets the statement that runs before a TRUNCATE of the table, and fails if that would remove
+    /// another writer's rows. Other writers come and go while the mapping lives.
+    #[doc(hidden)]
+    pub fn set_truncate_guard(&self, sql: Option<String>) {
+        let guard = self.truncate_guard.lock();
+        *guard.unwrap_or_else(PoisonError::into_inner) = sql;
+    }
+
+    pub(crate) fn truncate_guard(&self) -> Option<String> {
+        let guard = self.truncate_guard.lock();
+        guard.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Whether the table's changes are dropped.

@@ -15,8 +15,7 @@ use walbraid_subscriber::out_of_sync::{self, Mark};
 
 use super::context::DdlContext;
 use super::describe::quote_table;
-use crate::table_sync::writers::OtherWriters;
-use crate::table_sync::{self, Reason, table_name};
+use crate::table_sync::{self, OtherWriters, Reason, table_name};
 
 /// The cause of the mark on a table whose rows a schema change left unknown.
 const MIGRATED: &str = "migrated";
@@ -122,21 +121,31 @@ impl CopyLedger {
         }
     }
 
-    /// Why the table's rows must not be replaced without a user's request.
-    pub(super) async fn find_other_writers(
+    /// The other writers, which are read once for the transaction.
+    pub(super) async fn read_writers(
+        &mut self,
+        session: &Session,
+        context: &DdlContext,
+    ) -> Result<&OtherWriters, Failure> {
+        let writers = match self.writers.take() {
+            Some(writers) => writers,
+            None => OtherWriters::read(session, &context.config.stream, &context.options).await?,
+        };
+        Ok(self.writers.insert(writers))
+    }
+
+    /// Whether a copy may replace the table's rows without a user's request.
+    pub(super) async fn may_replace(
         &mut self,
         session: &Session,
         context: &DdlContext,
         table: &TableName,
-    ) -> Result<Option<&'static str>, Failure> {
+    ) -> Result<bool, Failure> {
         if !context.options.snapshot.initial {
-            return Ok(Some("automatic copies are off"));
+            return Ok(false);
         }
-        if self.writers.is_none() {
-            self.writers = Some(OtherWriters::read(session, &context.config.stream).await?);
-        }
-        let writers = self.writers.as_ref();
-        Ok(writers.and_then(|all| all.of(table, &context.options)))
+        let writers = self.read_writers(session, context).await?;
+        Ok(writers.find(table, &context.options).is_none())
     }
 
     /// Has the table copied. One that others write to is only marked.
@@ -150,9 +159,10 @@ impl CopyLedger {
         if self.restart(table) {
             return Ok(());
         }
-        match self.find_other_writers(session, context, table).await? {
-            Some(_) => self.mark(Mark::new(table.clone(), MIGRATED, reason)),
-            None => drop(self.stale.insert(table.clone(), reason)),
+        if self.may_replace(session, context, table).await? {
+            self.stale.insert(table.clone(), reason);
+        } else {
+            self.mark(Mark::new(table.clone(), MIGRATED, reason));
         }
         Ok(())
     }

@@ -105,6 +105,14 @@ impl RowMapper {
                 self.mappings.insert(Arc::clone(table), target);
             }
             targets[index as usize] = self.mappings[table].clone();
+            if let Ok(mapped) = &targets[index as usize]
+                && truncated.contains(&index)
+                && !mapped.is_excluded()
+            {
+                let (options, cascades) = (&context.options, context.config.apply.truncate_cascade);
+                let writers = copies.read_writers(session, context).await?;
+                (writers.guard_truncate(session, options, (table, mapped), cascades)).await?;
+            }
         }
         mark_tables(session, context, copies, &changes, &targets).await?;
         let place = (batch.transaction.commit_lsn, self.batches);

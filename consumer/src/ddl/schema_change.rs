@@ -56,6 +56,7 @@ impl ChangeApplier<'_> {
             return Ok(());
         }
         session.batch_execute(DDL_SETTINGS).await?;
+        self.protect_shared_tables().await?;
         self.run_deferred().await?;
         let planner = CommandPlanner::new(change, rules);
         let mut unknown = BTreeSet::new();

@@ -16,6 +16,7 @@ use walbraid_subscriber::database::catalog::Session;
 use super::describe::{quote_table, read_leaves};
 use super::foreign_keys;
 use super::schema_change::ChangeApplier;
+use crate::table_sync::writers::find_own_column;
 
 /// A missing table, column, object, function or schema.
 const MISSING: [&str; 5] = ["42P01", "42703", "42704", "42883", "3F000"];
@@ -191,6 +192,11 @@ impl ChangeApplier<'_> {
         let (mut published, mut may_differ) = (BTreeSet::new(), false);
         for leaf in read_leaves(session, table).await? {
             let found = subject(&leaf);
+            if let Some(columns) = found.and_then(|one| one.checksum.as_ref()?.all_columns.as_ref())
+                && find_own_column(session, &leaf, columns).await?.is_some()
+            {
+                return Ok(false);
+            }
             may_differ |= found.is_some_and(|one| one.checksum.is_some() || one.is_unlogged);
             published.extend(match found {
                 Some(subject) => subject.target.clone(),
@@ -200,12 +206,7 @@ impl ChangeApplier<'_> {
         may_differ |= subject(stepped).is_some_and(|one| one.checksum.is_some());
         for name in &published {
             may_differ |= self.copies.is_unready(name);
-            if self
-                .copies
-                .find_other_writers(session, context, name)
-                .await?
-                .is_some()
-            {
+            if !self.copies.may_replace(session, context, name).await? {
                 return Ok(false);
             }
         }

@@ -22,6 +22,7 @@ use crate::intake::catalog_session::CatalogSession;
 use crate::intake::index_watch::IndexWatch;
 use crate::intake::relation_cache::RelationCache;
 use crate::intake::skipped::SkippedTableLog;
+use crate::table_sync::OtherWriters;
 use crate::table_sync::gate::ParkedTables;
 
 /// How often the catalog is checked for changes.
@@ -33,7 +34,8 @@ pub(crate) struct TableRules {
     with_keys: bool,
     /// The tables, as `schema.table`, that are declared safe for parallel apply.
     parallel_safe: Vec<String>,
-    options: Arc<Options>,
+    pub(super) options: Arc<Options>,
+    pub(super) truncate_cascade: bool,
     /// Set if the subscriber's schema can hold conflicts.
     conflict_config: Option<Arc<Config>>,
 }
@@ -42,6 +44,7 @@ impl TableRules {
     pub(crate) fn new(apply: &Apply, options: &Arc<Options>, has_peers: bool) -> Self {
         Self {
             options: Arc::clone(options),
+            truncate_cascade: apply.truncate_cascade,
             with_keys: apply.workers.most() > 1 || has_peers,
             parallel_safe: apply.parallel_safe.clone(),
             conflict_config: None,
@@ -60,7 +63,9 @@ pub(crate) struct CatalogWatcher {
     pub(super) session: CatalogSession,
     /// When [`Self::check`] is due.
     pub(super) due_at: Instant,
-    rules: TableRules,
+    pub(super) rules: TableRules,
+    /// The other writers, and when they were read. They are forgotten with each new mapping.
+    pub(super) writers: Option<(OtherWriters, Instant)>,
     relations: RelationCache,
     parked: ParkedTables,
     indexes: IndexWatch,
@@ -73,6 +78,7 @@ impl CatalogWatcher {
             session,
             due_at: Instant::now(),
             rules,
+            writers: None,
             relations: RelationCache::default(),
             parked: ParkedTables::default(),
             indexes: IndexWatch::default(),
@@ -139,6 +145,7 @@ impl CatalogWatcher {
             self.skipped.report(table, &self.rules.options);
         }
         self.relations.insert(reference, target.clone(), watch);
+        self.writers = None;
         Ok(target)
     }
 

@@ -17,6 +17,7 @@
 mod ddl;
 mod index_builds;
 mod outlet;
+mod truncate;
 
 use std::sync::Arc;
 
@@ -47,6 +48,7 @@ use crate::intake::ddl_intake::{DdlIntake, SettleRequest};
 use crate::intake::mark_writer::MarkWriter;
 use crate::intake::prepared_reader::{PreparedItem, PreparedReader, PreparedRequest};
 use crate::intake::sequence_writer::SequenceWriter;
+use crate::table_sync::writers::list_truncated;
 
 /// The capacity of the channel from the mapper to the engine.
 pub(crate) const BATCHES_MAX: usize = 2;
@@ -446,8 +448,11 @@ impl RecordMapper {
                 None => Box::pin(self.map_table(table, outlet)).await?,
             });
         }
+        let truncated = list_truncated(&part.changes);
         if self.admission.skips(part) {
             Box::pin(self.divert_part(part, &mut targets, &outlet.stop)).await?;
+        } else if !truncated.is_empty() {
+            Box::pin(self.guard_truncates(part, (&targets, &truncated), outlet)).await?;
         }
         self.marks.check_part(part, &targets);
         Ok((envelope, targets))

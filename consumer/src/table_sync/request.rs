@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::database::encoding::{escaped, legible};
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_wire::Sql;
+
+use super::writers::OtherWriter;
 
 /// Why a table is copied.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -74,6 +76,26 @@ pub async fn request(
     let names: Vec<String> = tables.iter().map(|table| stored(&table.name)).collect();
     sql.execute(REQUEST, &[&stream, &schemas, &names, &reason.name()])
         .await?;
+    Ok(())
+}
+
+/// Marks a table whose copy would destroy the data of `writer`. Its other marks stay, and call for
+/// no further copy.
+pub async fn mark_withheld(
+    sql: &Sql,
+    stream: &str,
+    table: &TableName,
+    writer: &OtherWriter,
+) -> Result<(), Failure> {
+    let mark = Mark::new(table.clone(), "withheld", "it needs a new copy");
+    out_of_sync::insert(sql, stream, &mark).await?;
+    let keep = "UPDATE walbraid.out_of_sync_writer
+                SET withheld = $4, repairing = false, seen_lsn = NULL
+                WHERE (stream, table_schema, table_name) = ($1, $2, $3)";
+    let encoding = sql.server_encoding();
+    let [schema, name] = [&table.schema, &table.name].map(|one| escaped(encoding, one));
+    let why = legible(encoding, writer.to_string());
+    sql.execute(keep, &[&stream, &schema, &name, &why]).await?;
     Ok(())
 }
 

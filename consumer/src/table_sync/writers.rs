@@ -1,68 +1,209 @@
-//! Finds the tables that may hold rows which the stream did not write.
+//! Answers whether all rows and columns of a subscriber's table are the stream's.
 //!
-//! A copy deletes such rows only if a user asked for it. Two things suggest them: the table has
-//! other writers, or it had rows before the stream first wrote to it.
+//! Whatever removes or replaces data without naming its rows asks here first:
+//!
+//! | Action | Refused for |
+//! |---|---|
+//! | An automatic copy | Every [`OtherWriter`] |
+//! | A replicated TRUNCATE or drop | [`OtherWriter::forbids_removal`] |
+//! | A copy or a repair that a user has confirmed | [`OtherWriter::forbids_replacement`] |
+//! | A replicated rename or DETACH; a reversal | [`OtherWriter::is_replicated`] |
 
-use std::collections::HashSet;
+mod content;
+mod truncate;
 
-use tokio_postgres::types::{ToSql, Type};
-use walbraid_apply::resolution::Rules;
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+
+use tokio_postgres::types::{Oid, ToSql};
+use walbraid_apply::resolution::{ConflictType, Resolution, Rules};
 use walbraid_reader::config::Options;
-use walbraid_reader::error::{Cause, Failure};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::quote;
+use walbraid_subscriber::control::schema;
 use walbraid_subscriber::database::encoding::escaped;
 use walbraid_subscriber::out_of_sync;
 use walbraid_wire::Sql;
 
+pub(crate) use self::content::{TableContent, content, find_own_column, note_if_empty};
+pub(crate) use self::truncate::list_truncated;
 use super::progress::table_name;
 
-/// Whether any conflict setting applies to the table.
-pub(crate) fn has_conflict_rules(options: &Options, schema: &str, table: &str) -> bool {
-    options.conflicts.rules_for(schema, table) != Rules::default()
+const STREAMS: &str =
+    "SELECT stream FROM walbraid.streams WHERE stream <> $1 AND state = 'ready' ORDER BY 1";
+
+const SUBSCRIPTIONS: &str = "
+SELECT subname::text, array_agg(srrelid)
+FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid GROUP BY 1 ORDER BY 1";
+
+/// Why a table may hold data that the stream did not write. It prints as a clause about the table.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum OtherWriter {
+    /// Another stream into this database has the table, one of its partitions or its parent.
+    Stream(String),
+    /// Another stream into this database has not reported its tables yet.
+    UnreportedStream(String),
+    /// A native subscription has the table, one of its partitions or its parent.
+    Subscription(String),
+    /// The table has a row filter, and rows that do not pass it.
+    OutsideFilter,
+    /// The table had rows when it joined the stream.
+    EarlierRows,
+    /// A conflict resolution prefers local rows.
+    LocalRowsWin,
+    /// Other conflict settings apply.
+    ConflictRules,
+    /// The subscriber's own writes may be replicated to the publisher.
+    TwoWay,
+    /// Only the subscriber has this column, and it has values.
+    OwnColumn(String),
 }
 
-/// The tables that other streams and native subscriptions write to.
-pub(crate) struct OtherWriters {
-    tables: HashSet<TableName>,
-    /// Another stream has not reported its tables yet.
-    is_incomplete: bool,
+impl OtherWriter {
+    /// Whether the rows come from another publisher, which knows nothing of their loss.
+    pub fn is_replicated(&self) -> bool {
+        matches!(
+            self,
+            Self::Stream(_) | Self::UnreportedStream(_) | Self::Subscription(_)
+        )
+    }
+
+    /// Whether even a user's confirmation does not let the publisher's rows replace the table's.
+    pub fn forbids_replacement(&self) -> bool {
+        self.is_replicated() || *self == Self::OutsideFilter
+    }
+
+    /// Whether the publisher's TRUNCATE or drop must not be repeated.
+    pub fn forbids_removal(&self) -> bool {
+        self.forbids_replacement() || matches!(self, Self::EarlierRows | Self::LocalRowsWin)
+    }
+}
+
+impl fmt::Display for OtherWriter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stream(name) => write!(f, "another stream, \"{name}\", writes to it"),
+            Self::UnreportedStream(name) => {
+                write!(f, "another stream, \"{name}\", has not reported its tables")
+            }
+            Self::Subscription(name) => write!(f, "subscription \"{name}\" writes to it"),
+            Self::OutsideFilter => f.write_str("the subscriber has rows outside its row filter"),
+            Self::EarlierRows => f.write_str("it had rows before the stream wrote to it"),
+            Self::LocalRowsWin => f.write_str("its conflict settings keep local rows"),
+            Self::ConflictRules => f.write_str("conflict settings apply to it"),
+            Self::TwoWay => f.write_str("it is replicated both ways"),
+            Self::OwnColumn(name) => {
+                write!(f, "only the subscriber has the values of column \"{name}\"")
+            }
+        }
+    }
+}
+
+/// What the subscriber's database knows about writers other than one stream.
+#[derive(Debug, Default)]
+pub struct OtherWriters {
+    tables: HashMap<TableName, OtherWriter>,
+    unreported_stream: Option<String>,
 }
 
 impl OtherWriters {
-    pub(crate) async fn read(sql: &Sql, stream: &str) -> Result<Self, Failure> {
-        let others = "SELECT stream FROM walbraid.streams WHERE stream <> $1 AND state = 'ready'";
-        let (mut schemas, mut names, mut is_incomplete) = (Vec::new(), Vec::new(), false);
-        for row in sql.query(others, &[&stream]).await? {
-            let published = out_of_sync::published_tables(sql, row.try_get(0)?).await?;
-            is_incomplete |= published.is_none();
-            for table in published.unwrap_or_default() {
-                schemas.push(escaped(sql.server_encoding(), &table.schema).into_owned());
-                names.push(escaped(sql.server_encoding(), &table.name).into_owned());
+    /// Takes no lock on a user's table. The stream need not be set up.
+    pub async fn read(sql: &Sql, stream: &str, options: &Options) -> Result<Self, Failure> {
+        let mut writers = Self::default();
+        for row in sql.query_typed(SUBSCRIPTIONS, &[]).await? {
+            let tables = locate(sql, &[], &row.try_get::<_, Vec<Oid>>(1)?).await?;
+            writers.add(tables, &OtherWriter::Subscription(row.try_get(0)?));
+        }
+        if schema::version(sql).await?.is_none() {
+            return Ok(writers);
+        }
+        for row in sql.query(STREAMS, &[&stream]).await? {
+            let other: String = row.try_get(0)?;
+            let Some((names, relations)) = out_of_sync::written_tables(sql, &other).await? else {
+                writers.unreported_stream = Some(other);
+                continue;
+            };
+            // A table keeps a stream's rows after it has left the publication.
+            let mut tables = filled_by(sql, &other).await?;
+            tables.extend(locate(sql, &names, &relations).await?);
+            writers.add(tables, &OtherWriter::Stream(other));
+        }
+        if !out_of_sync::is_available(sql).await? {
+            return Ok(writers);
+        }
+        let shared = out_of_sync::shared_relations(sql, stream).await?;
+        writers.add(
+            locate(sql, &[], &shared).await?,
+            &OtherWriter::OutsideFilter,
+        );
+        // Only with automatic copies is it recorded which tables were empty.
+        if options.snapshot.initial {
+            let mut marks = out_of_sync::read(sql, stream).await?;
+            marks.retain(|mark| mark.cause == "added" && mark.subject.is_empty());
+            if !marks.is_empty() {
+                let filled = filled_by(sql, stream).await?;
+                let tables = marks.into_iter().map(|mark| mark.table);
+                let unfilled = tables.filter(|table| !filled.contains(table));
+                writers.add(unfilled, &OtherWriter::EarlierRows);
             }
         }
-        let seeds = "SELECT oid FROM unnest($1::text[], $2::text[]) u (s, n)
-                     JOIN tables ON (nspname, relname) = (s::name, n::name)
-                     UNION SELECT srrelid FROM pg_subscription_rel";
-        let tables = overlapping(sql, seeds, &[&schemas, &names]).await?;
-        Ok(Self {
-            tables,
-            is_incomplete,
-        })
+        Ok(writers)
     }
 
-    /// Why the table may have other writers.
-    pub(crate) fn of(&self, table: &TableName, options: &Options) -> Option<&'static str> {
-        if options.may_be_two_way() {
-            Some("it is replicated both ways")
-        } else if has_conflict_rules(options, &table.schema, &table.name) {
-            Some("conflict settings apply to it")
-        } else if self.is_incomplete || self.tables.contains(table) {
-            Some("another stream or subscription may write to it")
-        } else {
-            None
+    /// Adds a writer to the tables that have none yet.
+    fn add(&mut self, tables: impl IntoIterator<Item = TableName>, writer: &OtherWriter) {
+        for table in tables {
+            self.tables.entry(table).or_insert_with(|| writer.clone());
         }
     }
+
+    /// The table's other writer that forbids the most. `None` means that all rows are the stream's.
+    pub fn find(&self, table: &TableName, options: &Options) -> Option<OtherWriter> {
+        // The streams of a mesh share their tables by design.
+        if options.is_two_way() {
+            return Some(OtherWriter::TwoWay);
+        }
+        let known = self.tables.get(table).cloned();
+        let unreported = self.unreported_stream.clone();
+        let rules = options.conflicts.rules_for(&table.schema, &table.name);
+        (known.clone().filter(OtherWriter::is_replicated))
+            .or(unreported.map(OtherWriter::UnreportedStream))
+            .or(known)
+            .or(keeps_local_rows(&rules).then_some(OtherWriter::LocalRowsWin))
+            .or(options.may_be_two_way().then_some(OtherWriter::TwoWay))
+            .or((rules != Rules::default()).then_some(OtherWriter::ConflictRules))
+    }
+
+    /// The tables that another stream or a subscription is known to write to.
+    pub fn list_replicated(&self, options: &Options) -> Vec<(&TableName, &OtherWriter)> {
+        let is_listed = |writer: &OtherWriter| writer.is_replicated() && !options.is_two_way();
+        Vec::from_iter(self.tables.iter().filter(|(_, writer)| is_listed(writer)))
+    }
+}
+
+fn keeps_local_rows(rules: &Rules) -> bool {
+    let is_kept = |one| matches!(one, Resolution::KeepLocal | Resolution::Skip);
+    let mut conflicts = ConflictType::ALL.iter().filter(|one| !one.is_missing_row());
+    !rules.is_convergent() && conflicts.any(|one| rules.chosen(*one).is_some_and(is_kept))
+}
+
+/// The tables with these names or OIDs, with their partitions and ancestors.
+async fn locate(
+    sql: &Sql,
+    tables: &[TableName],
+    relations: &[Oid],
+) -> Result<HashSet<TableName>, Failure> {
+    if tables.is_empty() && relations.is_empty() {
+        return Ok(HashSet::new());
+    }
+    let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
+    let schemas = Vec::from_iter(tables.iter().map(|table| stored(&table.schema)));
+    let names = Vec::from_iter(tables.iter().map(|table| stored(&table.name)));
+    let seeds = "SELECT oid FROM unnest($1::text[], $2::text[]) u (s, n)
+                 JOIN tables ON (nspname, relname) = (s::name, n::name)
+                 UNION SELECT unnest($3::oid[])";
+    overlapping(sql, seeds, &[&schemas, &names, &relations]).await
 }
 
 /// The tables that the stream has copied, or found empty before it wrote to them.
@@ -98,57 +239,67 @@ async fn overlapping(
     rows.iter().map(|row| table_name(sql, row)).collect()
 }
 
-/// The result of checking a subscriber table for rows.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum TableContent {
-    /// The table does not exist.
-    Missing,
-    Empty {
-        relation: u32,
-    },
-    /// It has rows, or the role may not look.
-    Rows,
-    Locked,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Looks for a row in the table. The session must not be in a transaction.
-pub(crate) async fn content(sql: &Sql, table: &TableName) -> Result<TableContent, Failure> {
-    let probe = async {
-        let name = quote::qualified(&table.schema, &table.name);
-        let find = "SELECT oid, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END,
-                           row_security_active(oid) OR NOT has_any_column_privilege(oid, 'SELECT')
-                    FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
-        let Some(found) = sql.query_typed(find, &[(&name, Type::TEXT)]).await?.pop() else {
-            return Ok::<_, Failure>(TableContent::Missing);
-        };
-        let (only, is_hidden): (&str, bool) = (found.try_get(1)?, found.try_get(2)?);
-        let select = format!("SELECT FROM {only} {name} LIMIT 1");
-        if is_hidden || !sql.query_typed(&select, &[]).await?.is_empty() {
-            return Ok(TableContent::Rows);
+    #[test]
+    fn each_writer_forbids_its_actions() {
+        let name = || "other".to_owned();
+        // A rename, a confirmed copy, a TRUNCATE.
+        for (writer, expected) in [
+            (OtherWriter::Stream(name()), [true, true, true]),
+            (OtherWriter::UnreportedStream(name()), [true, true, true]),
+            (OtherWriter::Subscription(name()), [true, true, true]),
+            (OtherWriter::OutsideFilter, [false, true, true]),
+            (OtherWriter::EarlierRows, [false, false, true]),
+            (OtherWriter::LocalRowsWin, [false, false, true]),
+            (OtherWriter::ConflictRules, [false, false, false]),
+            (OtherWriter::TwoWay, [false, false, false]),
+            (OtherWriter::OwnColumn(name()), [false, false, false]),
+        ] {
+            let found = [
+                writer.is_replicated(),
+                writer.forbids_replacement(),
+                writer.forbids_removal(),
+            ];
+            assert_eq!(found, expected, "{writer}");
         }
-        Ok(TableContent::Empty {
-            relation: found.try_get(0)?,
-        })
-    };
-    match probe.await {
-        Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => Ok(TableContent::Locked),
-        Err(Failure::Definite(_)) => Ok(TableContent::Rows),
-        other => other,
     }
-}
 
-/// Records that a table is empty, if it is. A lane calls this before it writes to a new table,
-/// because the table's changes can arrive before its mark does.
-pub(super) async fn note_if_empty(
-    sql: &Sql,
-    stream: &str,
-    table: &TableName,
-) -> Result<(), Failure> {
-    if let TableContent::Empty { relation } = content(sql, table).await? {
-        let insert = "INSERT INTO walbraid.found_empty_writer VALUES ($1, $2)
-                      ON CONFLICT DO NOTHING";
-        sql.query_typed(insert, &[(&stream, Type::TEXT), (&relation, Type::OID)])
-            .await?;
+    #[test]
+    fn the_writer_that_forbids_the_most_is_found() {
+        use OtherWriter::{ConflictRules, EarlierRows, LocalRowsWin, TwoWay};
+        let stream = || Some(OtherWriter::Stream("b".to_owned()));
+        let unchanged: fn(&mut Options) = |_| {};
+        let filters_origins: fn(&mut Options) = |one| one.require_origins = true;
+        let is_mesh: fn(&mut Options) = |one| one.conflicts.feedback_slots.push("a".to_owned());
+        let converges: fn(&mut Options) = |one| one.conflicts.rules.converges = Some(true);
+        let keeps_local: fn(&mut Options) = |one| {
+            (one.conflicts.rules).choose(ConflictType::InsertExists, Resolution::KeepLocal);
+        };
+        let skips_missing: fn(&mut Options) = |one| {
+            (one.conflicts.rules).choose(ConflictType::UpdateMissing, Resolution::Skip);
+        };
+        for (known, configure, expected) in [
+            (None, unchanged, None),
+            (stream(), unchanged, stream()),
+            (stream(), filters_origins, stream()),
+            (stream(), converges, stream()),
+            (stream(), is_mesh, Some(TwoWay)),
+            (None, filters_origins, Some(TwoWay)),
+            (None, converges, Some(ConflictRules)),
+            (None, skips_missing, Some(ConflictRules)),
+            (None, keeps_local, Some(LocalRowsWin)),
+            (Some(EarlierRows), skips_missing, Some(EarlierRows)),
+        ] {
+            let (mut writers, mut options) = (OtherWriters::default(), Options::default());
+            let table = TableName::new("public", "t");
+            configure(&mut options);
+            if let Some(writer) = &known {
+                writers.add([table.clone()], writer);
+            }
+            assert_eq!(writers.find(&table, &options), expected, "{known:?}");
+        }
     }
-    Ok(())
 }

@@ -163,8 +163,8 @@ impl ChangeSubject {
             .retain(|one| one.kind != "COLUMN" || coverage.has_column(&one.to));
         self.checksum.take_if(|checksum| {
             let is_published = |name: &String| coverage.has_column(name);
-            if let Some(recomputed) = &mut checksum.recomputed {
-                recomputed.retain(is_published);
+            for names in [&mut checksum.recomputed, &mut checksum.all_columns] {
+                names.iter_mut().for_each(|all| all.retain(is_published));
             }
             if coverage.is_filtered || !checksum.columns.iter().all(is_published) {
                 checksum.sum = None;

@@ -20,7 +20,7 @@ fn initial(bed: &Bed) -> Config {
     config
 }
 
-async fn until_true(session: &Session, sql: &str) {
+pub(crate) async fn until_true(session: &Session, sql: &str) {
     until(sql, PATIENCE, async || {
         session.holds(sql).await.then_some(())
     })

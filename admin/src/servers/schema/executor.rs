@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Type;
 use walbraid_catalog::{
     CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepAction, StepTiming,
 };
@@ -24,6 +25,12 @@ const BATCH_STEPS: usize = 1000;
 /// The lanes queue behind a statement that waits for a lock, so it gives up and is tried again.
 const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '5s'; SET LOCAL synchronous_commit = on";
 const LOCK_ATTEMPTS: u32 = 6;
+
+/// The privilege on schema `$1` that role `$2` lacks, if the session needs and may grant it.
+const LACKING_CREATE: &str = "
+SELECT format('CREATE ON SCHEMA %I', nspname) FROM pg_namespace
+WHERE nspname = $1 AND pg_has_role(nspowner, 'USAGE') AND current_setting('is_superuser') = 'off'
+  AND NOT has_schema_privilege(to_regrole($2)::oid, oid, 'CREATE')";
 
 const PARTITION_FACTS: &[&str] = &["partition of", "partition bound"];
 
@@ -138,10 +145,9 @@ impl StepExecutor<'_> {
     ) -> Result<Vec<TableName>, StepFailure<'s>> {
         let (subscriber, mut emptied) = (&self.servers.subscriber, Vec::new());
         for &step in batch {
-            if self
-                .create_as_owner(step)
-                .await
-                .map_err(|error| (step, error))?
+            let failed = |error| (step, error);
+            if self.create_as_owner(step).await.map_err(failed)?
+                || self.assign_without_create(step).await.map_err(failed)?
             {
                 continue;
             }
@@ -191,6 +197,33 @@ impl StepExecutor<'_> {
         Ok(false)
     }
 
+    /// A new owner needs CREATE on the schema, unless a superuser assigns it. If it lacks that, it
+    /// gets the privilege within the transaction only. Returns whether the step was run so.
+    async fn assign_without_create(
+        &self,
+        step: &MigrationStep,
+    ) -> Result<bool, tokio_postgres::Error> {
+        let is_assignment = alters(step, &["owner"]) && step.object.kind != ObjectKind::Schema;
+        let object = self.source.get(&step.object).filter(|_| is_assignment);
+        let Some((schema, owner)) = object.and_then(|one| Some((&one.schema, one.fact("owner")?)))
+        else {
+            return Ok(false);
+        };
+        let subscriber = &self.servers.subscriber;
+        let rows = subscriber
+            .query_typed(
+                LACKING_CREATE,
+                &[(schema, Type::TEXT), (&owner, Type::TEXT)],
+            )
+            .await?;
+        let Some(row) = rows.first() else {
+            return Ok(false);
+        };
+        let (privilege, sql): (&str, _) = (row.try_get(0)?, &step.sql);
+        let batch = format!("GRANT {privilege} TO {owner}; {sql}; REVOKE {privilege} FROM {owner}");
+        subscriber.batch_execute(&batch).await.map(|()| true)
+    }
+
     /// The SQL that empties the step's table and changes the type.
     fn on_empty_table(&self, step: &MigrationStep) -> Option<String> {
         let (Some(sql), Some(CopyNeed::UnknownValues(table))) = (&step.on_empty_table, &step.copy)
@@ -222,9 +255,10 @@ impl StepExecutor<'_> {
     /// mode, no foreign key or trigger acts on the DELETE.
     fn empty_tables(&self, tables: &[&ObjectId], sql: &str) -> Option<String> {
         let is_copied = self.policy != CopyPolicy::Never
-            && tables
-                .iter()
-                .all(|table| !self.replicated(table).is_empty());
+            && tables.iter().all(|table| {
+                let names = self.replicated(table);
+                !names.is_empty() && !names.iter().any(|name| self.servers.is_shared(name))
+            });
         (self.may_empty && is_copied && !tables.is_empty()).then(|| {
             let deletes = tables
                 .iter()

@@ -224,11 +224,12 @@ impl<'a> LoadCoordinator<'a> {
                     abandon(&self.sql, &mut row, "it matches consumer.exclude_tables").await?;
                 }
                 if writers.is_none() {
-                    writers = Some(OtherWriters::read(&self.sql, &self.context.stream.name).await?);
+                    let (stream, options) = (&self.context.stream.name, &self.context.options);
+                    writers = Some(OtherWriters::read(&self.sql, stream, options).await?);
                 }
                 row.other_writers = writers
                     .as_ref()
-                    .and_then(|all| all.of(&row.name, &self.context.options));
+                    .and_then(|all| all.find(&row.name, &self.context.options));
                 let mut table = SyncTable::new(row, self.context.options.replicates_sequences);
                 self.horizons
                     .admit(&self.sql, self.context, &mut table)

@@ -35,6 +35,8 @@ pub(super) enum LoadOutcome {
         was_large: bool,
     },
     Completed(Option<CopyHorizon>),
+    /// The copy would have destroyed another writer's data, and was given up.
+    Withheld,
     IndexesBuilt,
     SequencesRaised,
     Replayed {
@@ -54,9 +56,7 @@ impl LoadJob {
     ) -> Result<LoadOutcome, Failure> {
         let session = &both.sql;
         Ok(match self {
-            Self::Begin(copy) => {
-                LoadOutcome::Begun(load::begin(session, context, row, &copy).await?, copy.lsn)
-            }
+            Self::Begin(copy) => load::begin(session, context, row, &copy).await?,
             Self::Chunk(plan, chunk, permit) => {
                 load::chunk(session, context, row, &plan, chunk).await?;
                 LoadOutcome::Chunk {
@@ -64,11 +64,11 @@ impl LoadJob {
                 }
             }
             Self::Complete(loaded) => {
-                let horizon = load::complete(session, context, row, &loaded).await?;
+                let outcome = load::complete(session, context, row, &loaded).await?;
                 if !row.has_ddl {
                     load::analyze(session, row).await;
                 }
-                LoadOutcome::Completed(horizon)
+                outcome
             }
             Self::BuildIndexes => {
                 ddl::run(session, context, Some(&row.name)).await?;

@@ -16,11 +16,13 @@ use walbraid_subscriber::database::catalog::Session;
 
 use super::context::LoaderContext;
 use super::horizon::CopyHorizon;
+use super::job::LoadOutcome;
 use super::merge::{self, CopyMerge};
 use super::plan::{LoadPlan, refuse_binary};
 use super::sessions::redact;
 use super::store::SyncRow;
-use crate::table_sync::Reason;
+use crate::table_sync::writers::find_own_column;
+use crate::table_sync::{OtherWriter, Reason, mark_withheld};
 
 /// A foreign key whose ON DELETE action would change another table even in replica mode.
 const ACTING_KEY: &str = "
@@ -49,6 +51,13 @@ UPDATE walbraid.table_sync_writer
 SET state = 'catching_up', rows_total = rows, partial = reason = 'initial', error = NULL
 WHERE id = $1 AND request = $2 RETURNING id";
 
+/// No snapshot holds any of the parked changes, so all of them are applied.
+const WITHHELD: &str = "
+WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
+UPDATE walbraid.table_sync_writer
+SET state = 'catching_up', snapshot_lsn = '0/0', rows = 0, bytes = 0, rows_total = 0, error = NULL
+WHERE id = $1 AND request = $2 RETURNING id";
+
 /// A copy that accepts chunks.
 #[derive(Debug)]
 pub(super) struct TableLoad {
@@ -67,7 +76,7 @@ pub(super) async fn begin(
     context: &LoaderContext,
     row: &SyncRow,
     copy: &TableCopy,
-) -> Result<TableLoad, Failure> {
+) -> Result<LoadOutcome, Failure> {
     let mut load = TableLoad {
         copy: copy.id,
         plan: Arc::new(LoadPlan::read(session, context, copy).await?),
@@ -82,7 +91,7 @@ pub(super) async fn begin(
                 .insert(chunk.try_get::<_, i64>(0)?.cast_unsigned());
             load.checksum ^= chunk.try_get::<_, i64>(1)?.cast_unsigned();
         }
-        return Ok(load);
+        return Ok(LoadOutcome::Begun(load, copy.lsn));
     }
     load.is_direct = row.loads_directly();
     // Staged chunks are read as text.
@@ -91,8 +100,11 @@ pub(super) async fn begin(
     }
     session.batch_execute("BEGIN").await?;
     // A staged first copy only adds rows, unless an earlier one has left its own.
-    if row.reason != Reason::Initial || row.is_partial {
-        protect_other_writers(session, row, &load.plan).await?;
+    if (row.reason != Reason::Initial || row.is_partial)
+        && let Some(writer) = find_endangered_writer(row)
+        && has_rows(session, &load.plan).await?
+    {
+        return withhold(session, context, row, writer).await;
     }
     if load.is_direct && has_rows(session, &load.plan).await? {
         if !row.is_partial {
@@ -116,7 +128,7 @@ pub(super) async fn begin(
         &[&row.id, &row.request, &id, &lsn, &rows, &load.is_direct],
     )
     .await?;
-    Ok(load)
+    Ok(LoadOutcome::Begun(load, copy.lsn))
 }
 
 /// Loads or stages a chunk, and records its number.
@@ -145,13 +157,13 @@ pub(super) async fn chunk(
 }
 
 /// Completes a copy that has all its chunks. Staged rows replace the table's rows, except in a
-/// first copy. Returns the copy's horizon as it is now stored.
+/// first copy.
 pub(super) async fn complete(
     session: &Session,
     context: &LoaderContext,
     row: &SyncRow,
     load: &TableLoad,
-) -> Result<Option<CopyHorizon>, Failure> {
+) -> Result<LoadOutcome, Failure> {
     let (mut condition, mut horizon) = (None, row.horizon);
     if row.is_staged() && context.options.may_be_two_way() {
         merge::begin_locked(session, load).await?;
@@ -162,7 +174,14 @@ pub(super) async fn complete(
         let may_replace = row.reason != Reason::Initial || horizon.is_some();
         let replaces = may_replace && has_rows(session, &load.plan).await?;
         if replaces {
-            protect_other_writers(session, row, &load.plan).await?;
+            let mut writer = find_endangered_writer(row).cloned();
+            // The lanes have passed the snapshot, so the table has the publisher's migrations.
+            if writer.is_none() && row.reason == Reason::OutOfSync && horizon.is_none() {
+                writer = find_own_column(session, &row.name, &load.plan.column_names).await?;
+            }
+            if let Some(writer) = &writer {
+                return withhold(session, context, row, writer).await;
+            }
             refuse_acting_keys(session, &load.plan).await?;
         }
         if let Some(horizon) = &mut horizon {
@@ -179,7 +198,7 @@ pub(super) async fn complete(
         write_staged(session, context, row, load, condition.as_deref()).await?;
     }
     commit(session, COMPLETED, &[&row.id, &row.request]).await?;
-    Ok(horizon)
+    Ok(LoadOutcome::Completed(horizon))
 }
 
 /// Moves the staged rows that meet `condition` to the table.
@@ -228,27 +247,29 @@ pub(super) async fn analyze(session: &Session, row: &SyncRow) {
     }
 }
 
-/// Fails if the table has rows that may be another writer's, unless a user asked for the copy.
-async fn protect_other_writers(
-    session: &Session,
-    row: &SyncRow,
-    plan: &LoadPlan,
-) -> Result<(), Failure> {
+/// The writer whose rows the copy must not replace.
+fn find_endangered_writer(row: &SyncRow) -> Option<&OtherWriter> {
     // A merge keeps the rows that the copy is not known to replace.
     let is_merged =
         |one: CopyHorizon| one.is_drained == Some(true) || row.reason == Reason::Initial;
-    if let Some(why) = row.other_writers
-        && !row.horizon.is_some_and(is_merged)
-        && row.reason != Reason::Resync
-        && has_rows(session, plan).await?
-    {
-        let message = format!("its rows are not replaced automatically, because {why}");
-        let hint = "Save the rows that only the subscriber has, and run `walbraid resync` for it.";
-        return Err(Failure::Definite(
-            Stop::new(StopKind::SubscriberShape, message).hint(hint),
-        ));
-    }
-    Ok(())
+    // The command that requests a resync compares the rows with the present row filter.
+    let is_endangered = |writer: &&OtherWriter| {
+        !row.horizon.is_some_and(is_merged)
+            && (row.reason != Reason::Resync || writer.is_replicated())
+    };
+    row.other_writers.as_ref().filter(is_endangered)
+}
+
+/// Gives the copy up and marks the table, which keeps its rows and is replicated again.
+async fn withhold(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    writer: &OtherWriter,
+) -> Result<LoadOutcome, Failure> {
+    mark_withheld(session, &context.stream.name, &row.name, writer).await?;
+    commit(session, WITHHELD, &[&row.id, &row.request]).await?;
+    Ok(LoadOutcome::Withheld)
 }
 
 async fn has_rows(session: &Session, plan: &LoadPlan) -> Result<bool, Failure> {

@@ -21,6 +21,7 @@ use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::plan;
+use crate::table_sync::writers::{OtherWriters, list_truncated};
 
 /// The next rows, up to about 2 MB.
 const PAGE: &str = "
@@ -131,6 +132,7 @@ impl ParkedChanges {
             .await?;
         cursor.is_at_end = page.is_empty();
         let mut records = Vec::from_iter(cursor.held.take());
+        let mut truncated = BTreeSet::new();
         let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
         for row in page {
             cursor.after = (row.try_get(0)?, row.try_get(1)?);
@@ -146,6 +148,9 @@ impl ParkedChanges {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(map(context, self.table_id, definition).await?),
             };
+            if !list_truncated(&parked.changes).is_empty() {
+                truncated.insert(definition);
+            }
             for change in &parked.changes {
                 if let Change::Insert { new, .. } | Change::Update { new, .. } = change {
                     narrowed
@@ -169,7 +174,12 @@ impl ParkedChanges {
         } else if let Some(last) = records.last_mut() {
             last.is_last = true;
         }
-        let stream = &context.loader.stream.name;
+        let (stream, options) = (&context.loader.stream.name, &context.loader.options);
+        for definition in truncated {
+            let (sql, mapped) = (context.session, &self.mappings[&definition]);
+            let writers = OtherWriters::read(sql, stream, options).await?;
+            (writers.guard_truncate(sql, options, (mapped.table(), mapped), false)).await?;
+        }
         for (definition, places) in narrowed {
             plan::mark_narrowed(context.marks, stream, &self.mappings[&definition], places).await?;
         }

@@ -50,7 +50,9 @@ pub(super) struct LoadPlan {
     pub(super) name: String,
     /// The same with ONLY, unless the table is partitioned.
     pub(super) own_rows: String,
-    /// The published columns, quoted.
+    /// The published columns.
+    pub(super) column_names: Vec<String>,
+    /// The same, quoted.
     columns: Vec<String>,
     filter: Option<CopyFilter>,
     /// The published definition, if the chunks are binary.
@@ -65,11 +67,8 @@ impl LoadPlan {
     ) -> Result<Self, Failure> {
         let table = &copy.definition;
         let name = quote::qualified(&table.schema, &table.name);
-        let columns = table
-            .columns
-            .iter()
-            .map(|column| quote::identifier(&column.name));
-        let columns: Vec<String> = columns.collect();
+        let column_names = Vec::from_iter(table.columns.iter().map(|one| one.name.clone()));
+        let columns = Vec::from_iter(column_names.iter().map(|one| quote::identifier(one)));
         let rows = session
             .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
             .await?;
@@ -84,6 +83,7 @@ impl LoadPlan {
             return Ok(Self {
                 name,
                 own_rows,
+                column_names,
                 columns,
                 filter: None,
                 binary: copy.is_binary.then(|| table.clone()),
@@ -96,6 +96,7 @@ impl LoadPlan {
         Ok(Self {
             name,
             own_rows: mapped.relation().target_sql(),
+            column_names,
             columns,
             filter: CopyFilter::new(&mapped, session.server_version().major),
             binary: None,

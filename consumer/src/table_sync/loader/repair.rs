@@ -9,13 +9,11 @@ use walbraid_subscriber::out_of_sync::{self, Mark, REPAIR_HINT};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use crate::table_sync::writers::{self, OtherWriters, TableContent};
+use crate::table_sync::writers::{self, OtherWriter, OtherWriters, TableContent};
 use crate::table_sync::{self, Reason};
 
 /// How long a mark may wait for the DDL on the subscriber that would clear it without a copy.
 const DDL_GRACE: Duration = Duration::from_secs(10);
-
-const HAD_ROWS: &str = "it had rows before the stream wrote to it";
 
 /// Handles the marks of tables other than `active`. Returns true if more are to follow.
 pub(super) async fn request(
@@ -46,14 +44,14 @@ pub(super) async fn request(
         due.entry(mark.table.clone()).or_default().push(mark);
     }
     let mut has_more = !marks.is_empty();
-    let others = OtherWriters::read(sql, stream).await?;
+    let others = OtherWriters::read(sql, stream, options).await?;
     let filled = writers::filled_by(sql, stream).await?;
     let (mut safe, mut doubtful) = (Vec::new(), Vec::new());
     for (table, marks) in due {
         let is_ours = filled.contains(&table) || has_own_copy && !uncopied.contains(&table);
         let Some(why) = others
-            .of(&table, options)
-            .or((!is_ours).then_some(HAD_ROWS))
+            .find(&table, options)
+            .or((!is_ours).then_some(OtherWriter::EarlierRows))
         else {
             safe.push(table);
             continue;
@@ -70,7 +68,7 @@ pub(super) async fn request(
     // A lane may have found a table empty, and written to it, since the first read.
     let filled = writers::filled_by(sql, stream).await?;
     for (table, marks, why) in doubtful {
-        if why == HAD_ROWS && filled.contains(&table) {
+        if why == OtherWriter::EarlierRows && filled.contains(&table) {
             safe.push(table);
             continue;
         }
@@ -80,7 +78,7 @@ pub(super) async fn request(
             "table {table} is out of sync, but is not copied automatically, because {why}"
         );
         for mark in &marks {
-            out_of_sync::withhold(sql, stream, mark, why).await?;
+            out_of_sync::withhold(sql, stream, mark, &why.to_string()).await?;
         }
     }
     table_sync::request(sql, stream, &safe, Reason::OutOfSync).await?;

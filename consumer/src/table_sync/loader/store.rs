@@ -12,7 +12,7 @@ use walbraid_wire::Sql;
 use super::context::LoaderContext;
 use super::horizon::CopyHorizon;
 use crate::table_sync::deferred::REACHED_LSN;
-use crate::table_sync::{self, Reason, State, table_name};
+use crate::table_sync::{self, OtherWriter, Reason, State, table_name};
 
 /// The stored state of a table that is not ready.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub(super) struct SyncRow {
     pub(super) has_backlog: bool,
     pub(super) has_ddl: bool,
     /// Why the table may have other writers.
-    pub(super) other_writers: Option<&'static str>,
+    pub(super) other_writers: Option<OtherWriter>,
     /// Set for a table in two-way replication whose deletes are tracked.
     pub(super) horizon: Option<CopyHorizon>,
 }

@@ -181,6 +181,10 @@ impl SyncTable {
                 self.row.state = State::CatchingUp;
                 self.row.horizon = horizon;
             }
+            LoadOutcome::Withheld => {
+                self.row.state = State::CatchingUp;
+                (self.row.snapshot_lsn, self.load) = (Some(Lsn(0)), None);
+            }
             LoadOutcome::IndexesBuilt => self.row.has_ddl = false,
             LoadOutcome::SequencesRaised => self.needs_sequences = false,
             LoadOutcome::Replayed {

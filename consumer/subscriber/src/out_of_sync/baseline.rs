@@ -1,7 +1,8 @@
 //! The last inventory that a subscriber has seen, and the marks that the next one causes.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
@@ -12,6 +13,7 @@ use walbraid_schemas::inventory::{
     self, ColumnHistory, Difference, Entry, Inventory, Member, Remedy, TableName,
 };
 
+use super::known::shared_relations;
 use super::local::{self, LocalTables};
 use super::mark::{ClearCondition, Mark};
 use super::store;
@@ -30,6 +32,12 @@ pub(super) struct Baseline {
     retired: Vec<u32>,
     #[serde(default)]
     columns: ColumnHistory,
+    /// The members that the consumer skips.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) excluded: BTreeSet<u32>,
+    /// The subscriber's tables that had rows outside their row filter when the stream was set up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) shared: Vec<u32>,
 }
 
 /// Records the tables that a new stream starts with.
@@ -38,7 +46,10 @@ pub async fn set_baseline(
     stream: &str,
     inventory: Inventory,
 ) -> Result<(), Failure> {
-    let mut baseline = Baseline::default();
+    let mut baseline = Baseline {
+        shared: shared_relations(client, stream).await?,
+        ..Baseline::default()
+    };
     baseline.advance(inventory, &LocalTables::read(client).await?);
     baseline.save(client, stream).await
 }
@@ -78,22 +89,30 @@ pub async fn pending(
     Ok(Vec::new())
 }
 
+/// Reads the fields of the stream's baseline that `T` has.
+pub(super) async fn load_fields<T: DeserializeOwned>(
+    client: &Client,
+    stream: &str,
+) -> Result<Option<T>, Failure> {
+    let select = "SELECT baseline FROM walbraid.inventories WHERE stream = $1";
+    let Some(row) = client
+        .query_typed_opt(select, &[(&stream, Type::TEXT)])
+        .await?
+    else {
+        return Ok(None);
+    };
+    let fields = serde_json::from_slice(row.try_get(0)?).inspect_err(|error| {
+        tracing::warn!(
+            event = "inventory_damaged", stream, %error,
+            "ignoring a damaged row of walbraid.inventories"
+        );
+    });
+    Ok(fields.ok())
+}
+
 impl Baseline {
     pub(super) async fn load(client: &Client, stream: &str) -> Result<Option<Self>, Failure> {
-        let select = "SELECT baseline FROM walbraid.inventories WHERE stream = $1";
-        let Some(row) = client
-            .query_typed_opt(select, &[(&stream, Type::TEXT)])
-            .await?
-        else {
-            return Ok(None);
-        };
-        let baseline = serde_json::from_slice(row.try_get(0)?).inspect_err(|error| {
-            tracing::warn!(
-                event = "inventory_damaged", stream, %error,
-                "ignoring a damaged row of walbraid.inventories"
-            );
-        });
-        Ok(baseline.ok())
+        load_fields(client, stream).await
     }
 
     pub(super) async fn save(&self, client: &Client, stream: &str) -> Result<(), Failure> {
@@ -243,6 +262,15 @@ impl Baseline {
             }
         }
         changed
+    }
+
+    /// Updates which members the consumer skips, and returns whether any changed.
+    pub(super) fn find_excluded(&mut self, options: &Options) -> bool {
+        let is_excluded =
+            |one: &&Member| options.excludes(&one.target().schema, &one.target().name);
+        let members = self.inventory.members.iter().filter(is_excluded);
+        let excluded = BTreeSet::from_iter(members.map(|one| one.oid));
+        std::mem::replace(&mut self.excluded, excluded) != self.excluded
     }
 
     /// Forgets the earlier columns that the subscriber has changed too. Returns whether it did.

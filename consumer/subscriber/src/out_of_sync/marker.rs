@@ -147,6 +147,9 @@ impl MarkTracker {
             )
             .await?;
             self.baseline = baseline.or(self.baseline.take());
+            if let Some(baseline) = self.baseline.as_mut().filter(|_| self.is_leader) {
+                self.baseline_changed |= baseline.find_excluded(&self.options);
+            }
             for Mark {
                 table,
                 cause,
@@ -219,7 +222,9 @@ impl MarkTracker {
                 self.mark(mark);
             }
             self.keep_reused(&marks, &next);
-            self.baseline.get_or_insert_default().advance(next, local);
+            let baseline = self.baseline.get_or_insert_default();
+            baseline.advance(next, local);
+            baseline.find_excluded(&self.options);
             self.baseline_changed = true;
         }
     }

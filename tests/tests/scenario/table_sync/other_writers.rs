@@ -81,6 +81,7 @@ mod long {
             .join(", ");
         let sums = format!("SELECT concat_ws(' ', {sums})");
         assert_eq!(subscriber.value(&sums).await, "11 1011 101 101 100");
+        subscriber.run("DELETE FROM merged").await;
         resync(&pipeline, "--all").await;
         super::super::assert_synchronized(&bed, &pipeline).await;
     }

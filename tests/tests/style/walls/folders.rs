@@ -43,7 +43,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "config signals text < options < operator < servers \
+        "config signals text < options < operator < servers < writers \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
     ),

@@ -16,7 +16,7 @@ use crate::resolution::{FEEDBACK_PREFIX, Handling};
 use crate::sql::statement::guarded::{
     ChangeVerb, GuardedShape, TableShape, check_inserts, guarded, guarded_truncate, store_skipped,
 };
-use crate::sql::statement::{Expect, Statement};
+use crate::sql::statement::{Expect, Statement, StatementText};
 use crate::transaction::unit::Unit;
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
@@ -245,6 +245,11 @@ impl ChangeEncoder {
     ) -> bool {
         let tables: Option<Vec<_>> = tables.iter().map(|table| target(targets, *table)).collect();
         let tables = tables.unwrap_or_default();
+        for sql in tables.iter().filter_map(|mapped| mapped.truncate_guard()) {
+            self.finish(out);
+            let guard = Statement::new(StatementText::new(sql), Expect::Anything);
+            out.expecting(ExpectedReply::Control).execute_once(&guard);
+        }
         let mut handlings = tables.iter().filter_map(|mapped| mapped.handling());
         if !handlings.any(|handling| handling.rules.is_convergent()) {
             let first = tables.first();

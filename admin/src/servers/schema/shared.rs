@@ -1,0 +1,56 @@
+//! Leaves other writers' tables and columns out of the comparison, so that no plan drops them.
+
+use walbraid_catalog::{CatalogSchema, ObjectKind};
+use walbraid_consumer::table_sync::OtherWriters;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::SchemaComparer;
+use crate::config::Config;
+
+impl SchemaComparer {
+    /// Whether the last comparison found another writer's rows in the table.
+    pub(super) fn is_shared(&self, table: &TableName) -> bool {
+        self.shared.contains(table)
+    }
+
+    /// Takes out of the scope what only the subscriber has in tables with other writers.
+    pub(super) async fn omit_foreign(
+        &mut self,
+        config: &Config,
+        source: &CatalogSchema,
+        target: &CatalogSchema,
+    ) -> Result<(), Stop> {
+        let options = &config.consumer_options;
+        let writers = match OtherWriters::read(&self.subscriber, &config.stream, options).await {
+            // A role that cannot read the streams can only compare.
+            Err(Failure::Definite(stop)) if stop.kind == StopKind::MissingRight => return Ok(()),
+            writers => writers?,
+        };
+        self.shared.clear();
+        for table in target.of_kind(ObjectKind::Table) {
+            let Some(name) = table.table_name() else {
+                continue;
+            };
+            if (writers.find(&name, options)).is_some_and(|one| one.forbids_replacement()) {
+                if source.get(&table.id).is_none() {
+                    self.scope.excluded.insert(name.clone());
+                }
+                self.shared.insert(name);
+            }
+        }
+        let columns = target.of_kind(ObjectKind::Column);
+        for column in columns.filter(|one| source.get(&one.id).is_none()) {
+            let table = column
+                .parent
+                .as_ref()
+                .and_then(|id| target.get(id)?.table_name());
+            let shared = table.filter(|name| self.shared.contains(name));
+            if let Some(table) = shared.and_then(|name| self.scope.tables.get_mut(&name)) {
+                (table.unpublished_columns).push(column.note("unquoted").to_owned());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,178 @@
+//! Finds the tables that a command must not overwrite, because not all of their data is the
+//! stream's.
+//!
+//! The consumer's [`OtherWriters`] answers from the subscriber alone. A command also has the
+//! publisher, which knows the row filters and the column lists.
+
+use std::collections::HashMap;
+
+use tokio_postgres::types::Oid;
+use walbraid_consumer::table_sync::{OtherWriter, OtherWriters};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::inspect::Published;
+
+use crate::config::Config;
+use crate::servers::copy_targets::{self, list};
+use crate::servers::session::{OrStop, Session};
+
+const RELATION: &str = "
+SELECT oid, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END FROM pg_class
+WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
+
+/// The stored columns of each table, in the order of the tables.
+const STORED_COLUMNS: &str = "
+SELECT ARRAY(
+    SELECT attname::text FROM pg_attribute
+    WHERE attrelid = to_regclass(format('%I.%I', s, n)) AND attnum > 0 AND NOT attisdropped
+        AND attgenerated = '' ORDER BY attnum)
+FROM unnest($1::text[], $2::text[]) WITH ORDINALITY t (s, n, place) ORDER BY place";
+
+/// A table of the subscriber, and the writer whose rows it has.
+pub(crate) type SharedTable = (TableName, OtherWriter);
+
+/// Those of `tables` whose rows must not be replaced, even with a confirmation.
+pub(crate) async fn find_shared(
+    config: &Config,
+    publisher: Option<&Session>,
+    subscriber: &Session,
+    tables: &[TableName],
+) -> Result<Vec<SharedTable>, Stop> {
+    let options = &config.consumer_options;
+    if tables.is_empty() || options.is_two_way() {
+        return Ok(Vec::new());
+    }
+    let writers = OtherWriters::read(subscriber, &config.stream, options).await?;
+    let mut filters = None;
+    if let Some(publisher) = publisher {
+        filters = Some(read_filters(config, publisher).await?);
+    }
+    let mut shared = Vec::new();
+    for table in tables {
+        // The present filter is more exact than what `setup` has recorded.
+        let (writer, filter) = match (writers.find(table, options), &filters) {
+            (Some(writer), _) if writer.is_replicated() => (writer, "false"),
+            (_, Some(all)) if all.contains_key(table) => (OtherWriter::OutsideFilter, &*all[table]),
+            (Some(writer), None) if writer.forbids_replacement() => (writer, "false"),
+            _ => continue,
+        };
+        if find_row_outside(subscriber, table, filter).await?.is_some() {
+            shared.push((table.clone(), writer));
+        }
+    }
+    Ok(shared)
+}
+
+/// The error for an `action`, such as "copy", that would remove another writer's rows.
+pub(crate) fn refuse_shared(action: &str, (table, writer): &SharedTable) -> Stop {
+    let message = format!("cannot {action} table {table}, because {writer}");
+    Stop::new(StopKind::Usage, message)
+        .detail("That would delete rows that did not come from this publisher.")
+        .hint(
+            "`walbraid verify --repair --ignore-extra` restores the publisher's rows and deletes \
+             none. If the other rows may go, delete them yourself and repeat the command. See \
+             `walbraid help shared-tables`.",
+        )
+}
+
+/// The OIDs of the subscriber's tables that have rows outside their row filter.
+pub(crate) async fn list_outside_filter(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<Vec<Oid>, Stop> {
+    let mut relations = Vec::new();
+    for (table, filter) in read_filters(config, publisher).await? {
+        relations.extend(find_row_outside(subscriber, &table, &filter).await?);
+    }
+    Ok(relations)
+}
+
+/// Fails unless each table is whole on both servers. A stream in the other direction takes all rows
+/// and columns of the subscriber's tables for all that the publisher's should have.
+pub(crate) async fn require_whole_tables(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<(), Stop> {
+    let options = &config.consumer_options;
+    let published = read_published(config, publisher).await?;
+    let names = Vec::from_iter(published.iter().map(name_table));
+    let stored = copy_targets::query(publisher, STORED_COLUMNS, &names).await;
+    let writers = OtherWriters::read(subscriber, &config.stream, options).await?;
+    let mut partial = Vec::new();
+    for ((one, name), row) in published
+        .iter()
+        .zip(names)
+        .zip(stored.or_stop("publisher")?)
+    {
+        let is_published = |name: &&str| one.table().columns.iter().any(|c| c.name == *name);
+        let why = if one.row_filter().is_some() {
+            "it has a row filter".to_owned()
+        } else if !row.get::<_, Vec<&str>>(0).iter().all(is_published) {
+            "it has a column list".to_owned()
+        } else if !one.is_mirrored() {
+            "its publication omits INSERT, UPDATE or DELETE".to_owned()
+        } else if let Some(writer) = writers
+            .find(&name, options)
+            .filter(OtherWriter::is_replicated)
+        {
+            writer.to_string()
+        } else {
+            continue;
+        };
+        partial.push(format!("{name} ({why})"));
+    }
+    if partial.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the servers share only a part of {}", list(&partial));
+    Err(Stop::new(StopKind::Publication, message)
+        .detail("Replicating back would overwrite or delete the rest on the publisher.")
+        .hint("Cut over without --reverse."))
+}
+
+/// The published tables that the consumer does not skip.
+async fn read_published(config: &Config, publisher: &Session) -> Result<Vec<Published>, Stop> {
+    let published = Published::read(publisher, &config.producer.publisher.publications).await;
+    let (mut published, options) = (published.or_stop("publisher")?, &config.consumer_options);
+    published.retain(|one| !options.excludes(&one.table().schema, &one.table().name));
+    Ok(published)
+}
+
+async fn read_filters(
+    config: &Config,
+    publisher: &Session,
+) -> Result<HashMap<TableName, String>, Stop> {
+    let published = read_published(config, publisher).await?;
+    let filter = |one: &Published| Some((name_table(one), one.row_filter()?.to_owned()));
+    Ok(published.iter().filter_map(filter).collect())
+}
+
+fn name_table(published: &Published) -> TableName {
+    TableName::new(&published.table().schema, &published.table().name)
+}
+
+/// The table's OID, if it has a row that does not pass the filter. If the subscriber cannot evaluate
+/// the filter, as without one of its columns, any row counts.
+async fn find_row_outside(
+    subscriber: &Session,
+    table: &TableName,
+    filter: &str,
+) -> Result<Option<Oid>, Stop> {
+    let name = quote::qualified(&table.schema, &table.name);
+    let relation = subscriber.query_opt(RELATION, &[&name]).await;
+    let Some(relation) = relation.or_stop("subscriber")? else {
+        return Ok(None);
+    };
+    let only: &str = relation.get(1);
+    let select = async |filter: &str| {
+        let select = format!("SELECT FROM {only} {name} WHERE ({filter}) IS NOT TRUE LIMIT 1");
+        subscriber.query_opt(&select, &[]).await
+    };
+    let found = match select(filter).await {
+        Err(error) if error.as_db_error().is_some() => select("false").await,
+        found => found,
+    };
+    Ok(found.or_stop("subscriber")?.map(|_| relation.get(0)))
+}

@@ -1,0 +1,68 @@
+//! Gives the tables of a TRUNCATE their guards against removing another writer's rows.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use walbraid_apply::mapping::Target;
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_schemas::envelope::Part;
+
+use super::RecordMapper;
+use super::outlet::MapperOutlet;
+use crate::table_sync::OtherWriters;
+
+/// How long the other writers are cached. Setting up another stream and starting it takes longer.
+const WRITERS_LIFETIME: Duration = Duration::from_secs(1);
+
+impl RecordMapper {
+    /// Guards the part's tables with the numbers in `truncated`. Waits for a subscriber that is
+    /// unreachable.
+    pub(super) async fn guard_truncates(
+        &mut self,
+        part: &Part,
+        (targets, truncated): (&[Target], &BTreeSet<u32>),
+        outlet: &mut MapperOutlet,
+    ) -> Result<(), Failure> {
+        self.flush(outlet).await?;
+        let (stop, mut tables) = (&outlet.stop, Vec::new());
+        for (number, (reference, target)) in (0..).zip(part.tables.iter().zip(targets)) {
+            if let Ok(mapped) = target
+                && truncated.contains(&number)
+                && !mapped.is_excluded()
+            {
+                let metrics = &self.catalog.session.metrics;
+                tables.push((self.tables.get(reference, stop, metrics).await?, mapped));
+            }
+        }
+        let (catalog, stream) = (&mut self.catalog, &self.admission.stream);
+        let mut retry = catalog
+            .session
+            .start_retry("reading the subscriber's catalog");
+        loop {
+            let limit = catalog.session.answer_limit;
+            let attempt = async {
+                let sql = catalog.session.take().await?;
+                let (options, cascades) = (&catalog.rules.options, catalog.rules.truncate_cascade);
+                let (writers, read_at) = match catalog.writers.take() {
+                    Some(cached) if cached.1.elapsed() < WRITERS_LIFETIME => cached,
+                    _ => (
+                        OtherWriters::read(&sql, stream, options).await?,
+                        Instant::now(),
+                    ),
+                };
+                for (table, mapped) in &tables {
+                    (writers.guard_truncate(&sql, options, (table, mapped), cascades)).await?;
+                }
+                catalog.writers = Some((writers, read_at));
+                catalog.session.put_back(sql);
+                Ok(())
+            };
+            let outcome = stop.run_until_cancelled(in_time(limit, attempt)).await;
+            let finished = catalog.session.finish_attempt(outcome, &mut retry, stop);
+            if finished.await?.is_some() {
+                return Ok(());
+            }
+        }
+    }
+}

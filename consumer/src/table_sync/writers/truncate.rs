@@ -1,0 +1,84 @@
+//! Keeps a replicated TRUNCATE from removing another writer's rows.
+//!
+//! The mapper decides whether a table has other writers. The worker looks for rows, under the lock
+//! that the TRUNCATE needs anyway. So a table that the user has emptied lets the stream continue.
+
+use std::collections::BTreeSet;
+
+use tokio_postgres::types::Type;
+use walbraid_apply::mapping::Mapped;
+use walbraid_reader::config::Options;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Change, Table, quote};
+use walbraid_wire::Sql;
+
+use super::{OtherWriter, OtherWriters};
+
+/// Table `$1` and, if `$2`, the tables that TRUNCATE CASCADE reaches from it.
+const REACHED: &str = "
+WITH RECURSIVE reached (oid) AS (
+    SELECT to_regclass($1)::oid
+    UNION SELECT conrelid FROM pg_constraint JOIN reached ON confrelid = reached.oid WHERE $2)
+SELECT nspname::text, relname::text, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END
+FROM reached JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace";
+
+const HINT: &str = "To keep the other rows, skip the transaction and delete this publisher's rows \
+    yourself. If all rows may go, empty the table on the subscriber and restart the consumer. See \
+    `walbraid help shared-tables`.";
+
+/// The numbers of the tables that the changes truncate.
+pub(crate) fn list_truncated(changes: &[Change]) -> BTreeSet<u32> {
+    let mut truncated = BTreeSet::new();
+    for change in changes {
+        if let Change::Truncate { tables, .. } = change {
+            truncated.extend(tables);
+        }
+    }
+    truncated
+}
+
+impl OtherWriters {
+    /// Makes the next TRUNCATE of `table`, through `mapped`, fail if it would remove rows that may
+    /// be another writer's.
+    pub(crate) async fn guard_truncate(
+        &self,
+        sql: &Sql,
+        options: &Options,
+        (table, mapped): (&Table, &Mapped),
+        cascades: bool,
+    ) -> Result<(), Failure> {
+        let find = |name: &TableName| {
+            self.find(name, options)
+                .filter(OtherWriter::forbids_removal)
+        };
+        let mut checks = String::new();
+        if cascades || find(&TableName::new(&*table.schema, &*table.name)).is_some() {
+            let name = quote::qualified(&table.schema, &table.name);
+            let parameters = [(&name as _, Type::TEXT), (&cascades as _, Type::BOOL)];
+            for row in sql.query_typed(REACHED, &parameters).await? {
+                let name = TableName::new(row.try_get::<_, &str>(0)?, row.try_get::<_, &str>(1)?);
+                if let Some(writer) = find(&name) {
+                    checks += &require_empty(&name, row.try_get(2)?, &writer);
+                }
+            }
+        }
+        let block = || format!("DO {}", quote::literal(&format!("BEGIN {checks} END")));
+        mapped.set_truncate_guard((!checks.is_empty()).then(block));
+        Ok(())
+    }
+}
+
+/// An error of class 42 makes the lane read the catalog and the other writers again before it stops.
+fn require_empty(table: &TableName, only: &str, writer: &OtherWriter) -> String {
+    let name = quote::qualified(&table.schema, &table.name);
+    format!(
+        "LOCK {only} {name};
+         IF row_security_active({}) OR EXISTS (SELECT FROM {only} {name}) THEN
+             RAISE syntax_error_or_access_rule_violation USING MESSAGE = {}, HINT = {};
+         END IF;",
+        quote::literal(&name),
+        quote::literal(&format!("cannot truncate table {table}, because {writer}")),
+        quote::literal(HINT)
+    )
+}
