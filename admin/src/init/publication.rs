@@ -44,21 +44,22 @@ pub(super) fn rehearse(config: &Config, request: &SqlRequest) -> String {
 /// The last steps of the publisher's script, outside its transaction. The publication and the
 /// capture, which handles later tables, take effect together.
 pub(super) fn publish(config: &Config, request: &SqlRequest, role: &str) -> String {
-    let mut steps = vec![
-        statements(config, request, request.publication.as_ref()),
-        install_capture(config, role),
-    ];
-    steps.retain(|step| !step.is_empty());
+    let creation = statements(config, request, request.publication.as_ref());
+    let capture = install_capture(config, role);
     let sets_full = config.keyless_tables == Some(KeylessTables::Full);
     let mut sql = String::new();
     if sets_full && request.publication.is_some() {
         let publications = &config.producer.publisher.publications;
         sql += "-- Gives one table after the other an identity, and then publishes them.\n";
-        sql += &locks::procedure(&keyless::publish_after_identities(publications, &steps));
-    } else if !steps.is_empty() {
+        sql += &locks::procedure(&keyless::publish_after_identities(
+            publications,
+            &creation,
+            &capture,
+        ));
+    } else if !(creation.is_empty() && capture.is_empty()) {
         // The rehearsal has shown the warnings.
         let quiet = "SET LOCAL client_min_messages = error;\n".to_owned();
-        sql += &locks::run_giving_way(&(quiet + &steps.concat()), SCHEMA_CHANGES);
+        sql += &locks::run_giving_way(&(quiet + &creation + &capture), SCHEMA_CHANGES);
     }
     if sets_full {
         sql += "-- For the tables that were published already, or were created just now.\n";

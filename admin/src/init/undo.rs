@@ -96,11 +96,25 @@ impl ScriptScopes {
         }
         let revoke = attempt(
             "EXECUTE next_table.change;",
-            "RAISE WARNING '%', SQLERRM;\nis_complete := false;",
+            "IF is_last_pass THEN\n    RAISE WARNING '%', SQLERRM;\nEND IF;\nis_complete := false;",
         );
         let revoke = locks::change_tables(TABLE_STATEMENTS, TableLock::AgainstDdl, &revoke);
         let removal = include_str!("undo/remove.sql").replace("{revoke on tables}", &revoke);
-        let removal = format!("{refusals}\n{first}\n{}", self.with_record(&removal));
+        // A table that is created during the first pass still gets the default privileges.
+        let removal = format!(
+            "{refusals}\n{first}
+DECLARE is_complete boolean; is_last_pass boolean;
+BEGIN
+FOREACH is_last_pass IN ARRAY ARRAY[false, true] LOOP
+is_complete := true;
+{}
+EXIT WHEN is_complete;
+{}
+END LOOP;
+END;",
+            self.with_record(&removal),
+            locks::commit()
+        );
         format!(
             "-- On the {}, as its administrator. Removes what init's script added.\n{}{last}",
             server.name(),

@@ -16,20 +16,24 @@ use crate::config::Config;
 pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
 
 /// How often the tables are listed before a publication is given up.
-const ROUNDS_MAX: u32 = 20;
+const ROUNDS_MAX: u32 = 10;
 
 /// The tables of a description that get an identity with which UPDATE and DELETE work.
 const IS_PENDING: &str = "set_identity IS NOT NULL AND NOT has_hidden_column";
 
+/// The publishing transaction itself handles this many tables that appeared during the script.
+const LATE_TABLES_MAX: u32 = 20;
+
+/// An expression that changes when a table is created.
+const TABLE_SUM: &str = "(SELECT coalesce(sum(oid::int8), 0) FROM pg_class
+    WHERE relkind IN ('r', 'p') AND relpersistence = 'p')";
+
 /// A transaction that creates a table locks its schema. The table is invisible until it commits.
-const AWAIT_NEW_TABLES: &str = "IF EXISTS (
+const IS_CREATING: &str = "EXISTS (
     SELECT FROM pg_locks JOIN pg_database d ON d.oid = database
     JOIN pg_namespace n ON (n.tableoid, n.oid) = (classid, objid)
     WHERE datname = current_database() AND pid IS DISTINCT FROM pg_backend_pid()
-        AND locktype = 'object' AND NOT starts_with(nspname, 'pg_'))
-THEN
-    RAISE lock_not_available;
-END IF;";
+        AND locktype = 'object' AND NOT starts_with(nspname, 'pg_'))";
 
 /// Describes the tables whose updates or deletes these publications publish.
 fn describe_published(publications: &[String]) -> String {
@@ -136,37 +140,54 @@ fn change_pending() -> String {
     )
 }
 
-/// The body of a procedure that runs `steps`, which create publications, in one transaction. While
-/// that would publish a table without an identity, it is rolled back, and the tables get theirs.
-/// So no other session ever sees such a table published.
-pub(crate) fn publish_after_identities(publications: &[String], steps: &[String]) -> String {
-    let steps = Vec::from_iter(steps.iter().map(|step| locks::quote_statements(step)));
+/// The body of a procedure that runs `creation`, which creates publications, and `rest` in one
+/// transaction. If that would publish tables without an identity, it is rolled back, and the tables
+/// get theirs first. So no other session sees such a table published.
+pub(crate) fn publish_after_identities(
+    publications: &[String],
+    creation: &str,
+    rest: &str,
+) -> String {
     let trial = format!(
         "BEGIN
-FOREACH step IN ARRAY ARRAY[{}] LOOP
 -- The script has shown these warnings already.
 PERFORM set_config('client_min_messages', 'error', true);
-EXECUTE step;
-{AWAIT_NEW_TABLES}
 {}
-IF pending IS NOT NULL THEN
-    RAISE SQLSTATE 'WB001';
+IF round > 1 THEN
+    {}
+END IF;
+FOR listing IN 1..5 LOOP
+table_sum := {TABLE_SUM};
+{}
+EXIT WHEN round = 1;
+IF NOT {IS_CREATING} THEN
+    EXIT WHEN table_sum = {TABLE_SUM};
+END IF;
+IF listing = 5 THEN
+    RAISE lock_not_available;
 END IF;
 END LOOP;
+IF round = 1 OR jsonb_array_length(pending) > {LATE_TABLES_MAX} THEN
+    RAISE SQLSTATE 'WB001';
+END IF;
+-- Tables that appeared since the last round. The commit follows at once.
+PERFORM set_config('lock_timeout', '10ms', true), set_config('walbraid.installs', 'on', true);
+FOR late_change IN SELECT one ->> 2 FROM jsonb_array_elements(pending) one LOOP
+    EXECUTE late_change;
+END LOOP;
+RETURN;
 EXCEPTION WHEN SQLSTATE 'WB001' THEN
     NULL;
 END;",
-        steps.join(", "),
+        locks::execute(creation),
+        locks::execute(rest),
         list_pending(publications)
     );
     format!(
-        "DECLARE step text; pending jsonb;
+        "DECLARE table_sum numeric; pending jsonb; late_change text;
 BEGIN
 FOR round IN 1..{ROUNDS_MAX} LOOP
 {}
-IF pending IS NULL THEN
-    RETURN;
-END IF;
 {}
 END LOOP;
 RAISE EXCEPTION 'published nothing, because new tables without a key keep appearing'

@@ -22,7 +22,7 @@ ELSIF password_hash IS NOT NULL AND role_name <> current_user THEN
     RAISE WARNING 'role "%" exists, and keeps its password', role_name USING
         DETAIL = 'If init has generated another one since, the configuration cannot log in.',
         HINT = 'In that case, put the role''s password in the configuration. If it is lost, and no '
-            'other stream uses the role: ' || set_password;
+            'other stream uses the role, replace it. ' || set_password;
 END IF;
 PERFORM set_config('walbraid.is_own_role', (role_name <> current_user AND NOT (ledger -> 'before')
     @> to_jsonb(hashtextextended(format('ROLE %sDROP ROLE %I', role_name, role_name), 0)))::text, true);

@@ -1,6 +1,5 @@
 DECLARE
     recorded jsonb := ledger -> 'scripts' -> script_name;
-    is_complete boolean := true;
     one record;
     cause text;
 BEGIN
@@ -33,8 +32,10 @@ BEGIN
             EXECUTE one.statements;
         EXCEPTION WHEN dependent_objects_still_exist OR object_in_use OR insufficient_privilege THEN
             GET STACKED DIAGNOSTICS cause = PG_EXCEPTION_DETAIL;
-            RAISE WARNING '%', SQLERRM USING DETAIL = cause, HINT = 'Transfer its objects with '
-                'REASSIGN OWNED, revoke its other privileges, and run this script again.';
+            IF is_last_pass THEN
+                RAISE WARNING '%', SQLERRM USING DETAIL = cause, HINT = 'Transfer its objects with '
+                    'REASSIGN OWNED, revoke its other privileges, and run this script again.';
+            END IF;
             is_complete := false;
         END;
     END LOOP;

@@ -85,14 +85,12 @@ pub(crate) fn give_way(statements: &str, subject: &str) -> String {
     format!("{PIN_SEARCH_PATH}\n{block}")
 }
 
-/// SQL statements as a string constant.
-pub(crate) fn quote_statements(sql: &str) -> String {
-    dollar_quote(&format!("\n{}\n", sql.trim_end()))
-}
-
 /// A PL/pgSQL statement that runs SQL statements.
 pub(crate) fn execute(sql: &str) -> String {
-    format!("EXECUTE {};", quote_statements(sql))
+    format!(
+        "EXECUTE {};",
+        dollar_quote(&format!("\n{}\n", sql.trim_end()))
+    )
 }
 
 /// A DO statement that runs SQL statements with [`give_way`].
