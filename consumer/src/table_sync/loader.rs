@@ -30,6 +30,7 @@ mod horizon;
 mod job;
 mod load;
 mod merge;
+mod own_columns;
 mod parked;
 mod plan;
 mod repair;

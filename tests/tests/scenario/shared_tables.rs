@@ -243,6 +243,10 @@ mod long {
         assert_eq!(list_rows(&subscriber, "noted").await, rows);
         let status = pipeline.run(&["status"]).await.stdout;
         assert_has(&status, &["public.noted", "values of column \"note\""]);
+        pipeline.run(&["resync", "noted", "--yes"]).await.expect(0);
+        pipeline.catch_up().await;
+        let rows = "(1,ABC,mine) (2,NEW,none)";
+        assert_eq!(list_rows(&subscriber, "noted").await, rows);
 
         // Without a cast, the table would have to be emptied first.
         let retype = "ALTER TABLE noted ALTER v TYPE int USING length(v)";

@@ -18,6 +18,7 @@ use super::context::LoaderContext;
 use super::horizon::CopyHorizon;
 use super::job::LoadOutcome;
 use super::merge::{self, CopyMerge};
+use super::own_columns::SavedColumns;
 use super::plan::{LoadPlan, refuse_binary};
 use super::sessions::redact;
 use super::store::SyncRow;
@@ -184,6 +185,7 @@ pub(super) async fn complete(
             }
             refuse_acting_keys(session, &load.plan).await?;
         }
+        let mut saved = None;
         if let Some(horizon) = &mut horizon {
             let merge = CopyMerge::plan(session, context, row, load, *horizon).await?;
             (condition, *horizon) = merge.make_room(session, context, row, load).await?;
@@ -192,10 +194,16 @@ pub(super) async fn complete(
                 merge::mark_untracked(session, context, row, load).await?;
             }
             if replaces {
+                if row.reason == Reason::Resync {
+                    saved = SavedColumns::save(session, &load.plan).await?;
+                }
                 delete_rows(session, &load.plan).await?;
             }
         }
         write_staged(session, context, row, load, condition.as_deref()).await?;
+        if let Some(saved) = saved {
+            saved.restore(session).await?;
+        }
     }
     commit(session, COMPLETED, &[&row.id, &row.request]).await?;
     Ok(LoadOutcome::Completed(horizon))

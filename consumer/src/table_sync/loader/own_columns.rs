@@ -1,0 +1,67 @@
+//! Keeps the values of the columns that only the subscriber has while a resync replaces the rows.
+//!
+//! They wait in a temporary table, and return to the rows that have the same key.
+
+use walbraid_reader::error::Failure;
+use walbraid_subscriber::database::catalog::Session;
+
+use super::plan::LoadPlan;
+use super::sessions::redact;
+
+/// For table `$1`: a key among the published columns `$2`, and the other columns that an UPDATE can
+/// set. Both are quoted. There is no row without a key, or if the role may not save the values.
+const KEY_AND_COLUMNS: &str = "
+WITH a AS (SELECT *, attname = ANY ($2::name[]) AS is_published FROM pg_attribute
+           WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped)
+SELECT ARRAY(SELECT quote_ident(attname) FROM a WHERE attnum = ANY (key)),
+    ARRAY(SELECT quote_ident(attname) FROM a
+          WHERE NOT is_published AND attgenerated = '' AND attidentity <> 'a')
+FROM pg_index, LATERAL (SELECT indkey[0:indnkeyatts - 1]) k (key)
+WHERE indrelid = to_regclass($1) AND indisunique AND indisvalid AND indpred IS NULL
+    AND key <@ ARRAY(SELECT attnum FROM a WHERE is_published AND attnotnull)
+    AND has_database_privilege(current_database(), 'TEMPORARY')
+ORDER BY indisprimary DESC, indexrelid LIMIT 1";
+
+/// Values that were saved in the open transaction.
+pub(super) struct SavedColumns {
+    update: String,
+}
+
+impl SavedColumns {
+    /// Saves the values, if the table has such columns and its rows can be recognized.
+    pub(super) async fn save(session: &Session, plan: &LoadPlan) -> Result<Option<Self>, Failure> {
+        let parameters = [&plan.name as _, &plan.column_names as _];
+        let Some(row) = session.query(KEY_AND_COLUMNS, &parameters).await?.pop() else {
+            return Ok(None);
+        };
+        let (key, columns): (Vec<&str>, Vec<&str>) = (row.try_get(0)?, row.try_get(1)?);
+        if columns.is_empty() {
+            return Ok(None);
+        }
+        let join = |names: &[&str], alias: &str| {
+            Vec::from_iter(names.iter().map(|name| format!("{alias}.{name}"))).join(", ")
+        };
+        // As text, the keys need no operator from outside pg_catalog.
+        let (table, key) = (&plan.own_rows, format!("ROW({})::text", join(&key, "t")));
+        let slots = Vec::from_iter((0..columns.len()).map(|place| format!("c{place}")));
+        let slots = Vec::from_iter(slots.iter().map(String::as_str));
+        let save = format!(
+            "CREATE TEMPORARY TABLE saved (key, {}) ON COMMIT DROP AS SELECT {key}, {} FROM {table} t",
+            slots.join(", "),
+            join(&columns, "t")
+        );
+        session.batch_execute(&save).await.map_err(redact)?;
+        // Neither table has statistics for its rows.
+        let update = format!(
+            "SET LOCAL enable_nestloop = off;
+             UPDATE {table} t SET ({}) = ROW({}) FROM pg_temp.saved s WHERE s.key = {key}",
+            columns.join(", "),
+            join(&slots, "s")
+        );
+        Ok(Some(Self { update }))
+    }
+
+    pub(super) async fn restore(self, session: &Session) -> Result<(), Failure> {
+        session.batch_execute(&self.update).await.map_err(redact)
+    }
+}
