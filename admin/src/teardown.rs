@@ -15,6 +15,7 @@ mod export;
 mod ownership;
 pub mod report;
 mod shared;
+mod triggers;
 mod unapplied;
 
 use walbraid_consumer::table_sync;
@@ -158,6 +159,7 @@ async fn remove_from(
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!(event = "stream_unknown", "{hint}");
     }
+    triggers::drop_unused(&subscriber).await?;
     let schema_name = "schema \"walbraid\" on the subscriber";
     if schema::remove(&subscriber).await? {
         report.removed.push(schema_name.to_owned());

@@ -1,6 +1,5 @@
 //! The conflict checks of `check`, and the conflict steps of `setup`.
 
-use walbraid_reader::config::Rules;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
@@ -40,21 +39,4 @@ pub(crate) async fn refuse_before_setup(config: &Config, subscriber: &Session) -
         return Ok(());
     }
     Ok(conflicts::require_commit_times(subscriber, "subscriber").await?)
-}
-
-/// Starts to track deletes if that is configured. Returns whether it created any triggers.
-pub(crate) async fn track_deletes(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
-    let options = &config.consumer_options;
-    if !options.conflicts.any(Rules::tracks_deletes) {
-        return Ok(false);
-    }
-    // The subscriber's list of published tables is only as new as its stream.
-    let publisher = session::publisher(config, "walbraid setup").await?;
-    let tracked = async {
-        let published =
-            Published::read(&publisher, &config.producer.publisher.publications).await?;
-        let tables = Vec::from_iter(published.iter().map(Published::table));
-        conflicts::track_deletes_of(subscriber, &config.stream, options, &tables).await
-    };
-    Ok(tracked.await? > 0)
 }
