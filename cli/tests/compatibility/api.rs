@@ -1,4 +1,4 @@
-//! The public Rust API of release dd11ea2, and in `dfd883b` and `b9a24964` that of the later
+//! The public Rust API of release dd11ea2, and in the modules named after them that of the later
 //! releases. The compiler checks this module.
 //!
 //! The patterns are exhaustive wherever a caller's could be, so a new field or variant fails here
@@ -40,5 +40,6 @@ mod consumer;
 mod decode;
 mod dfd883b;
 mod producer;
+mod r543fb8a1;
 mod schemas;
 mod wire;

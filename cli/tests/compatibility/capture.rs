@@ -1,9 +1,9 @@
-//! The current build works with the DDL capture that release b9a24964 installed on a publisher.
+//! The current build works with the DDL captures that the releases installed on a publisher.
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
 
-use crate::B9A24964;
+use crate::{B9A24964, R543FB8A1, Release};
 
 /// Turns on the replication of schema changes and sequences.
 pub(crate) fn replicate_ddl_and_sequences(config: &mut Config) -> &mut Config {
@@ -13,8 +13,7 @@ pub(crate) fn replicate_ddl_and_sequences(config: &mut Config) -> &mut Config {
         .text("sequences", "mode", "replicate")
 }
 
-#[tokio::test]
-async fn schema_changes_are_replicated_through_a_released_capture_and_after_setup() {
+async fn replicate_before_and_after_setup(release: Release) {
     let bed = Bed::new().await;
     bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
     let publisher = bed.publisher().await;
@@ -23,7 +22,7 @@ async fn schema_changes_are_replicated_through_a_released_capture_and_after_setu
     // Without `ddl.mode`, the current build installs no capture of its own.
     let mut config = bed.config();
     bed.set_up(config.text("snapshot", "mode", "initial")).await;
-    publisher.run(&B9A24964.read("capture.sql")).await;
+    publisher.run(&release.read("capture.sql")).await;
     let mut pipeline = bed.not_set_up(replicate_ddl_and_sequences(&mut config));
 
     for name in ["before_setup", "after_setup"] {
@@ -42,4 +41,14 @@ async fn schema_changes_are_replicated_through_a_released_capture_and_after_setu
         publisher.until_free(&bed.name).await;
         pipeline.run(&["setup"]).await.expect(0);
     }
+}
+
+#[tokio::test]
+async fn schema_changes_are_replicated_through_the_capture_of_b9a24964_and_after_setup() {
+    replicate_before_and_after_setup(B9A24964).await;
+}
+
+#[tokio::test]
+async fn schema_changes_are_replicated_through_the_capture_of_543fb8a1_and_after_setup() {
+    replicate_before_and_after_setup(R543FB8A1).await;
 }

@@ -1,4 +1,4 @@
-//! The JSON fields, metrics and routes that b9a24964 has for replicated DDL, sequences, the export,
+//! The JSON fields, metrics and routes since b9a24964 for replicated DDL, sequences, the export,
 //! `schema diff` and `status --listen`.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use walbraid_tests::process::Process;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 
-use crate::B9A24964;
+use crate::SINCE_B9A24964;
 use crate::capture::replicate_ddl_and_sequences;
 use crate::offered::{add_fields, assert_offered, assert_routes, get, json, metrics, missing};
 
@@ -72,7 +72,9 @@ async fn released_json_fields_metrics_and_routes_of_ddl_and_the_export_are_serve
     let listen = ["status", "--listen", "127.0.0.2:0", "--watch", "1"];
     let server = Process::start(&pipeline.config, &listen);
     server.wait_for_log("127.0.0.2:").await;
-    assert_routes(B9A24964, "status-routes.txt", &server).await;
+    for release in SINCE_B9A24964 {
+        assert_routes(release, "status-routes.txt", &server).await;
+    }
     let deadline = Instant::now() + PATIENCE / 2;
     until("the reports are complete", PATIENCE, async || {
         add_fields("status", &json(&pipeline, &["status"]).await, &mut fields);
@@ -80,13 +82,17 @@ async fn released_json_fields_metrics_and_routes_of_ddl_and_the_export_are_serve
         add_fields("status-page", &page, &mut fields);
         served.extend(metrics(pipeline.producer()).await);
         served.extend(metrics(pipeline.consumer()).await);
-        let is_complete = missing(B9A24964, FIELDS, &fields).is_empty()
-            && missing(B9A24964, METRICS, &served).is_empty();
+        let is_complete = SINCE_B9A24964.into_iter().all(|release| {
+            missing(release, FIELDS, &fields).is_empty()
+                && missing(release, METRICS, &served).is_empty()
+        });
         (is_complete || Instant::now() > deadline).then_some(())
     })
     .await;
-    assert_offered(B9A24964, FIELDS, &fields);
-    assert_offered(B9A24964, METRICS, &served);
+    for release in SINCE_B9A24964 {
+        assert_offered(release, FIELDS, &fields);
+        assert_offered(release, METRICS, &served);
+    }
     drop(holder);
     server.terminate().await;
     pipeline.terminate().await;

@@ -1,4 +1,4 @@
-//! Everything that releases dd11ea2, dfd883b and b9a24964 offered or stored still works.
+//! Everything that releases dd11ea2, dfd883b, b9a24964 and 543fb8a1 offered or stored still works.
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,22 +7,28 @@ mod capture;
 mod ddl_and_export;
 mod features;
 mod interface;
+mod migration;
 mod offered;
 mod restore;
+mod restore_export;
 mod schema_steps;
 mod stored;
 mod stored_export;
+mod stored_states;
 
-/// A release, by the name of its folder.
+/// A release, by the name of its folder, or one of its fixtures, by the path of a subfolder.
 #[derive(Clone, Copy)]
 struct Release(&'static str);
 
 const DD11EA2: Release = Release("dd11ea2");
 const DFD883B: Release = Release("dfd883b");
 const B9A24964: Release = Release("b9a24964");
-const RELEASES: [Release; 3] = [DD11EA2, DFD883B, B9A24964];
+const R543FB8A1: Release = Release("543fb8a1");
+const RELEASES: [Release; 4] = [DD11EA2, DFD883B, B9A24964, R543FB8A1];
 /// The releases that also have lists of defaults, routes and the later features.
-const SINCE_DFD883B: [Release; 2] = [DFD883B, B9A24964];
+const SINCE_DFD883B: [Release; 3] = [DFD883B, B9A24964, R543FB8A1];
+/// The releases that have replicated DDL and the export.
+const SINCE_B9A24964: [Release; 2] = [B9A24964, R543FB8A1];
 
 impl Release {
     /// Reads a file that was captured from the release.

@@ -1,6 +1,7 @@
 //! Collects what the current build offers, in the form of the pinned lists, and compares the two.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde_json::Value;
 use walbraid_tests::bed::Pipeline;
@@ -16,7 +17,14 @@ pub(crate) fn missing(release: Release, list: &str, offered: &BTreeSet<String>) 
     lines.map(str::to_owned).collect()
 }
 
+/// With `WALBRAID_OFFERED_DIR`, also writes what is offered there, to pin the next release.
 pub(crate) fn assert_offered(release: Release, list: &str, offered: &BTreeSet<String>) {
+    if let Some(folder) = std::env::var_os("WALBRAID_OFFERED_DIR") {
+        let folder = Path::new(&folder).join(release.0);
+        let text = String::from_iter(offered.iter().flat_map(|line| [line, "\n"]));
+        std::fs::create_dir_all(&folder).unwrap();
+        std::fs::write(folder.join(list), text).unwrap();
+    }
     let missing = missing(release, list, offered);
     assert!(
         missing.is_empty(),
@@ -41,6 +49,13 @@ pub(crate) fn add_fields(path: &str, value: &Value, fields: &mut BTreeSet<String
         }
         _ => {}
     }
+}
+
+/// Fails unless a command's report has the fields of the fixture's list.
+pub(crate) fn assert_fields(fixture: Release, command: &str, report: &Value) {
+    let mut fields = BTreeSet::new();
+    add_fields(command, report, &mut fields);
+    assert_offered(fixture, &format!("{command}-json-fields.txt"), &fields);
 }
 
 pub(crate) async fn json(pipeline: &Pipeline, arguments: &[&str]) -> Value {

@@ -6,11 +6,15 @@ use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use walbraid_tests::bed::Bed;
+use walbraid_tests::config::Config;
 use walbraid_tests::session::Session;
 use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::Release;
+
+/// The releases' `export.topic_prefix`. The bed's name replaces it.
+pub(crate) const PREFIX: &str = "released_export";
 
 /// Undoes what a dump and the passing of time do to the fixture, but an upgrade does not: the
 /// tables have new OIDs, and the tombstones and conflict records would have expired.
@@ -109,6 +113,17 @@ pub(crate) async fn restore_records(topic: &Topic, partitions: i32, records: &[V
     }
 }
 
+/// The producer had deleted the chunks of finished copies. Fillers take their offsets.
+pub(crate) async fn restore_chunks(release: Release, bed: &Bed) {
+    let chunks = json_lines(release, "snapshot.jsonl");
+    let first = chunks[0]["offset"].as_i64().unwrap();
+    let fillers = (0..first).map(|_| chunks[0].clone());
+    let records = Vec::from_iter(fillers.chain(chunks.iter().cloned()));
+    let topic = side_topic(&bed.topic, ".snapshot");
+    restore_records(&topic, 1, &records).await;
+    topic.delete_before(first).await;
+}
+
 /// Restores the dump of the subscriber for the bed's topic.
 pub(crate) async fn restore_subscriber(release: Release, bed: &Bed) -> Session {
     let restoring = bed.subscriber().await;
@@ -138,4 +153,32 @@ pub(crate) async fn restore_offsets(release: Release, topic: &Topic, group: &str
         consumer.commit(&list, CommitMode::Sync).ok()
     })
     .await;
+}
+
+/// Restores the topic, the control topic and the subscriber of a stream named `released`.
+pub(crate) async fn restore_stream(release: Release, bed: &Bed, partitions: i32) {
+    let names = [(PREFIX, &*bed.name), ("walbraid.released", &bed.topic.name)];
+    let records = json_lines(release, "records.jsonl");
+    let control = renamed_lines(release, "control.jsonl", &names);
+    let control_topic = side_topic(&bed.topic, ".control");
+    tokio::join!(
+        restore_records(&bed.topic, partitions, &records),
+        restore_records(&control_topic, 1, &control),
+        restore_subscriber(release, bed),
+    );
+}
+
+/// The configuration for [`restore_stream`], which has no publisher.
+pub(crate) fn configure_restored(bed: &Bed) -> Config {
+    let mut config = Config::new("released");
+    config
+        .text("publisher", "slot", "released")
+        .text("kafka", "bootstrap.servers", &bed.topic.kafka)
+        .text("kafka", "topic", &bed.topic.name)
+        .text("kafka", "group.id", &bed.topic.name)
+        .text("registry", "url", &bed.stack.addresses.registry_url)
+        .text("subscriber", "url", &bed.subscriber_url)
+        .text("snapshot", "mode", "initial")
+        .set("snapshot", "partitions", 1);
+    config
 }
