@@ -293,7 +293,8 @@ const UNIDENTIFIED: TableWarning = TableWarning {
     message: "published tables have no replica identity",
     detail: "The publisher refuses UPDATE and DELETE on them while they are published.",
     hint: "Add a primary key. If that is not possible, set REPLICA IDENTITY FULL, which writes \
-           more WAL.",
+           more WAL. On PostgreSQL 18, a table with a generated column needs REPLICA IDENTITY \
+           USING INDEX instead, or that column must be published.",
     needs_full_identity: true,
 };
 

@@ -4,6 +4,7 @@ use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
 use walbraid_tests::config::Config;
 use walbraid_tests::log::event;
+use walbraid_tests::process::run;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
 
@@ -118,6 +119,10 @@ async fn setup_and_the_capture_keep_tables_with_generated_columns_writable() {
     bed.subscriber().await.run(same_identity).await;
     let mut pipeline = bed.pipeline_with(&with_full_identity(&bed)).await;
     assert_same(&bed, &pipeline).await;
+    // The publication's new option has the tables copied again.
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     for (migration, expected, publishes_generated) in [
         (
             "CREATE TABLE t (a int NOT NULL UNIQUE); INSERT INTO t VALUES (1)",
@@ -325,6 +330,39 @@ mod long {
         let stack = Stack::own(14, 14).await;
         check_publisher_script(&Bed::on(stack.between(&stack, &stack)).await).await;
         check_capture(&Bed::on(stack).await).await;
+    }
+
+    #[tokio::test]
+    async fn a_reversal_gives_way_to_a_transaction_on_the_subscriber() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE a (id int); CREATE TABLE z (id int)")
+            .await;
+        let mut config = bed.config();
+        config.text("publisher", "keyless_tables", "full");
+        let mut pipeline = bed.pipeline_with(&config).await;
+        pipeline.producer().expect_in_log("");
+        pipeline.consumer().expect_in_log("");
+        pipeline.catch_up().await;
+        let reader = bed.subscriber().await;
+        reader.run("BEGIN; TABLE z").await;
+        let work = async {
+            await_pause(&bed.subscriber().await).await;
+            reader.run("TABLE a; COMMIT").await;
+        };
+        let cutover = [
+            "cutover",
+            "--quiet-period=0",
+            "--accept=schema",
+            "--reverse",
+        ];
+        let (outcome, ()) = tokio::join!(pipeline.run(&cutover), work);
+        outcome.expect(0);
+        assert_eq!(reader.value(FULL_TABLES).await, "a z");
+        reader.run("DELETE FROM a; DELETE FROM z").await;
+        pipeline.consumer().stops(31).await;
+        pipeline.producer.take().unwrap().terminate().await;
+        let file = pipeline.config.with_extension("reverse.toml");
+        run(&file, &["teardown", "--yes"]).await.expect(0);
     }
 
     #[tokio::test]

@@ -134,7 +134,8 @@ BEGIN
         EXECUTE format('ALTER PUBLICATION %I SET (publish_generated_columns = stored)', omitter);
         PERFORM set_config('walbraid.sets_identities', '', true);
         RAISE WARNING 'publication "%" now publishes stored generated columns', omitter
-            USING DETAIL = 'A replica identity includes one, so UPDATE and DELETE need that.';
+            USING DETAIL = 'A replica identity includes one, so UPDATE and DELETE need that. '
+                'Subscribers copy its tables again.';
     END LOOP;
     PERFORM set_config('walbraid.installs', coalesce(installs, ''), true);
 END
