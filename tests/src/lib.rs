@@ -5,7 +5,8 @@
 //! failures (`trouble`), conditions with deadlines (`wait`), a TCP proxy for network faults
 //! (`proxy`), an HTTP front that refuses (`front`), a broker that lets nobody in (`login`),
 //! connections that use up a server (`walsender`), a full disk (`disk`), the comparison of both
-//! sides (`oracle`), a reader that watches an invariant (`watch`) and a load (`bank`).
+//! sides (`oracle`), a reader that watches an invariant (`watch`), a load (`bank`) and an
+//! application that must not be disturbed (`application`).
 //!
 //! It does not own what is tested: it speaks to walbraid only as a user does, through the binary,
 //! its configuration file, its exit codes and its logs. Failures of the harness are panics, because
@@ -13,6 +14,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+pub mod application;
 pub mod bank;
 pub mod bed;
 mod bytes;
@@ -33,6 +35,7 @@ pub mod registry;
 pub mod secured;
 pub mod service;
 pub mod session;
+pub mod soak;
 pub mod stack;
 pub mod topic;
 pub mod trouble;

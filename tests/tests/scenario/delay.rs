@@ -83,6 +83,7 @@ async fn the_guide_recovers_a_dropped_table_from_a_delayed_subscriber() {
     );
     let lsn = found.split('"').nth(1).unwrap();
     follow(&read_commands("### Bring the rows back").replace("0/5A3C1ED8", lsn)).await;
+    follow(read_commands("#### Restore a dropped table")).await;
     assert_eq!(publisher.value("SELECT count(*) FROM orders").await, "50");
     assert!(
         subscriber

@@ -1,5 +1,8 @@
 //! The commands of the three tutorials, on plain servers and on imitations of managed ones.
+//!
+//! Applications run beside each tutorial and its clean-up, and must not notice them.
 
+mod bystanders;
 mod reader;
 mod remedies;
 mod reversal;
@@ -7,6 +10,7 @@ mod reversal;
 use serde_json::Value;
 use walbraid_tests::managed::Provider;
 
+use self::bystanders::Bystanders;
 use self::reader::TutorialReader;
 use crate::ddl_commands::assert_has;
 use crate::export::reader::FoldingReader;
@@ -78,6 +82,11 @@ async fn migrate(provider: Option<Provider>, options: &str) {
         reader.bed.subscriber_url.clone(),
     );
     reader.adapt("--owner app", &format!("--owner app {options}"));
+    let mut bystanders = Bystanders::start(&reader).await;
+    // The other migrations move the whole database, as Cloud SQL cannot publish a part by schema.
+    if provider == Some(Provider::Supabase) {
+        bystanders.prepare_servers_with_neighbors(&mut reader).await;
+    }
     reader.follow_until("walbraid wait").await;
     expect_warnings(&mut reader, provider);
     assert_no_warning(&reader, "", provider).await;
@@ -87,6 +96,7 @@ async fn migrate(provider: Option<Provider>, options: &str) {
     reader.follow_until("cutover --check").await;
     let publishes = "SELECT EXISTS (SELECT FROM pg_publication)";
     assert!(!reader.bed.subscriber().await.holds(publishes).await);
+    bystanders.pause().await;
     let switched = reader.follow_until("cutover --verify --reverse").await;
     assert_has(
         &switched.stdout,
@@ -94,15 +104,19 @@ async fn migrate(provider: Option<Provider>, options: &str) {
     );
     await_exit(&mut reader).await;
 
+    bystanders.resume(&new).await;
     let application = reader.open_application(&new).await;
     application.run(WORK).await;
     application.run(&upgrade(2)).await;
     reader.follow_until("wait").await;
     expect_warnings(&mut reader, provider);
     assert_no_warning(&reader, "--config walbraid.reverse.toml", provider).await;
+    bystanders.pause().await;
     reader.follow_until("cutover --verify").await;
     reader.assert_equal().await;
+    bystanders.resume(&old).await;
     reader.finish().await;
+    bystanders.finish().await;
     if provider.is_none() {
         // Only the server on which walbraid has set an identity knows the former one.
         let dump = async |url| {
@@ -126,6 +140,8 @@ async fn migrate(provider: Option<Provider>, options: &str) {
 
 async fn replicate(provider: Option<Provider>) {
     let mut reader = TutorialReader::open("replica.md", provider).await;
+    let mut bystanders = Bystanders::start(&reader).await;
+    bystanders.prepare_servers_with_neighbors(&mut reader).await;
     reader.follow_until("walbraid wait").await;
     expect_warnings(&mut reader, provider);
     let application = reader.open_application(&reader.bed.publisher_url).await;
@@ -134,14 +150,20 @@ async fn replicate(provider: Option<Provider>) {
     reader.type_command("walbraid wait").await.expect(0);
     assert_no_warning(&reader, "", provider).await;
     reader.follow_until("status --strict").await;
+    bystanders.pause().await;
+    reader.type_command("walbraid wait").await.expect(0);
     reader.assert_equal().await;
+    bystanders.resume(&reader.bed.publisher_url).await;
     let doctor = reader.type_command("walbraid doctor").await.stdout;
     assert!(!doctor.contains("pg_read_all_stats"), "{doctor}");
     reader.finish().await;
+    bystanders.finish().await;
 }
 
 async fn export(provider: Option<Provider>) {
     let mut reader = TutorialReader::open("events.md", provider).await;
+    let mut bystanders = Bystanders::start(&reader).await;
+    bystanders.add_neighbor(&reader.bed.publisher_url).await;
     reader.follow_until("walbraid wait").await;
     let text = std::fs::read_to_string(reader.locate("walbraid.toml")).unwrap();
     assert!(!text.contains("subscriber") && !reader.locate("walbraid.subscriber.sql").exists());
@@ -163,6 +185,7 @@ async fn export(provider: Option<Provider>) {
         assert_eq!(events.find_difference(&publisher, table).await, None);
     }
     reader.finish().await;
+    bystanders.finish().await;
 }
 
 #[tokio::test]
