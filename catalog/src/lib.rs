@@ -12,6 +12,7 @@ mod deferred;
 mod difference;
 mod name;
 mod object;
+mod owners;
 mod plan;
 mod query;
 mod scope;
@@ -30,6 +31,8 @@ pub use creation::{CreationBatch, TableCreation};
 pub use deferred::{DeferredStatement, IndexBuild};
 pub use difference::{DifferenceKind, SchemaDifference, compare};
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
+#[doc(hidden)]
+pub use owners::{OwnerRules, OwnerSubstitutions, UnassignableRole};
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};
 pub use query::{ALL_OBJECTS, listed_objects, listed_parts, objects_without_queries, pair_values};
 pub use scope::{ReplicatedTable, SchemaScope};

@@ -46,7 +46,8 @@ pub(super) async fn obstacles(
                     step.sql
                 )
             }
-            _ => "Run `walbraid schema apply`.".to_owned(),
+            _ => (comparison.find_owner_remedy(object))
+                .unwrap_or_else(|| "Run `walbraid schema apply`.".to_owned()),
         };
         CutoverObstacle::new(
             ObstacleKind::Schema,

@@ -85,6 +85,8 @@ impl<'a> SchemaRestorer<'a> {
         operator: &'static dyn Operator,
     ) -> Result<Self, Stop> {
         let mut servers = SchemaComparer::open(config, APPLICATION).await?;
+        // The limits decide by the real owner whether an object's code is trusted.
+        servers.owner_policy = crate::servers::schema::OwnerPolicy::Exact;
         let mut comparison = servers.compare(config).await?;
         let limits = ReplicationLimits::read(config, &servers).await?;
         let withheld = limits.restrict(&mut comparison);

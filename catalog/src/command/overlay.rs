@@ -200,13 +200,14 @@ impl<'a> SchemaOverlay<'a> {
             return;
         }
         let alter = format!("ALTER SEQUENCE {}", new.id.name);
-        let mut sql = format!("{alter} OWNED BY {column}");
-        // Both must have the same owner, and the table has its own by then.
+        let sql = format!("{alter} OWNED BY {column}");
+        let mut step = CommandStep::new(&new.id, sql.clone(), StepFailure::Report);
+        // Both must have the same owner. The table has its own by then, if that can be assigned.
         if let Some(owner) = new.fact("owner").filter(|_| self.planner.trusts(subject)) {
-            sql = format!("{alter} OWNER TO {owner}; {sql}");
+            let with_owner = format!("{alter} OWNER TO {owner}; {sql}");
+            step.statements.insert(0, with_owner);
         }
-        self.last
-            .push(CommandStep::new(&new.id, sql, StepFailure::Report));
+        self.last.push(step);
     }
 
     /// A trusted owner is carried if it can be. Row-level security follows with the access rules.

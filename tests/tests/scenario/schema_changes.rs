@@ -4,6 +4,7 @@ mod census;
 mod long;
 mod moved_values;
 mod mutations;
+mod owners;
 pub(crate) mod random;
 mod scope;
 

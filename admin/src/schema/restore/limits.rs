@@ -87,7 +87,7 @@ impl ReplicationLimits {
 
     /// Removes from the source what replication would not have given the target.
     pub(super) fn restrict(&self, comparison: &mut SchemaComparison) -> WithheldObjects {
-        let SchemaComparison { source, target } = comparison;
+        let SchemaComparison { source, target, .. } = comparison;
         let untrusted = self.find_untrusted(source, target);
         let mut withheld = WithheldObjects::default();
         for new in untrusted.iter().filter_map(|id| source.get(id)) {

@@ -39,7 +39,7 @@ struct ObjectDrift {
 
 impl DriftRules<'_> {
     /// One report for each object that has drifted, those with access rules first; and one note for
-    /// each that is only tuned differently.
+    /// each that is only tuned differently, or restricted for lack of its owner.
     pub(super) fn find_drift(
         &self,
         comparison: &SchemaComparison,
@@ -61,7 +61,9 @@ impl DriftRules<'_> {
             let Some(drift) = drift.filter(|one| !self.is_excused(id, one)) else {
                 continue;
             };
-            if drift.is_tuning {
+            // It gives less access on purpose, until it has its owner.
+            let is_restricted = comparison.owners.restricted.contains(id) && !drift.is_access_rule;
+            if drift.is_tuning || is_restricted {
                 notes.push(DdlReport::of_note(&id.to_string(), &drift.reason));
             } else {
                 let report = DdlReport::of_drift(&id.to_string(), &drift.reason);
@@ -75,7 +77,7 @@ impl DriftRules<'_> {
     /// The unpublished objects that a missing or different object needs. They are compared only for
     /// its sake, so the judgment of that object covers their absence.
     fn list_prerequisites<'c>(&self, comparison: &'c SchemaComparison) -> HashSet<&'c ObjectId> {
-        let SchemaComparison { source, target } = comparison;
+        let SchemaComparison { source, target, .. } = comparison;
         let differs =
             |one: &&CatalogObject| (target.get(&one.id)).is_none_or(|old| old.facts != one.facts);
         let is_unpublished = |one: &&CatalogObject| {

@@ -70,6 +70,11 @@ impl SchemaComparer {
         for table in comparison.source.list_reordered_tables(&comparison.target) {
             found.insert(format!("the different column order of {table}"), false);
         }
+        found.extend(
+            comparison
+                .describe_accepted_owners()
+                .map(|one| (one, false)),
+        );
         let describe = |(name, is_missing)| UncomparedObject { name, is_missing };
         Ok(found.into_iter().map(describe).collect())
     }

@@ -1,9 +1,10 @@
 //! `setup --create-schema=all`: creates every missing object in scope, with its owner and grants.
 //!
 //! The statements are those of `walbraid schema apply`. pg_dump supplies only the kinds of objects
-//! that the planner cannot create. Of the existing objects, only schemas are altered.
+//! that the planner cannot create. Of the existing objects, only schemas are altered. The
+//! subscriber's role keeps an object whose owner it cannot assign.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_catalog::{
     CatalogObject, CatalogSchema, DeferredStatement, MigrationStep, ObjectId, ObjectKind,
@@ -16,7 +17,10 @@ use walbraid_schemas::inventory::TableName;
 
 use super::archive::ObjectAddress;
 use crate::config::Config;
-use crate::servers::schema::{CopyPolicy, SchemaComparer, SchemaComparison, StepExecutor};
+use crate::servers::copy_targets::list;
+use crate::servers::schema::{
+    CopyPolicy, OwnerPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
+};
 
 /// Plans after which the remaining differences are left to `schema apply`.
 const ROUNDS_MAX: usize = 4;
@@ -41,9 +45,10 @@ pub(super) struct WholeSchemaOutcome {
 impl WholeSchemaPlan {
     /// Fails if the subscriber lacks a role that the objects need.
     pub(super) async fn read(config: &Config, servers: &mut SchemaComparer) -> Result<Self, Stop> {
+        servers.owner_policy = OwnerPolicy::Substitute;
         let comparison = servers.compare(config).await?;
         let mut roles = comparison.plan(true).roles;
-        let SchemaComparison { source, target } = comparison;
+        let SchemaComparison { source, target, .. } = comparison;
         let mut dumped = Vec::new();
         for object in source
             .objects
@@ -75,7 +80,7 @@ impl WholeSchemaPlan {
         let (mut previous, mut deferred) = (Vec::new(), BTreeSet::new());
         for _ in 0..ROUNDS_MAX {
             // No extra object is dropped, and none counts as the old name of a new one.
-            let SchemaComparison { source, target } = &mut comparison;
+            let SchemaComparison { source, target, .. } = &mut comparison;
             target.objects.retain(|id, object| {
                 source.get(id).is_some() || !object.note("inherited").is_empty()
             });
@@ -106,11 +111,13 @@ impl WholeSchemaPlan {
                 },
                 may_empty: false,
             };
-            executor.run(&steps).await?;
+            self.run_steps(&executor, &steps, &comparison.target)
+                .await?;
             previous = steps;
             comparison = servers.compare(config).await?;
         }
         let comparison = servers.compare_once(config).await?;
+        warn_of_owners(&comparison);
         let created = comparison
             .target
             .objects
@@ -125,6 +132,28 @@ impl WholeSchemaPlan {
             objects: created.filter(|one| one.parent.is_none()).count(),
             differing: differing.filter(|id| !deferred.contains(id)).collect(),
         })
+    }
+
+    /// Schemas and extensions commit first, so that an administrator can create an extension that
+    /// the role may not. An existing schema that the role may not change stays as it is.
+    async fn run_steps(
+        &self,
+        executor: &StepExecutor<'_>,
+        steps: &[MigrationStep],
+        target: &CatalogSchema,
+    ) -> Result<(), Stop> {
+        let mut steps = steps.to_vec();
+        let mut take = |kind| Vec::from_iter(steps.extract_if(.., |one| one.object.kind == kind));
+        let (schemas, extensions) = (take(ObjectKind::Schema), take(ObjectKind::Extension));
+        let exists = |step: &MigrationStep| self.before.get(&step.object).is_some();
+        let (existing, new): (Vec<_>, Vec<_>) = schemas.into_iter().partition(exists);
+        let mut refused = RefusedObjects::default();
+        (executor.run_permitted(&existing, target, &mut refused)).await?;
+        executor.run(&new).await?;
+        for extension in extensions.chunk_by(|first, second| first.object == second.object) {
+            executor.run(extension).await?;
+        }
+        executor.run(&steps).await.map(drop)
     }
 
     /// A new column of an existing table is left to `schema apply`, which fills its rows.
@@ -189,5 +218,31 @@ impl WholeSchemaPlan {
             table_sync::defer(subscriber, stream, table.as_ref(), &statement).await?;
         }
         Ok(subscriber.batch_execute("COMMIT").await?)
+    }
+}
+
+fn warn_of_owners(comparison: &SchemaComparison) {
+    for (owner, objects) in &comparison.owners.accepted {
+        tracing::warn!(
+            event = "owner_not_set",
+            hint = "Replication and `walbraid cutover` do not need this owner.",
+            "cannot assign role {owner}, the publisher's owner of: {}",
+            list(objects)
+        );
+    }
+    let mut remedies: BTreeMap<String, Vec<&ObjectId>> = BTreeMap::new();
+    for id in comparison.owners.unresolved.keys() {
+        if let Some(remedy) = comparison.find_owner_remedy(id) {
+            remedies.entry(remedy).or_default().push(id);
+        }
+    }
+    for (hint, objects) in remedies {
+        tracing::warn!(
+            event = "owner_not_set",
+            hint,
+            "cannot set the owner, so views get no grants, functions are SECURITY INVOKER and \
+             rules are left out: {}",
+            list(&objects)
+        );
     }
 }

@@ -1,0 +1,96 @@
+//! Reads which owners the subscriber's role can assign, and words what follows for the others.
+
+use std::collections::HashMap;
+
+use walbraid_catalog::{ObjectId, ObjectKind, OwnerRules, UnassignableRole};
+use walbraid_schemas::Stop;
+
+use super::{SchemaComparer, SchemaComparison};
+use crate::servers::copy_targets::list;
+use crate::servers::session::OrStop;
+
+/// From PostgreSQL 16, only a membership with the SET option lets a role give objects away.
+const ROLES: &str = "
+SELECT quote_ident(rolname) AS name, rolname = current_user AS is_own, rolsuper AS is_superuser,
+       rolsuper OR rolcreaterole OR oid < 16384 AS is_administrator,
+       pg_has_role(oid, CASE WHEN current_setting('server_version_num')::int >= 160000
+                             THEN 'SET' ELSE 'MEMBER' END) AS is_assignable
+FROM pg_roles";
+
+const DEFINERS: &str =
+    "SELECT oid::regprocedure::text FROM pg_proc WHERE prosecdef AND oid >= 16384";
+
+/// How a comparison treats the owners that the subscriber's role cannot assign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OwnerPolicy {
+    /// Like any other owner.
+    Exact,
+    /// An object that the subscriber's role owns instead is no difference, if that is harmless.
+    Accept,
+    /// The same, and the plan assigns none of them, so that the subscriber's role can run it.
+    Substitute,
+}
+
+impl SchemaComparer {
+    pub(super) async fn read_owner_rules(&self) -> Result<OwnerRules, Stop> {
+        let mut rules = OwnerRules {
+            writers: self.scope.writers.clone(),
+            runs_statements: self.owner_policy == OwnerPolicy::Substitute,
+            ..OwnerRules::default()
+        };
+        if self.owner_policy == OwnerPolicy::Exact {
+            return Ok(rules);
+        }
+        let present = self.subscriber.query(ROLES, &[]).await;
+        let (mut assignable, mut is_superuser) = (HashMap::new(), false);
+        for row in present.or_stop("subscriber")? {
+            let (name, is_assignable): (String, bool) = (row.get("name"), row.get("is_assignable"));
+            if row.get("is_own") {
+                (rules.own_role, is_superuser) = (name.clone(), row.get("is_superuser"));
+            }
+            if is_assignable || row.get("is_administrator") {
+                rules.schema_keepers.insert(name.clone());
+            }
+            assignable.insert(name, is_assignable);
+        }
+        let wanted = self.publisher.query(ROLES, &[]).await;
+        for row in wanted.or_stop("publisher")? {
+            let name: String = row.get("name");
+            let role = UnassignableRole {
+                is_superuser: row.get("is_superuser"),
+                is_administrator: row.get("is_administrator"),
+                is_missing: !assignable.contains_key(&name),
+            };
+            // A superuser must not own an ordinary role's code. It can create the role instead.
+            if assignable.get(&name) != Some(&true) && (role.is_superuser || !is_superuser) {
+                rules.unassignable.insert(name, role);
+            }
+        }
+        let definers = self.publisher.query(DEFINERS, &[]).await;
+        for row in definers.or_stop("publisher")? {
+            let id = ObjectId::new(ObjectKind::Routine, row.get::<_, String>(0));
+            rules.definers.insert(id);
+        }
+        Ok(rules)
+    }
+}
+
+impl SchemaComparison {
+    /// One phrase for each owner whose objects may have another one on the subscriber.
+    pub(crate) fn describe_accepted_owners(&self) -> impl Iterator<Item = String> {
+        self.owners.accepted.iter().map(|(owner, objects)| {
+            let objects = list(objects);
+            format!("the owner {owner}, which the subscriber's role cannot assign, of {objects}")
+        })
+    }
+
+    /// What to do about an object that needs an owner which cannot be assigned.
+    pub(crate) fn find_owner_remedy(&self, object: &ObjectId) -> Option<String> {
+        self.owners.unresolved.get(object).map(|sql| {
+            format!(
+                "To give it the owner that it needs, have an administrator run `{sql}` on the \
+                 subscriber, and then run `walbraid schema apply`."
+            )
+        })
+    }
+}
