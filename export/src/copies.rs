@@ -13,6 +13,7 @@ use walbraid_kafka::snapshot::{ChunkReader, Control};
 use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{Entry, FailureKind, Id, Manifest, Message, TableCopy};
+use walbraid_schemas::stop_text::is_copy_stopped;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
 use self::rows::DueCopy;
@@ -100,7 +101,12 @@ impl<'a> CopyExporter<'a> {
             let failure = entry.and_then(|entry| entry.failure.as_ref());
             if let Some(failure) = failure.filter(|one| one.kind != FailureKind::NotPublished) {
                 let message = format!("cannot copy table {table}: {}", failure.message);
-                let mut stop = Stop::new(StopKind::MissingRight, message);
+                let kind = if failure.hint.as_deref().is_some_and(is_copy_stopped) {
+                    StopKind::Undecodable
+                } else {
+                    StopKind::MissingRight
+                };
+                let mut stop = Stop::new(kind, message);
                 stop.hint.clone_from(&failure.hint);
                 failed.push((table, stop));
             } else if failure.is_some() {

@@ -19,6 +19,9 @@ pub const KAFKA_LOGIN: &str = "Kafka authentication failed";
 /// Starts the message for a password or token that the registry refuses.
 pub const REGISTRY_LOGIN: &str = "schema registry authentication failed";
 
+/// Ends the hint for a table copy that the producer does not try again.
+pub const COPY_STOPPED: &str = "The copy is stopped until the producer is restarted.";
+
 const BEFORE_OFFSET: &str = "cannot read the record batch at offset ";
 const BEFORE_PARTITION: &str = " of partition ";
 const BEFORE_TOPIC: &str = " of topic ";
@@ -100,6 +103,11 @@ pub fn read_remedy(hint: Option<&str>) -> Remedy {
         Some(hint) if hint.contains("walbraid resync --all") => Remedy::RecreateStream,
         _ => Remedy::Other,
     }
+}
+
+/// Whether the hint, or the stored error of a table copy, says that the copy is not tried again.
+pub fn is_copy_stopped(text: &str) -> bool {
+    text.ends_with(COPY_STOPPED)
 }
 
 /// Whether the message reports a password or token that was refused.

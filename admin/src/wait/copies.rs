@@ -11,9 +11,11 @@ use tokio::time::Instant;
 use walbraid_consumer::table_sync;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Inventory, TableName};
+use walbraid_schemas::stop_text::is_copy_stopped;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::out_of_sync::Mark;
 
+use super::OLD_STOP_MS;
 use crate::config::Config;
 use crate::servers::copy_progress::{CopyProgress, describe};
 use crate::servers::copy_targets::list;
@@ -45,6 +47,7 @@ pub(super) struct CopyWait<'a> {
     inventory: Option<&'a Inventory>,
     /// When the lanes reached the awaited position.
     reached_at: Option<Instant>,
+    started_at: Instant,
     next_read: Instant,
     /// The tables seen unfinished during this wait, each with its failures before the wait.
     awaited: BTreeMap<TableName, u32>,
@@ -145,6 +148,7 @@ impl<'a> CopyWait<'a> {
             config,
             inventory,
             reached_at: None,
+            started_at: Instant::now(),
             next_read: Instant::now(),
             awaited: BTreeMap::new(),
             on_progress,
@@ -194,7 +198,7 @@ impl<'a> CopyWait<'a> {
             .is_empty())
     }
 
-    /// Returns the copies if no work is left. Fails if a copy keeps failing.
+    /// Returns the copies if no work is left. Fails if a copy has stopped or keeps failing.
     async fn read_finished(&mut self, subscriber: &Session) -> Result<Option<CopyProgress>, Stop> {
         let progress = CopyProgress::read(subscriber, &self.config.stream).await?;
         for one in progress.unfinished() {
@@ -202,6 +206,13 @@ impl<'a> CopyWait<'a> {
                 .awaited
                 .entry(one.table.clone())
                 .or_insert(one.failures);
+            // A producer that was just restarted may be about to begin the copy again.
+            if let Some(error) = one.error.as_ref().filter(|error| is_copy_stopped(error))
+                && self.started_at.elapsed() >= Duration::from_millis(OLD_STOP_MS)
+            {
+                let message = format!("the copy of table {} has stopped", one.table);
+                return Err(Stop::new(StopKind::PipelineStopped, message).detail(error.clone()));
+            }
             if let Some(error) = &one.error
                 && one.failures >= FAILURES_MAX.max(before + 1)
             {

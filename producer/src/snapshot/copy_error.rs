@@ -1,34 +1,72 @@
 //! Classifies and words the errors of a copy.
 
 use walbraid_schemas::snapshot::{CopyFailure, FailureKind};
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::stop_text::COPY_STOPPED;
+use walbraid_schemas::{Column, Stop, StopKind, quote};
 use walbraid_wire::{ServerRole, SqlState};
 
 /// Why an attempt to copy a table failed.
 #[derive(Clone, Debug)]
 pub(super) struct CopyError {
     pub failure: CopyFailure,
+    pub class: CopyErrorClass,
+}
+
+/// What follows a failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum CopyErrorClass {
     /// The next attempt will probably succeed, so the subscriber is not told at once.
-    pub is_temporary: bool,
+    Temporary,
+    /// The subscriber is told, and the copy is retried until a person has fixed the cause.
+    Lasting,
+    /// The same, for text that has no UTF-8 form and is not known to be in the table's rows.
+    InvalidText,
+    /// The subscriber is told. Each further attempt would read the table in vain, so there is none.
+    Final,
 }
 
 impl CopyError {
     pub(super) fn lasting(kind: FailureKind, message: impl Into<String>, hint: &str) -> Self {
         Self {
             failure: CopyFailure::new(kind, message, Some(hint.to_owned())),
-            is_temporary: false,
+            class: CopyErrorClass::Lasting,
         }
     }
 
     pub(super) fn temporary(message: &str) -> Self {
         Self {
             failure: CopyFailure::new(FailureKind::Other, message, None),
-            is_temporary: true,
+            class: CopyErrorClass::Temporary,
         }
     }
 
     pub(super) fn altered() -> Self {
         Self::temporary("the table was altered, rewritten or repartitioned after the snapshot")
+    }
+
+    /// The final error for the columns that hold text without a UTF-8 form.
+    pub(super) fn invalid_values(columns: &[&Column]) -> Self {
+        let names = Vec::from_iter(columns.iter().map(|one| quote::identifier(&one.name)));
+        let subject = match names.as_slice() {
+            [] => "a row has".to_owned(),
+            [name] => format!("column {name} has"),
+            all => format!("columns {} have", all.join(", ")),
+        };
+        let method = if columns.iter().any(|column| column.key) {
+            "ALTER TABLE ... TYPE ... USING, because an UPDATE or DELETE would put the old replica \
+             identity into the stream and stop it"
+        } else {
+            "UPDATE"
+        };
+        let hint = format!(
+            "Correct the values on the publisher with {method}; see `walbraid help \
+             copy-and-resync invalid-text`. {COPY_STOPPED}"
+        );
+        let message = format!("{subject} bytes that cannot be converted to UTF-8");
+        Self {
+            class: CopyErrorClass::Final,
+            ..Self::lasting(FailureKind::Other, message, &hint)
+        }
     }
 
     /// Leaves out the detail, which can contain row values.
@@ -39,7 +77,11 @@ impl CopyError {
         };
         Self {
             failure: CopyFailure::new(kind, stop.message, stop.hint),
-            is_temporary,
+            class: if is_temporary {
+                CopyErrorClass::Temporary
+            } else {
+                CopyErrorClass::Lasting
+            },
         }
     }
 }
@@ -51,6 +93,15 @@ impl From<walbraid_wire::Error> for CopyError {
             Some(SqlState::LOCK_NOT_AVAILABLE) => {
                 Self::temporary("another session of the publisher holds an exclusive lock")
             }
+            // The server's message quotes bytes of the value.
+            Some(state) if matches!(state.code(), "22021" | "22P05") => Self {
+                class: CopyErrorClass::InvalidText,
+                ..Self::lasting(
+                    FailureKind::Other,
+                    "the publisher's catalog has bytes that cannot be converted to UTF-8",
+                    "Correct the names of the published tables, columns and types.",
+                )
+            },
             Some(state) if state.code() == "72000" => Self::lasting(
                 FailureKind::Other,
                 "publisher: snapshot too old",

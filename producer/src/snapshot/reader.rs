@@ -12,7 +12,7 @@ use walbraid_schemas::snapshot::{ChunkHeader, Id, binary};
 use walbraid_wire::{Connection, TextRow};
 
 use super::CopierContext;
-use super::copy_error::CopyError;
+use super::copy_error::{CopyError, CopyErrorClass};
 use super::plan::TableReadPlan;
 use super::round::CopyJob;
 use super::statement::{self, BlockRange};
@@ -134,7 +134,12 @@ impl CopyReader<'_> {
         let work = self.work;
         self.session.simple_query(SAVEPOINT).await?;
         while let Some(&(index, blocks)) = work.ranges.get(work.next_range.fetch_add(1, Relaxed)) {
-            let result = self.read_range(index, blocks).await;
+            let result = match self.read_range(index, blocks).await {
+                Err(error) if error.class == CopyErrorClass::InvalidText => {
+                    Err(self.find_invalid_columns(index, blocks).await)
+                }
+                result => result,
+            };
             let has_failed = result.is_err();
             // The receiver outlives the readers.
             let _ = self
@@ -147,6 +152,22 @@ impl CopyReader<'_> {
             }
         }
         Ok(self.session.close().await?)
+    }
+
+    /// The server does not say which column it could not convert, so each is read by itself.
+    async fn find_invalid_columns(&mut self, index: usize, blocks: BlockRange) -> CopyError {
+        let (plan, mut invalid) = (&self.work.attempts[index].plan, Vec::new());
+        let scan = if blocks.is_whole() { "" } else { RANGE_SCAN };
+        for column in &plan.definition.columns {
+            let convert = statement::convert_column(plan, blocks, &column.name);
+            let query = format!("{UNLOCK}; {scan} {convert}");
+            match (self.session.simple_query(&query).await).map_err(CopyError::from) {
+                Ok(_) => {}
+                Err(error) if error.class == CopyErrorClass::InvalidText => invalid.push(column),
+                Err(error) => return error,
+            }
+        }
+        CopyError::invalid_values(&invalid)
     }
 
     async fn read_range(&mut self, index: usize, blocks: BlockRange) -> Result<(), CopyError> {

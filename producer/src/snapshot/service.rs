@@ -20,7 +20,7 @@ use walbraid_schemas::snapshot::{FailureKind, Id, Message};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use super::CopierContext;
-use super::copy_error::CopyError;
+use super::copy_error::{CopyError, CopyErrorClass};
 use super::round::{CopyJob, CopyRound, RoundEvent};
 
 /// More than one, so that a new request does not wait for a long copy.
@@ -139,6 +139,8 @@ struct OpenRequest {
 enum RequestPhase {
     Due(Instant),
     Running(CancellationToken),
+    /// Only a new request or a restart leads to another attempt.
+    Stopped,
 }
 
 struct CopyService {
@@ -251,13 +253,13 @@ impl CopyService {
         };
         self.context.metrics.snapshot.failures.inc();
         request.failures += 1;
-        request.phase = RequestPhase::Due(Instant::now() + RETRY.pause(request.failures));
-        let CopyError {
-            failure,
-            is_temporary,
-        } = error;
+        let CopyError { failure, class } = error;
+        request.phase = match class {
+            CopyErrorClass::Final => RequestPhase::Stopped,
+            _ => RequestPhase::Due(Instant::now() + RETRY.pause(request.failures)),
+        };
         let message = &failure.message;
-        if is_temporary && request.failures < REPORT_FROM_ATTEMPT {
+        if class == CopyErrorClass::Temporary && request.failures < REPORT_FROM_ATTEMPT {
             tracing::info!(
                 event = "table_read_restarted",
                 "restarting the copy of table {table}: {message}"

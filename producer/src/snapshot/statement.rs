@@ -82,21 +82,33 @@ pub(super) fn copy(plan: &TableReadPlan, blocks: BlockRange) -> String {
         .iter()
         .map(|one| quote::identifier(&one.name));
     let columns = columns.collect::<Vec<_>>().join(", ");
+    let (source, clause) = (source(plan), write_where(plan, blocks));
+    if !clause.is_empty() || plan.is_partitioned || plan.has_generated || columns.is_empty() {
+        format!("copy (select {columns} from {source}{clause}) to stdout")
+    } else {
+        format!("copy {} ({columns}) to stdout", name(plan))
+    }
+}
+
+/// Fails like [`copy`] if a value of this column has no UTF-8 form, and returns no value.
+pub(super) fn convert_column(plan: &TableReadPlan, blocks: BlockRange, column: &str) -> String {
+    let (source, clause) = (source(plan), write_where(plan, blocks));
+    let column = quote::identifier(column);
+    format!("select count(convert_to(concat({column}), 'UTF8')) from {source}{clause}")
+}
+
+/// The WHERE clause for the published rows of a range. It is empty if those are all rows.
+fn write_where(plan: &TableReadPlan, blocks: BlockRange) -> String {
     let conditions = [
         (blocks.first > 0).then(|| format!("ctid >= '({},0)'", blocks.first)),
         blocks.end.map(|end| format!("ctid < '({end},0)'")),
         plan.filter.as_ref().map(|filter| format!("({filter})")),
     ];
     let conditions: Vec<_> = conditions.into_iter().flatten().collect();
-    let source = source(plan);
-    if !conditions.is_empty() {
-        let conditions = conditions.join(" and ");
-        format!("copy (select {columns} from {source} where {conditions}) to stdout")
-    } else if plan.is_partitioned || plan.has_generated || columns.is_empty() {
-        format!("copy (select {columns} from {source}) to stdout")
-    } else {
-        format!("copy {} ({columns}) to stdout", name(plan))
+    if conditions.is_empty() {
+        return String::new();
     }
+    format!(" where {}", conditions.join(" and "))
 }
 
 fn name(plan: &TableReadPlan) -> String {
