@@ -39,6 +39,9 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
     let mut findings = Vec::new();
     if config.sides.publisher {
         findings.extend(inspect::publisher_findings(&producer).await);
+        if config.producer_options.catch_up_bytes > 0 {
+            findings.extend(Box::pin(inspect::file_limit_finding(&producer.publisher)).await);
+        }
         findings.extend(routing::findings(config).await);
     }
     findings.extend(inspect::kafka_findings(&producer).await);

@@ -1,6 +1,6 @@
 //! The publisher: server facts, publications, the slot and replication feedback.
 
-mod catch_up;
+pub(crate) mod catch_up;
 pub(crate) mod connect;
 pub(crate) mod ddl;
 pub mod facts;

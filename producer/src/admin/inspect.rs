@@ -7,4 +7,5 @@ pub use super::catalog::{
 pub use super::check::{kafka_findings, publisher_findings, spool_finding};
 pub use super::sample::Sample;
 pub use crate::log::notice::read_remedy;
+pub use crate::source::catch_up::file_limit::file_limit_finding;
 pub use crate::source::heartbeat_request::request_heartbeat;

@@ -6,6 +6,7 @@
 
 pub(super) mod batch;
 pub(super) mod detector;
+pub(crate) mod file_limit;
 pub(super) mod plan;
 pub(super) mod reservation;
 mod rows;

@@ -5,6 +5,8 @@ use walbraid_tests::log::event;
 
 /// A stream with a backlog of small transactions, whose producer's role is no superuser.
 async fn set_up_backlog(bed: &Bed, transactions: u32) -> Pipeline {
+    let limit = format!("ALTER DATABASE {} SET temp_file_limit = '1GB'", bed.name);
+    bed.publisher().await.run(&limit).await;
     bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
         .await;
     let mut config = bed.config();
@@ -36,19 +38,28 @@ async fn finish(bed: &Bed, mut pipeline: Pipeline) {
     pipeline.terminate().await;
 }
 
-async fn check_refusal(cause: &str) {
+/// Returns the output of `check`.
+async fn check_refusal(cause: &str) -> String {
     let bed = Bed::new().await.watched();
+    let mut pipeline = set_up_backlog(&bed, 1_000).await;
     bed.publisher()
         .await
         .run(&cause.replace('@', &bed.name))
         .await;
-    let mut pipeline = set_up_backlog(&bed, 1_000).await;
+    let report = pipeline.run(&["check"]).await.stdout;
     pipeline.start_producer();
     pipeline
         .producer()
         .wait_for_log(event("catch_up_refused"))
         .await;
     finish(&bed, pipeline).await;
+    report
+}
+
+#[tokio::test]
+async fn the_walsender_keeps_the_backlog_if_nothing_limits_temporary_files() {
+    let report = check_refusal("ALTER DATABASE @ RESET temp_file_limit").await;
+    assert!(report.contains("has no temp_file_limit"), "{report}");
 }
 
 #[tokio::test]

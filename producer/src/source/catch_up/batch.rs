@@ -14,6 +14,7 @@ use walbraid_schemas::{Lsn, quote};
 use walbraid_wire::replication::{ReplicationOptions, XLogData};
 use walbraid_wire::{Connection, Error, Startup};
 
+use super::file_limit;
 use super::reservation::{CatchUpError, SlotReservation, finish_within};
 use super::rows::take_message;
 use crate::config::Config;
@@ -63,7 +64,10 @@ impl BatchSession {
         let mut connection = Connection::connect(&config.publisher.connect, &startup).await?;
         server.expect_behind(&mut connection).await?;
         let limits = write_limits(is_streaming, connection.server_version().major);
-        connection.simple_query(&limits).await?;
+        let rows = connection.simple_query(&limits).await?;
+        if rows.last().and_then(|row| row.value(0)) != Some("t") {
+            return Err(CatchUpError::Obstacle(file_limit::UNLIMITED));
+        }
         Ok(Self {
             connection,
             decoding_time: Duration::ZERO,
@@ -143,18 +147,13 @@ impl SqlBatch {
     }
 }
 
-/// The server enforces the limits too, in case the producer is frozen or cut off.
+/// The server enforces the limits too, in case the producer is frozen or cut off. The last row says
+/// whether the temporary file is limited.
 fn write_limits(is_streaming: bool, major: u32) -> String {
     let limit_ms = TIME_LIMIT.as_millis();
-    let may_limit_files = match major {
-        15.. => "has_parameter_privilege('temp_file_limit', 'set')",
-        _ => "current_setting('is_superuser')::bool",
-    };
     let mut sql = format!(
         "set statement_timeout = {limit_ms}; set tcp_user_timeout = {limit_ms};
-         set client_connection_check_interval = 100;
-         select set_config('temp_file_limit', '2GB', false)
-          where current_setting('temp_file_limit') = '-1' and {may_limit_files};"
+         set client_connection_check_interval = 100;"
     );
     if major >= 17 {
         sql += &format!("set transaction_timeout = {limit_ms};");
@@ -162,9 +161,9 @@ fn write_limits(is_streaming: bool, major: u32) -> String {
     if is_streaming {
         // Small blocks stay in the processor's cache.
         sql += "select set_config(name, '4MB', false) from pg_settings
-                 where name = 'logical_decoding_work_mem' and source = 'default'";
+                 where name = 'logical_decoding_work_mem' and source = 'default';";
     }
-    sql
+    sql + &file_limit::write_limit(major)
 }
 
 async fn read_chunks(

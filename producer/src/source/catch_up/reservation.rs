@@ -14,6 +14,7 @@ use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::Lsn;
 use walbraid_wire::{Error, Sql};
 
+use super::file_limit;
 use super::plan::SlotWindow;
 use crate::config::Publisher;
 use crate::source::connect::{self, ServerInstance};
@@ -104,6 +105,10 @@ impl SlotReservation {
         idle_limit: Duration,
     ) -> Result<Self, CatchUpError> {
         let (sql, slot) = (connect::sql(publisher).await?, publisher.slot.clone());
+        // Asked before the walsender ends, because a new one would decode the WAL again.
+        if !file_limit::can_limit(&sql).await? {
+            return Err(CatchUpError::Obstacle(file_limit::UNLIMITED));
+        }
         let limit_ms = idle_limit.as_millis().to_string();
         // On another server, the lock ends with this session.
         let lock = format!(

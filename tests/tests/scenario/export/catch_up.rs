@@ -38,6 +38,8 @@ mod long {
                  TO walbraid_scram",
             )
             .await;
+        let limit = format!("ALTER DATABASE {} SET temp_file_limit = '1GB'", bed.name);
+        publisher.run(&limit).await;
         let url = bed
             .publisher_url
             .replace("//postgres@", "//walbraid_scram:scram%20secret@");
