@@ -28,7 +28,8 @@ use args::{CliCommand, CommandLine};
 /// How long the end waits for calls that nobody waits for any more.
 const LEFT_BEHIND_MS: u64 = 1_000;
 
-/// Runs the command line of this process, and returns its exit code.
+/// Runs the command line of this process. Returns the exit code only if no thread was started, and
+/// otherwise ends the process with it.
 pub fn main() -> ExitCode {
     if let Some(help) = manual::requested() {
         log::start(help.shared.log_format);
@@ -51,10 +52,14 @@ pub fn main() -> ExitCode {
             return end(format, Err(stop));
         }
     };
+    // The clients of `status` write nothing and join no group, so they need not be closed.
+    let closes_clients = !matches!(command, CliCommand::Status(_));
     let code = execute(&runtime, command, &shared, format);
-    // A question to a Kafka that is away may still be waiting for its answer; nobody needs it.
-    runtime.shutdown_timeout(Duration::from_millis(LEFT_BEHIND_MS));
-    code
+    if closes_clients {
+        // A request to an unreachable Kafka may still be waiting; nobody needs its answer.
+        runtime.shutdown_timeout(Duration::from_millis(LEFT_BEHIND_MS));
+    }
+    report::exit::end_process(code)
 }
 
 fn execute(

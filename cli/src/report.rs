@@ -1,5 +1,6 @@
 //! Formats output, logs and findings, and serves the status page.
 
+pub(crate) mod exit;
 pub(crate) mod finding;
 pub(crate) mod hint;
 pub(crate) mod last_error;

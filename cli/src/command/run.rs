@@ -193,7 +193,7 @@ fn signals(shutdown: CancellationToken) -> Result<impl Future<Output = ()>, Stop
                     event = "shutdown_forced",
                     "received a second signal; exiting immediately"
                 );
-                std::process::exit(i32::from(StopKind::Internal.exit_code()));
+                crate::report::exit::end_process(StopKind::Internal.exit_code().into());
             }
             tracing::info!(
                 event = "shutdown_requested",
