@@ -14,6 +14,7 @@ use walbraid_schemas::quote::identifier;
 use crate::error::Error;
 use crate::protocol::message::BackendMessage;
 use crate::session::connection::{Connection, TextRow};
+use crate::session::settings::explain_replication_error;
 
 pub use options::{OriginFilter, ReplicationOptions, SlotOptions, Snapshot, Streaming};
 pub use receiver::{Keepalive, ReplicationMessage, ReplicationReceiver, XLogData};
@@ -58,7 +59,8 @@ pub struct TimelineSwitch {
 impl Connection {
     /// IDENTIFY_SYSTEM.
     pub async fn identify_system(&mut self) -> Result<SystemIdentity, Error> {
-        let row = self.one_row("IDENTIFY_SYSTEM").await?;
+        let row = self.one_row("IDENTIFY_SYSTEM").await;
+        let row = row.map_err(explain_replication_error)?;
         Ok(SystemIdentity {
             system_identifier: column(&row, "systemid")?.to_owned(),
             timeline: parsed(&row, "timeline")?,

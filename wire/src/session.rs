@@ -6,5 +6,5 @@ pub(crate) mod connect;
 pub(crate) mod connection;
 pub(crate) mod copy_out;
 pub(crate) mod replica_mode;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod startup;

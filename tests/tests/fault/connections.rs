@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::gateway::Gateway;
 use walbraid_tests::log::event;
+use walbraid_tests::process::run_under;
 use walbraid_tests::trouble::{CARRYING, CATALOGUE, LANE, SLOT_IN_USE, TARGET};
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -61,6 +62,36 @@ async fn sessions_that_lose_their_settings_or_share_a_backend_are_refused() {
             "{message}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_pooler_is_a_configuration_error() {
+    let bed = Bed::new().await.unwatched("nothing is applied");
+    bed.both(TABLE).await;
+    let pipeline = bed.set_up(&bed.config()).await;
+    let shared = ("pg_catalog.pg_backend_pid()", "7");
+    // An ordinary backend finds a syntax error in a replication command.
+    let ordinary = ("IDENTIFY_SYSTEM", "NO_SQL");
+    for (side, server, rewrite, command) in [
+        ("publisher", &bed.publisher_url, shared, "setup"),
+        ("publisher", &bed.publisher_url, ordinary, "produce"),
+        ("subscriber", &bed.subscriber_url, shared, "status"),
+    ] {
+        let gateway = Gateway::to(server, Some(rewrite)).await;
+        let url = format!("{side}.url={}", gateway.url);
+        let message = pipeline.run(&[command, "--set", &url]).await.stops(2);
+        assert!(message.contains("instead of a pooler"), "{message}");
+    }
+}
+
+/// Threads of a Kafka client can still run then. glibc's loader logs the handlers that it calls.
+#[tokio::test]
+async fn a_command_ends_without_the_exit_handlers_of_libraries() {
+    let bed = Bed::new().await.unwatched("nothing is applied");
+    let pipeline = bed.not_set_up(&bed.config());
+    let outcome = run_under(&[("LD_DEBUG", "files")], &pipeline.config, &["status"]).await;
+    let log = outcome.expect(37).stderr;
+    assert!(!log.contains("calling fini"), "{log}");
 }
 
 /// The producer's password is in the configuration file, the consumer's in a password file.

@@ -6,10 +6,10 @@
 
 use walbraid_schemas::{RECREATE_STREAM, Stop, StopKind};
 
-use crate::error::Error;
 use crate::error::remedy::name_url_key;
 use crate::error::server_error::{ServerError, Severity};
 use crate::error::sqlstate::SqlState;
+use crate::error::{Error, POOLED};
 
 /// The hint for a server that has no free walsender.
 pub const FREE_A_WALSENDER: &str = "Raise max_wal_senders, or terminate a walsender that is not \
@@ -77,6 +77,10 @@ impl ServerError {
             format!("{server}: {}", self.message),
         );
         match (self.sqlstate, role) {
+            // The consumer keeps its released exit code.
+            (_, ServerRole::Publisher | ServerRole::Administered) if self.is_from_pooler() => {
+                stop.kind = StopKind::Usage;
+            }
             // The message contains the setting's name in every language.
             (SqlState::TOO_MANY_CONNECTIONS, _) if self.message.contains("max_wal_senders") => {
                 stop.kind = StopKind::NoFreeSlotOrWalsender;
@@ -106,6 +110,21 @@ impl ServerError {
             detail: self.detail.clone(),
             hint: self.hint.clone().or(stop.hint),
             ..stop
+        }
+    }
+
+    /// Whether a connection pooler caused the error.
+    pub(super) fn is_from_pooler(&self) -> bool {
+        match self.sqlstate.code() {
+            // PgBouncer has this code for every refusal. PostgreSQL itself names its routine.
+            "08P01" => {
+                self.ends_session() && self.routine.is_none()
+                    || self.message.contains("startup parameter")
+                    || self.message == POOLED
+            }
+            // A prepared statement is missing or exists already, so the backend is shared.
+            "26000" | "42P05" => true,
+            _ => false,
         }
     }
 
@@ -173,6 +192,7 @@ mod tests {
             ("22021", [33, 27, 1]),
             ("23505", [1, 27, 1]),
             ("25006", [10, 35, 35]),
+            ("26000", [2, 41, 2]),
             ("28P01", [11, 11, 11]),
             ("3D000", [2, 2, 2]),
             ("40P01", [10, 41, 10]),

@@ -10,7 +10,7 @@
 
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
-use crate::error::{Error, NO_PASSWORD, POOLED};
+use crate::error::{Error, NO_PASSWORD};
 
 /// The server's function that looks the role up.
 const ROLE_LOOKUP: &str = "InitializeSessionUserId";
@@ -78,12 +78,7 @@ fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
         SqlState::INVALID_CATALOG_NAME => {
             format!("Create the database, or specify another one in {url}.")
         }
-        // A server knows the settings of its sessions.
-        SqlState::PROTOCOL_VIOLATION
-            if error.message.contains("startup parameter") || error.message == POOLED =>
-        {
-            avoid_pooler(url)
-        }
+        _ if error.is_from_pooler() => avoid_pooler(url),
         _ => return None,
     };
     Some(remedy)

@@ -22,6 +22,7 @@ use crate::options::rotation::CredentialRotation;
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::SslMode;
 use crate::session::connection::Connection;
+use crate::session::settings::explain_replication_error;
 use crate::session::startup::{Replication, Startup};
 
 /// How long the second connection that tests for a transaction pooler may take.
@@ -212,6 +213,9 @@ impl ConnectAttempt<'_> {
                 other.close().await?;
             }
             connection.require_dedicated(other_pid).await?;
+        } else if connection.is_proxied() {
+            let identified = connection.simple_query("IDENTIFY_SYSTEM").await;
+            identified.map_err(explain_replication_error)?;
         }
         connection.pin_settings(parameters).await
     }

@@ -85,6 +85,16 @@ impl Connection {
     }
 }
 
+/// An ordinary backend reads a replication command as SQL. Other errors are returned unchanged.
+pub(crate) fn explain_replication_error(error: Error) -> Error {
+    if error.sqlstate() == Some(SqlState::SYNTAX_ERROR) {
+        return pooled(
+            "The startup parameter \"replication\" did not reach the server.".to_owned(),
+        );
+    }
+    error
+}
+
 fn take_last_row(mut rows: Vec<TextRow>) -> Result<TextRow, Error> {
     rows.pop()
         .ok_or_else(|| Error::Protocol("a query for session settings returned no row".to_owned()))
