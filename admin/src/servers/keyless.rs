@@ -53,8 +53,8 @@ fn describe_published(publications: &[String]) -> String {
     )
 }
 
-/// A block that publishes stored generated columns if a table's identity needs that, and `condition`
-/// holds for the publication `omitter`.
+/// A block that publishes stored generated columns if a table's identity needs that, and
+/// `condition` holds for the publication `omitter`.
 fn publish_generated_columns(publications: &[String], condition: &str) -> String {
     let alter = attempt(
         "EXECUTE format('ALTER PUBLICATION %I SET (publish_generated_columns = stored)', omitter);
@@ -103,7 +103,8 @@ FOR one IN {} LOOP
         remedies := remedies || format('-- %s needs a primary key without a generated column',
             to_json(one.name::text));
     ELSIF one.set_identity IS NOT NULL AND {is_left} THEN
-        remedies := remedies || format('ALTER TABLE %s REPLICA IDENTITY %s;', one.name, one.identity);
+        remedies := remedies
+            || format('ALTER TABLE %s REPLICA IDENTITY %s;', one.name, one.identity);
     END IF;
 END LOOP;
 IF remedies <> '{{}}' THEN

@@ -88,10 +88,7 @@ async fn an_interrupted_script_has_published_nothing_and_can_be_repeated_and_und
     application.run(TABLES).await;
     application.run("BEGIN; DELETE FROM z_log").await;
     let interrupt = async {
-        // The script names the table after its second attempt.
-        let cancel = format!(
-            "SELECT count(pg_cancel_backend(pid)) > 0 {PAUSING} AND query_start < now() - '1 s'::interval"
-        );
+        let cancel = format!("SELECT count(pg_cancel_backend(pid)) > 0 {PAUSING}");
         until("the script is canceled", PATIENCE, async || {
             watcher.holds(&cancel).await.then_some(())
         })
@@ -159,7 +156,8 @@ mod long {
         let stream = InitializedStream::new(&bed, &programs, role, &options).await;
         publisher
             .run(&format!(
-                "CREATE USER admin CREATEROLE PASSWORD 'secret'; ALTER DATABASE {role} OWNER TO admin;
+                "CREATE USER admin CREATEROLE PASSWORD 'secret';
+                 ALTER DATABASE {role} OWNER TO admin;
                  GRANT app, developer, rds_replication, pg_read_all_data TO admin WITH ADMIN OPTION;
                  GRANT CREATE ON SCHEMA public TO developer; {TABLES};
                  ALTER TABLE a_log OWNER TO app; ALTER TABLE z_log OWNER TO analyst"

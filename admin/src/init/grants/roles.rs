@@ -163,7 +163,7 @@ RAISE WARNING 'role \"%\" was not granted session_replication_role', {name}
     }
 
     /// Lets the producer limit the temporary file of its catch-up session, unless the server has a
-    /// limit, which the role could then lift. The fallback is a default for all the role's sessions.
+    /// limit, which the role could then lift. The fallback is a default for all its sessions.
     /// A role that is also a subscriber's does not get that, because its index builds would fail.
     pub(super) fn limit_temporary_files(&mut self) {
         self.scopes.add_shared(&["TEMP PARAMETER", self.role]);
@@ -299,7 +299,7 @@ END;",
     /// and to grant access to them. The DDL capture, which runs as that role, needs them for good.
     /// A schema's owner is needed only to grant what not every role has.
     ///
-    /// The grantee is named, because supautils before 3.2.3 crashes the server on CURRENT_USER.
+    /// The grantee is named, because supautils before 3.2.3 crashes the server on `CURRENT_USER`.
     pub(super) fn join_table_owners(&mut self, grants_creation: bool) {
         let grant = attempt(
             "EXECUTE pg_catalog.format('GRANT %I TO %I', owner_name, current_user);\n\
@@ -315,8 +315,9 @@ FOR owner_name IN SELECT rolname FROM pg_catalog.pg_roles
         SELECT relowner FROM pg_catalog.pg_class JOIN space ON space.oid = relnamespace
         WHERE relkind IN ('r', 'p')
         UNION SELECT CASE nspowner WHEN 'pg_database_owner'::regrole THEN datdba ELSE nspowner END
-        FROM space, pg_catalog.pg_database WHERE datname = pg_catalog.current_database() AND (
-            {grants_creation} OR NOT pg_catalog.has_schema_privilege('public', space.oid, 'USAGE'))))
+        FROM space, pg_catalog.pg_database WHERE datname = pg_catalog.current_database()
+            AND ({grants_creation}
+                OR NOT pg_catalog.has_schema_privilege('public', space.oid, 'USAGE'))))
 LOOP
 CONTINUE WHEN pg_catalog.pg_has_role(owner_name, 'USAGE');
 login_group := {};

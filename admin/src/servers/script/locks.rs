@@ -1,9 +1,9 @@
 //! PL/pgSQL that takes locks beside a running application.
 //!
-//! A lock request that waits blocks the requests behind it, and a session that holds one table while
-//! it waits for another can deadlock. These blocks therefore wait for much less than the default
-//! `deadlock_timeout`, release everything, pause, and try again. They change each table in a
-//! transaction of its own.
+//! A lock request that waits blocks the requests behind it, and a session that holds one table
+//! while it waits for another can deadlock. These blocks therefore wait for much less than the
+//! default `deadlock_timeout`, release everything, pause, and try again. They change each table in
+//! a transaction of its own.
 
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::literal;
@@ -27,7 +27,8 @@ const IS_IN_TRANSACTION: &str =
 /// session that the present holder of the lock does not block.
 const INTERRUPT_AUTOVACUUM: &str = "IF is_lockable AND EXISTS (
     SELECT FROM pg_locks JOIN pg_database d ON d.oid = database
-    WHERE (datname, relation, mode) = (current_database(), next_table.id, 'ShareUpdateExclusiveLock'))
+    WHERE (datname, relation) = (current_database(), next_table.id)
+        AND mode = 'ShareUpdateExclusiveLock')
 THEN
     BEGIN
         PERFORM set_config('lock_timeout', '3s', true);
@@ -42,8 +43,8 @@ END IF;
 /// The lock under which a table is changed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum TableLock {
-    /// For GRANT and REVOKE, which take none. Without it, a concurrent TRUNCATE or ALTER TABLE fails
-    /// with "tuple concurrently updated".
+    /// For GRANT and REVOKE, which take none. Without it, a concurrent TRUNCATE or ALTER TABLE
+    /// fails with "tuple concurrently updated".
     AgainstDdl,
     Exclusive,
 }
