@@ -8,13 +8,13 @@ use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
+use walbraid_tests::soak;
 use walbraid_tests::trouble::{LANE, SLOT_IN_USE};
 use walbraid_tests::wait::moment;
 use walbraid_tests::watch::Watch;
 
 #[tokio::test]
 async fn killed_at_random_moments_under_load() {
-    const KILLS: u32 = 20;
     let seed = rand::random();
     eprintln!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
@@ -25,9 +25,9 @@ async fn killed_at_random_moments_under_load() {
     let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
     let load = tokio::spawn({
         let url = bed.publisher_url.clone();
-        async move { bank::load(&url, seed, 3, 1500).await }
+        async move { bank::load(&url, seed, 3, soak::count(750, 1500)).await }
     });
-    for _ in 0..KILLS {
+    for _ in 0..soak::count(10, 20) {
         moment(Duration::from_millis(random.random_range(0..600))).await;
         match random.random_range(0..3) {
             0 => pipeline.restart_producer().await,

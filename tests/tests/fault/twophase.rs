@@ -13,6 +13,7 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::{Session, with_database};
+use walbraid_tests::soak;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{CATALOGUE, LANE, TARGET};
 use walbraid_tests::wait::{PATIENCE, moment, until};
@@ -223,8 +224,7 @@ async fn twophase_over_a_crash_of_the_subscriber() {
 
 #[tokio::test]
 async fn twophase_soak() {
-    let seconds = std::env::var("WALBRAID_SOAK_SECONDS");
-    let seconds = seconds.map_or(SOAK_SECONDS, |text| text.parse().unwrap());
+    let length = soak::duration(Duration::from_secs(SOAK_SECONDS));
     let seed: u64 = rand::random();
     eprintln!("seed {seed}");
     let mut random = StdRng::seed_from_u64(seed);
@@ -232,7 +232,7 @@ async fn twophase_soak() {
     bed.both(TABLES).await;
     let mut pipeline = bed.pipeline_with(&two_phase(&bed)).await;
     life(&bed, &mut pipeline).await;
-    let end = Instant::now() + Duration::from_secs(seconds);
+    let end = Instant::now() + length;
     let mut sessions = JoinSet::new();
     for number in 0..4 {
         let (url, name) = (bed.publisher_url.clone(), bed.name.clone());

@@ -171,6 +171,7 @@ async fn random_histories_are_the_same_through_sql_and_through_the_walsender() {
 
 mod long {
     use walbraid_tests::process::signal_process;
+    use walbraid_tests::soak;
 
     use super::*;
 
@@ -220,7 +221,7 @@ mod long {
 
     #[tokio::test]
     async fn random_histories_are_the_same_in_four_lanes() {
-        compare_sources(Bed::new().await, 4, false, 5).await;
+        compare_sources(Bed::new().await, 4, false, soak::count(3, 5)).await;
     }
 
     #[tokio::test]

@@ -122,6 +122,7 @@ async fn a_copy_has_exactly_the_published_rows_and_columns() {
 
 mod long {
     use walbraid_tests::process::Process;
+    use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::trouble::SLOT_IN_USE;
 
@@ -142,7 +143,7 @@ mod long {
 
     #[tokio::test]
     async fn every_version_is_copied() {
-        for version in [14, 15, 16, 17, 19] {
+        for version in soak::versions(&[14, 19], &[15, 16, 17]) {
             copy_every_kind_of_table(&Bed::on(Stack::own(version, version).await).await).await;
         }
     }

@@ -96,6 +96,7 @@ mod long {
     use walbraid_tests::bank;
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
@@ -175,8 +176,8 @@ mod long {
     }
 
     #[tokio::test]
-    async fn twenty_runs_under_load_report_nothing_and_busy_rows_are_repaired() {
-        verify_and_repair_under_load(1, "total", 20).await;
+    async fn repeated_runs_under_load_report_nothing_and_busy_rows_are_repaired() {
+        verify_and_repair_under_load(1, "total", soak::count(6, 20)).await;
     }
 
     #[tokio::test]

@@ -2,6 +2,7 @@
 
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::soak;
 use walbraid_tests::stack::Stack;
 
 async fn check(publisher: u32, subscriber: u32) {
@@ -56,11 +57,10 @@ async fn from_the_newest_to_the_oldest() {
 
 #[tokio::test]
 async fn between_versions_in_the_middle() {
-    check(15, 17).await;
-    check(16, 15).await;
-    check(17, 16).await;
-    check(14, 18).await;
-    check(18, 14).await;
+    let pairs = soak::versions(&[(15, 17), (16, 15), (17, 16)], &[(14, 18), (18, 14)]);
+    for (publisher, subscriber) in pairs {
+        check(publisher, subscriber).await;
+    }
 }
 
 #[tokio::test]

@@ -5,5 +5,6 @@
 mod events;
 mod kafka;
 mod messages;
+mod selection;
 mod text;
 mod walls;

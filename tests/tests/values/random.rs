@@ -18,6 +18,7 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 use walbraid_tests::session::Session;
+use walbraid_tests::soak;
 
 use crate::bases::EXTENSIONS;
 use crate::kind::Kind;
@@ -25,7 +26,6 @@ use crate::names::{Names, quoted};
 use crate::table::Table;
 use crate::work::{Ending, Step};
 
-const ROUNDS: u64 = 500;
 const BATCH: u64 = 50;
 const SESSIONS: usize = 4;
 const STEPS: u32 = 12;
@@ -232,7 +232,7 @@ fn setting(name: &str) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn random_schemas_with_random_values_and_statements() {
     let first = setting("WALBRAID_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()));
-    let rounds = setting("WALBRAID_ROUNDS").unwrap_or(ROUNDS);
+    let rounds = setting("WALBRAID_ROUNDS").unwrap_or(soak::count(150, 500));
     eprintln!("{rounds} rounds from seed {first} on");
     let bed = Bed::new().await;
     bed.both(&format!("{EXTENSIONS}; {COLLATION}")).await;

@@ -94,6 +94,7 @@ async fn only_the_tables_that_changed_unseen_are_marked() {
 mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
+    use walbraid_tests::soak;
     use walbraid_tests::stack::{Server, Stack};
     use walbraid_tests::wait::{PATIENCE, until};
 
@@ -143,7 +144,7 @@ mod long {
                 assert_eq!(publisher.value(SUSPECTED).await, "{}{}", "{command}");
             }
             let templates = Vec::from_iter(include_str!("../ddl/commands.sql").lines());
-            for _ in 0..300 {
+            for _ in 0..soak::count(100, 300) {
                 let template = templates[random.random_range(..templates.len())];
                 let command = choose(template, &mut random);
                 if publisher.try_rows(&command).await.is_err() {

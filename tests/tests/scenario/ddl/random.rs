@@ -11,6 +11,7 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::config::Config;
     use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
 
@@ -63,7 +64,7 @@ mod long {
                 templates[random.random_range(..templates.len())],
                 &mut random,
             );
-            let is_victim = random.random_range(..80_u32);
+            let is_victim = random.random_range(..soak::count(40_u32, 80));
             if !attempt(&session, &sql).await {
                 continue;
             }
@@ -91,7 +92,7 @@ mod long {
         bed.publisher().await.run(START).await;
         let is_done = AtomicBool::new(false);
         let altering = async {
-            let count = setting("WALBRAID_DDL_COMMANDS").unwrap_or(250);
+            let count = setting("WALBRAID_DDL_COMMANDS").unwrap_or(soak::count(100, 250));
             alter(bed, &mut pipeline, seed, count).await;
             is_done.store(true, Ordering::Relaxed);
         };
@@ -120,7 +121,7 @@ mod long {
 
     #[tokio::test]
     async fn random_ddl_from_the_oldest_version() {
-        for subscriber in [14, 19] {
+        for subscriber in soak::versions(&[19], &[14]) {
             let bed = Bed::on(Stack::own(14, subscriber).await).await;
             check(&bed, &replicating(&bed), subscriber.into()).await;
         }

@@ -10,6 +10,7 @@ mod long {
     use walbraid_tests::committed::CommittedReader;
     use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
@@ -108,7 +109,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn under_100_random_kills_the_events_equal_the_history() {
+    async fn under_random_kills_the_events_equal_the_history() {
         let seed = std::env::var("WALBRAID_SEED").map_or(29, |seed| seed.parse().unwrap());
         eprintln!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
@@ -142,7 +143,8 @@ mod long {
         history.rows.push("r 0 a".to_owned());
         history.boundaries.push(1);
         let (gid, mut seen_lengths) = (format!("{} kills", bed.name), Vec::new());
-        for _ in 0..100 {
+        let kills = soak::count(20, 100);
+        for kill in 1..=kills {
             let length = Duration::from_millis(random.random_range(100..1_600));
             let end = tokio::time::Instant::now() + length;
             let (mut writes, kills_producer) =
@@ -164,7 +166,7 @@ mod long {
                 start(&pipeline, "export")
             };
             exporter = tokio::join!(writing, killing).1;
-            if random.random_bool(0.1) {
+            if kill % (kills / 10) == 0 {
                 seen_lengths.push(events(&bed, "t").await.len());
             }
         }

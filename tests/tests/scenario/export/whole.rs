@@ -14,6 +14,7 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
     use walbraid_tests::trouble::SLOT_IN_USE;
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
@@ -201,7 +202,7 @@ mod long {
         let setting = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
         let seed = setting("WALBRAID_SEED").unwrap_or(41);
         let rounds = setting("WALBRAID_DDL_COMMANDS")
-            .unwrap_or(90)
+            .unwrap_or(soak::count(30, 90))
             .div_ceil(ROUND_MIGRATIONS);
         eprintln!("seed {seed}");
         let pg_dump = Client::find("pg_dump").await;

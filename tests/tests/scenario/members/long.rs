@@ -6,6 +6,7 @@ use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
+use walbraid_tests::soak;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
 use walbraid_tests::wait::{PATIENCE, moment, until};
@@ -18,7 +19,7 @@ async fn kill_and_freeze(mut stream: Tenants, order: &str) -> (Tenants, Vec<Proc
     let settings = [order, "consumer.memory_bytes=8388608"];
     let load = stream.load();
     let mut members = vec![stream.member(&settings), stream.member(&settings)];
-    for round in 0..6 {
+    for round in 0..soak::count(4, 6) {
         let seen = stream.subscriber.value("SELECT count(*) FROM entry").await;
         stream
             .until(&format!("SELECT count(*) > {seen} FROM entry"))

@@ -6,6 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use walbraid_tests::bed::Bed;
 use walbraid_tests::session::Session;
+use walbraid_tests::soak;
 use walbraid_tests::stack::Stack;
 
 const CHOICES: &str = include_str!("choices.sql");
@@ -109,13 +110,14 @@ mod long {
 
     #[tokio::test]
     async fn many_random_schemas_become_equal() {
-        check(&Bed::new().await, 40).await;
+        check(&Bed::new().await, soak::count(12, 40)).await;
     }
 
     #[tokio::test]
     async fn random_schemas_become_equal_between_versions() {
         for (publisher, subscriber) in [(14, 19), (18, 15)] {
-            check(&Bed::on(Stack::own(publisher, subscriber).await).await, 10).await;
+            let bed = Bed::on(Stack::own(publisher, subscriber).await).await;
+            check(&bed, soak::count(4, 10)).await;
         }
     }
 }

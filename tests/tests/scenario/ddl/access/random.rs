@@ -5,6 +5,7 @@ mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::soak;
     use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::ddl::access::{create_roles, granting, read_as};
@@ -12,8 +13,6 @@ mod long {
     use crate::schema_changes::random::choose;
 
     const COMMANDS: &str = include_str!("commands.sql");
-
-    const STEPS: u32 = 200;
 
     const START: &str = "
         CREATE TABLE steps (n int PRIMARY KEY);
@@ -42,7 +41,8 @@ mod long {
         publisher.run(START).await;
         pipeline.catch_up().await;
         let (templates, mut step, mut rows) = (Vec::from_iter(COMMANDS.lines()), 0, 0);
-        while step < STEPS {
+        let steps = soak::count(100, 200);
+        while step < steps {
             let template = templates[random.random_range(..templates.len())];
             let sql = choose(template, &mut random).replace('@', &format!("{}_", bed.name));
             let marked = format!("{sql}; INSERT INTO steps VALUES ({step})");
@@ -65,7 +65,7 @@ mod long {
             }
             step += 1;
         }
-        assert!(rows > STEPS as usize, "the roles read only {rows} rows");
+        assert!(rows > steps, "the roles read only {rows} rows");
         if is_complete {
             assert_same(&bed, &pipeline).await;
         }
