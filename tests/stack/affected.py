@@ -34,7 +34,8 @@ _COMMANDS = {
     + _faults("settings.rs") + ("cli/tests/agreement.rs",),
     "cutover": _scenarios("cutover tutorials.rs tutorials/reversal tutorials/remedies"),
     "doctor": _scenarios("doctor") + _INTERFACE,
-    "init": _scenarios("installation first_steps keyless leaving tutorials.rs tutorials/remedies"),
+    "init": _scenarios("init_scripts first_steps keyless leaving tutorials.rs tutorials/remedies")
+    + ("cli/tests/compatibility/migration.rs",),
     "promote": _scenarios("promotion delay") + _faults("promotion"),
     "resync": _scenarios("recovery.rs recovery/schema copy_commands export/again")
     + _faults("unreadable_batch"),
@@ -52,6 +53,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     "admin/src/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
+    "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/explain": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/export": _export("again services"),
@@ -60,7 +62,10 @@ TABLE: dict[str, tuple[str, ...]] = {
     "cli/src/report/page": _scenarios("status_page"),
 
     "export": _export("again outbox catch_up") + _STORED_EXPORT,
-    "export/debezium": _scenarios("debezium"),
+    "export/debezium": _scenarios("debezium.rs"),
+    **{f"export/debezium/src/{name}": _scenarios("debezium/settings")
+       for name in ("mask", "message", "outbox", "settings", "time_type")},
+    "export/debezium/src/tests": (),
     "export/src/admin": _export("again services"),
     "export/src/copies": _export("again whole catch_up") + _STORED_EXPORT,
     "export/src/encoders": _export("keys routes_and_masks"),
@@ -79,14 +84,22 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export/src/writer": _export("exactly_once outbox"),
 
     # Some tests run the commands of a page, or compare its tables with the product.
-    "docs": (),
-    "docs/guides/manual-migrations.md": _scenarios("schema_changes/census.rs"),
-    "docs/guides/promotion.md": _scenarios("delay"),
-    "docs/operations/backups.md": _scenarios("backups"),
-    "docs/operations/upgrading.md": _scenarios("capture.rs"),
-    "docs/start/events.md": _scenarios("tutorials.rs export.rs"),
-    "docs/start/migration.md": _scenarios("tutorials.rs"),
-    "docs/start/replica.md": _scenarios("tutorials.rs"),
+    "docs": _scenarios("recipes/inventory"),
+    **{f"docs/{page}.md": _scenarios(f"recipes/inventory {names}") for page, names in {
+        "guides/copy-and-resync": "recipes/by_hand",
+        "guides/fan-out": "recipes/by_hand",
+        "guides/manual-migrations": "recipes/by_hand schema_changes/census",
+        "guides/outbox": "recipes/by_hand",
+        "guides/promotion": "recipes/restore delay",
+        "guides/schema-changes": "recipes/by_hand",
+        "guides/sequences": "recipes/node",
+        "guides/two-way": "recipes/node",
+        "operations/backups": "recipes/by_hand recipes/node backups",
+        "operations/upgrading": "capture.rs",
+        "start/events": "tutorials.rs export.rs",
+        "start/migration": "tutorials.rs",
+        "start/replica": "tutorials.rs",
+    }.items()},
     **dict.fromkeys(("README.md", "CONTRIBUTING.md", "LICENSE"), ()),
 
     "bin/demo": _scenarios("scripts"),

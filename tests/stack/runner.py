@@ -25,7 +25,7 @@ from .history import History, TestRecord
 PURE_CRATES = ("schemas", "catalog", "producer/decode", "consumer/apply")
 # The tests of these modules run in one process, because they share a Kafka Connect worker or take
 # turns with a topic.
-GROUPS = ("debezium::long::", "demo::")
+GROUPS = ("debezium::long::", "debezium::settings::", "demo::")
 # Long tests start within this part of the queue, so that none runs alone at the end.
 LONG_SHARE = 0.8
 LOW_PRIORITY = 10
