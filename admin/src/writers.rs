@@ -153,8 +153,8 @@ fn name_table(published: &Published) -> TableName {
     TableName::new(&published.table().schema, &published.table().name)
 }
 
-/// The table's OID, if it has a row that does not pass the filter. If the subscriber cannot evaluate
-/// the filter, as without one of its columns, any row counts.
+/// The table's OID, if it has a row that does not pass the filter. If the subscriber cannot
+/// evaluate the filter, as without one of its columns, any row counts.
 async fn find_row_outside(
     subscriber: &Session,
     table: &TableName,

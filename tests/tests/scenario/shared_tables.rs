@@ -115,8 +115,8 @@ async fn a_stream_that_skips_a_table_does_not_share_it() {
 async fn a_table_that_is_published_in_part_is_not_reversed() {
     let bed = Bed::new().await;
     bed.both(
-        "CREATE TABLE people (id int PRIMARY KEY, card text); CREATE TABLE whole (id int PRIMARY KEY);
-         CREATE TABLE orders (tenant int PRIMARY KEY)",
+        "CREATE TABLE people (id int PRIMARY KEY, card text);
+         CREATE TABLE whole (id int PRIMARY KEY); CREATE TABLE orders (tenant int PRIMARY KEY)",
     )
     .await;
     publish(&bed, "TABLE people (id), orders WHERE (tenant = 1), whole").await;

@@ -46,7 +46,8 @@ impl SavedColumns {
         let slots = Vec::from_iter((0..columns.len()).map(|place| format!("c{place}")));
         let slots = Vec::from_iter(slots.iter().map(String::as_str));
         let save = format!(
-            "CREATE TEMPORARY TABLE saved (key, {}) ON COMMIT DROP AS SELECT {key}, {} FROM {table} t",
+            "CREATE TEMPORARY TABLE saved (key, {}) ON COMMIT DROP
+             AS SELECT {key}, {} FROM {table} t",
             slots.join(", "),
             join(&columns, "t")
         );

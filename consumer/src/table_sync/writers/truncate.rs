@@ -69,7 +69,7 @@ impl OtherWriters {
     }
 }
 
-/// An error of class 42 makes the lane read the catalog and the other writers again before it stops.
+/// An error of class 42 makes the lane read the other writers again before it stops.
 fn require_empty(table: &TableName, only: &str, writer: &OtherWriter) -> String {
     let name = quote::qualified(&table.schema, &table.name);
     format!(
