@@ -79,7 +79,7 @@ impl Recipe {
 fn parse_recipes(page: &str) -> Vec<Recipe> {
     let mut recipes = Vec::new();
     for (position, part) in page.split("```").enumerate() {
-        if position % 2 == 0 {
+        if position.is_multiple_of(2) {
             recipes.extend(parse_statements(part));
         } else if let Some((language @ ("sh" | "bash" | "sql"), text)) = part.split_once('\n') {
             recipes.push(Recipe {
@@ -93,15 +93,16 @@ fn parse_recipes(page: &str) -> Vec<Recipe> {
 
 /// The statements between backticks that follow the word "run" or "running".
 fn parse_statements(prose: &str) -> Vec<Recipe> {
-    let parts = Vec::from_iter(prose.split('`'));
-    let statements = parts.chunks_exact(2).filter_map(|pair| {
-        let before = pair[0].split_whitespace().next_back()?.to_lowercase();
-        let verb = pair[1].split(' ').next()?;
+    let parts = prose.split('`');
+    let pairs = parts.clone().zip(parts.skip(1)).step_by(2);
+    let statements = pairs.filter_map(|(text, code)| {
+        let before = text.split_whitespace().next_back()?.to_lowercase();
+        let verb = code.split(' ').next()?;
         let is_sql = verb == "SELECT" || WRITING_VERBS.contains(&verb);
         let is_recipe = is_sql || ["psql", "pg_restore"].contains(&verb);
         (is_recipe && ["run", "running"].contains(&before.as_str())).then(|| Recipe {
             is_sql,
-            text: pair[1].to_owned(),
+            text: code.to_owned(),
         })
     });
     statements.collect()

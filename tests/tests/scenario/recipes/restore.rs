@@ -163,9 +163,8 @@ mod long {
         config.text("publisher", "keyless_tables", "full");
         let mut pipeline = start(&bed, &config).await;
         pipeline.consumer.take().unwrap().terminate().await;
-        let mut delayed = config.clone();
-        delayed.text("consumer", "delay", "1h");
-        delayed.write(&runner.locate("walbraid.toml"));
+        config.text("consumer", "delay", "1h");
+        config.write(&runner.locate("walbraid.toml"));
         let mut recovery = Recovery {
             runner,
             publisher,
