@@ -287,7 +287,7 @@ impl Metrics {
         registry.register("retries", "Retries, by cause", self.retries.clone());
         registry.register(
             "lag_milliseconds",
-            "Age of the last applied transaction while there is a backlog",
+            "Age of the oldest transaction that was read and not yet applied",
             self.lag_ms.clone(),
         );
         registry.register(

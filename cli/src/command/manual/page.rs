@@ -56,6 +56,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Operations", "operations", "upgrading"),
     page!("Reference", "reference", "commands"),
     page!("Reference", "reference", "json-output"),
+    page!("Reference", "reference", "explain"),
     page!("Reference", "reference", "configuration"),
     page!("Reference", "reference", "errors"),
     page!("Reference", "reference", "guarantees"),
@@ -67,7 +68,7 @@ pub(super) const PAGES: &[ManualPage] = &[
 ];
 
 /// The files that are named after a command.
-const COMMAND_GUIDES: [&str; 3] = ["conflicts", "doctor", "export"];
+const COMMAND_GUIDES: [&str; 4] = ["conflicts", "doctor", "explain", "export"];
 
 /// A heading of a page.
 pub(super) struct SectionHeading {
