@@ -130,7 +130,7 @@ pub struct LaneMetrics {
     pub missing_updates: Counter,
     /// Rows to be deleted that were not found.
     pub missing_deletes: Counter,
-    /// Age of the newest transaction applied while there is more; 0 when there is none.
+    /// The age of the oldest unapplied transaction; 0 if there is none.
     pub lag_ms: Gauge,
     /// Publisher WAL between what was read and what was applied.
     pub lag_bytes: Gauge,
