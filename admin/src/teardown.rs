@@ -159,9 +159,8 @@ async fn remove_from(
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!(event = "stream_unknown", "{hint}");
     }
-    triggers::drop_unused(&subscriber).await?;
     let schema_name = "schema \"walbraid\" on the subscriber";
-    if schema::remove(&subscriber).await? {
+    if triggers::drop_schema(&subscriber).await? {
         report.removed.push(schema_name.to_owned());
     } else if !report.removed.is_empty() {
         let kept = format!("{schema_name}: other streams use it");

@@ -77,8 +77,8 @@ impl CaptureDefect {
             (!status.is_enabled, Self::Disabled),
             (!status.is_granted, Self::NotGranted),
             (status.breaks_restores, Self::BreaksRestores),
-            (!status.is_current, Self::Outdated),
             (has_other_setting, Self::OtherKeylessSetting),
+            (!status.is_current, Self::Outdated),
         ];
         let mut defects = defects.into_iter();
         defects.find_map(|(is_present, defect)| is_present.then_some(defect))
@@ -184,7 +184,7 @@ async fn read_role(publisher: &Session) -> Result<String, Stop> {
 /// Installs the capture, or repairs every defect, and returns whether it did.
 ///
 /// If the role may not, nothing changes, and standard output gets the SQL for an administrator. A
-/// stream that does not replicate DDL only warns.
+/// stream that does not replicate DDL only warns, and so does one whose capture is only outdated.
 pub(crate) async fn install(
     config: &Config,
     publisher: &Session,
@@ -194,10 +194,16 @@ pub(crate) async fn install(
     let role = read_role(publisher).await?;
     let script = locks::run_giving_way(&build_script(config, &role), SCHEMA_CHANGES);
     if let Some(refusal) = run_script(publisher, &script).await? {
-        if !config.producer_options.replicates_ddl {
+        let replicates_ddl = config.producer_options.replicates_ddl;
+        if !replicates_ddl || defect == CaptureDefect::Outdated {
+            let hint = if replicates_ddl {
+                ADMINISTRATOR_HINT
+            } else {
+                "Run `walbraid setup` with a superuser in publisher.url."
+            };
             tracing::warn!(
                 event = "capture_not_replaced",
-                hint = "Run `walbraid setup` with a superuser in publisher.url.",
+                hint,
                 "the DDL capture {}, and was not replaced: {refusal}",
                 defect.describe()
             );

@@ -151,11 +151,6 @@ mod long {
     async fn the_released_files_serve_a_migration_its_reversal_and_the_undo() {
         let migration = PreparedMigration::start().await;
         let (bed, file) = (&migration.bed, migration.install("walbraid.toml"));
-        // After an upgrade, the administrators run the current scripts.
-        for server in SERVERS {
-            let script = PreparedMigration::print_script(&file, server, &[]).await;
-            migration.run_script(server, &script).await;
-        }
         cut_over(&file).await;
 
         let reverse = migration.install("walbraid.reverse.toml");

@@ -171,7 +171,9 @@ impl ReverseStream {
             .batch_execute(&format!("BEGIN READ WRITE;\n{statements}"))
             .await;
         begun.or_stop("subscriber")?;
-        if let Some(defect) = capture::find_defect(config, new).await? {
+        // An earlier release's function installs that release's capture, which works.
+        let defect = capture::find_defect(config, new).await?;
+        if let Some(defect) = defect.filter(|one| *one != capture::CaptureDefect::Outdated) {
             let message = format!("its DDL capture {}", defect.describe());
             return Err(Stop::new(StopKind::MissingRight, message));
         }
