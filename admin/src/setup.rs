@@ -55,6 +55,7 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::{SchemaExtent, SetupArgs};
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::refuse_foreign_schema;
 use crate::servers::{conflicts, copied, fan_out, out_of_sync, resume, reversed};
 use crate::signals::Interrupts;
 
@@ -93,6 +94,7 @@ async fn set_up(
         return Box::pin(source.set_up_lone_export(export, options, operator)).await;
     }
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
+    refuse_foreign_schema(&subscriber).await?;
     conflicts::refuse_before_setup(config, &subscriber).await?;
     let own_slot = slot::inspect(publisher, &config.producer.publisher.slot).await;
     if own_slot.or_stop("publisher")?.is_none() && !options.is_reversal {
@@ -277,7 +279,6 @@ impl SetupRun<'_> {
         }
         walbraid_subscriber::out_of_sync::set_baseline(self.subscriber, &stream.name, inventory)
             .await?;
-        self.record_shared_tables().await?;
         let lanes = config.kafka.partitions.unsigned_abs();
         stream::create(self.subscriber, &stream, lanes).await?;
         let Stream {

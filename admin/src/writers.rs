@@ -2,23 +2,18 @@
 //! stream's.
 //!
 //! The consumer's [`OtherWriters`] answers from the subscriber alone. A command also has the
-//! publisher, which knows the row filters and the column lists.
+//! publisher, which knows the present row filters and the column lists.
 
 use std::collections::HashMap;
 
-use tokio_postgres::types::Oid;
-use walbraid_consumer::table_sync::{OtherWriter, OtherWriters};
+use walbraid_consumer::table_sync::{OtherWriter, OtherWriters, has_rows_outside};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
 use crate::servers::copy_targets::{self, list};
 use crate::servers::session::{OrStop, Session};
-
-const RELATION: &str = "
-SELECT oid, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END FROM pg_class
-WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
 
 /// The stored columns of each table, in the order of the tables.
 const STORED_COLUMNS: &str = "
@@ -42,21 +37,16 @@ pub(crate) async fn find_shared(
     if tables.is_empty() || options.is_two_way() {
         return Ok(Vec::new());
     }
-    let writers = OtherWriters::read(subscriber, &config.stream, options).await?;
-    let mut filters = None;
+    let mut writers = OtherWriters::read(subscriber, &config.stream, options).await?;
     if let Some(publisher) = publisher {
-        filters = Some(read_filters(config, publisher).await?);
+        writers.set_filters(read_filters(config, publisher).await?);
     }
     let mut shared = Vec::new();
     for table in tables {
-        // The present filter is more exact than what `setup` has recorded.
-        let (writer, filter) = match (writers.find(table, options), &filters) {
-            (Some(writer), _) if writer.is_replicated() => (writer, "false"),
-            (_, Some(all)) if all.contains_key(table) => (OtherWriter::OutsideFilter, &*all[table]),
-            (Some(writer), None) if writer.forbids_replacement() => (writer, "false"),
-            _ => continue,
-        };
-        if find_row_outside(subscriber, table, filter).await?.is_some() {
+        let writer = writers.examine(subscriber, table, options).await?;
+        if let Some(writer) = writer.filter(OtherWriter::forbids_replacement)
+            && has_rows_outside(subscriber, table, "false").await?
+        {
             shared.push((table.clone(), writer));
         }
     }
@@ -73,19 +63,6 @@ pub(crate) fn refuse_shared(action: &str, (table, writer): &SharedTable) -> Stop
              none. If the other rows may go, delete them yourself and repeat the command. See \
              `walbraid help shared-tables`.",
         )
-}
-
-/// The OIDs of the subscriber's tables that have rows outside their row filter.
-pub(crate) async fn list_outside_filter(
-    config: &Config,
-    publisher: &Session,
-    subscriber: &Session,
-) -> Result<Vec<Oid>, Stop> {
-    let mut relations = Vec::new();
-    for (table, filter) in read_filters(config, publisher).await? {
-        relations.extend(find_row_outside(subscriber, &table, &filter).await?);
-    }
-    Ok(relations)
 }
 
 /// Fails unless each table is whole on both servers. A stream in the other direction takes all rows
@@ -151,28 +128,4 @@ async fn read_filters(
 
 fn name_table(published: &Published) -> TableName {
     TableName::new(&published.table().schema, &published.table().name)
-}
-
-/// The table's OID, if it has a row that does not pass the filter. If the subscriber cannot
-/// evaluate the filter, as without one of its columns, any row counts.
-async fn find_row_outside(
-    subscriber: &Session,
-    table: &TableName,
-    filter: &str,
-) -> Result<Option<Oid>, Stop> {
-    let name = quote::qualified(&table.schema, &table.name);
-    let relation = subscriber.query_opt(RELATION, &[&name]).await;
-    let Some(relation) = relation.or_stop("subscriber")? else {
-        return Ok(None);
-    };
-    let only: &str = relation.get(1);
-    let select = async |filter: &str| {
-        let select = format!("SELECT FROM {only} {name} WHERE ({filter}) IS NOT TRUE LIMIT 1");
-        subscriber.query_opt(&select, &[]).await
-    };
-    let found = match select(filter).await {
-        Err(error) if error.as_db_error().is_some() => select("false").await,
-        found => found,
-    };
-    Ok(found.or_stop("subscriber")?.map(|_| relation.get(0)))
 }

@@ -29,4 +29,4 @@ pub use request::mark_withheld;
 pub use request::{Reason, due, is_copied_automatically, request, reset};
 pub use undrained::mark_undrained;
 #[doc(hidden)]
-pub use writers::{OtherWriter, OtherWriters, filled_by};
+pub use writers::{OtherWriter, OtherWriters, filled_by, has_rows_outside};

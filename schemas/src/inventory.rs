@@ -167,6 +167,10 @@ pub struct Member {
     pub listings: Vec<(u32, i64)>,
     /// A hash of the published operations, row filters and column lists.
     pub definition: i64,
+    /// The condition that the rows of [`Self::target`] must meet to be published, as SQL.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_filter: Option<String>,
     /// What it contained when it became published.
     pub entry: Entry,
     /// Its file node.

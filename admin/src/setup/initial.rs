@@ -5,11 +5,9 @@ use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
-use walbraid_subscriber::out_of_sync::set_shared_relations;
 
 use super::{SetupProgress, SetupRun};
 use crate::servers::copy_targets;
-use crate::writers;
 
 impl SetupRun<'_> {
     /// Whether the existing rows come through Kafka. A `--copy` command takes precedence.
@@ -68,16 +66,6 @@ impl SetupRun<'_> {
             );
         }
         Ok(())
-    }
-
-    /// Records the tables with rows outside their row filter, which the consumer does not know.
-    pub(super) async fn record_shared_tables(&self) -> Result<(), Stop> {
-        if self.copies_through_kafka() {
-            return Ok(());
-        }
-        let (config, subscriber) = (self.config, self.subscriber);
-        let shared = writers::list_outside_filter(config, self.publisher, subscriber).await?;
-        Ok(set_shared_relations(subscriber, &config.stream, shared).await?)
     }
 
     pub(super) async fn side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {

@@ -18,7 +18,7 @@ use super::describe::quote_table;
 use crate::table_sync::{self, OtherWriters, Reason, table_name};
 
 /// The cause of the mark on a table whose rows a schema change left unknown.
-const MIGRATED: &str = "migrated";
+pub(super) const MIGRATED: &str = "migrated";
 
 /// Foreign keys do not cascade in replica mode.
 ///
@@ -126,7 +126,7 @@ impl CopyLedger {
         &mut self,
         session: &Session,
         context: &DdlContext,
-    ) -> Result<&OtherWriters, Failure> {
+    ) -> Result<&mut OtherWriters, Failure> {
         let writers = match self.writers.take() {
             Some(writers) => writers,
             None => OtherWriters::read(session, &context.config.stream, &context.options).await?,
@@ -145,7 +145,7 @@ impl CopyLedger {
             return Ok(false);
         }
         let writers = self.read_writers(session, context).await?;
-        Ok(writers.find(table, &context.options).is_none())
+        Ok((writers.examine(session, table, &context.options).await?).is_none())
     }
 
     /// Has the table copied. One that others write to is only marked.

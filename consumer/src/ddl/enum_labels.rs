@@ -17,7 +17,7 @@ use super::schema_change::ChangeApplier;
 use super::steps::attempt;
 
 /// The tables with a column that can hold a value of one of the types `$1`.
-const USERS: &str = "
+pub(super) const USERS: &str = "
 WITH RECURSIVE holder (oid) AS (
     SELECT unnest($1::oid[])
     UNION SELECT above.oid FROM holder, LATERAL (

@@ -216,6 +216,7 @@ impl ChangeApplier<'_> {
             let target = describe_subjects(session, change, &related).await?;
             let plan = planner.plan_objects(target, self.provisional);
             let plan = plan.map_err(Failure::Definite)?;
+            self.protect_from_casts(&plan).await?;
             let has_zone = change.zone != "UTC" && !plan.steps.is_empty();
             if has_zone {
                 // If the subscriber lacks the zone, a checksum shows the difference.

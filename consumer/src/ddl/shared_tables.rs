@@ -1,21 +1,32 @@
-//! Stops at a drop or a rename that would take data or a name away from another writer.
+//! Stops at a drop, a rename or a cast that would take data or a name away from another writer.
 //!
 //! An object that no longer exists needs no statement. So the stream continues once the user has
 //! made the change on the subscriber.
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::former_name;
+use tokio_postgres::types::Oid;
+use walbraid_catalog::{CommandPlan, former_name};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::ChangeSubject;
+use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, RewriteChecksum};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::out_of_sync::Mark;
 
+use super::copies::MIGRATED;
 use super::describe::{find_table, has_rows, is_partition, quote_table, read_leaves};
+use super::enum_labels::USERS;
 use super::schema_change::ChangeApplier;
+use crate::table_sync::writers::{ColumnChoice, find_own_column, written_by};
 
 const HAS_COLUMN: &str = "
 SELECT FROM pg_attribute WHERE (attrelid, attname) = (to_regclass($1), $2) AND NOT attisdropped";
+
+/// Type `$1`, if it has the attribute or the label `$2`.
+const TYPE_WITH_PART: &str = "
+SELECT oid FROM pg_type t WHERE oid = to_regtype($1) AND (
+    EXISTS (SELECT FROM pg_attribute WHERE (attrelid, attname) = (typrelid, $2) AND NOT attisdropped)
+    OR EXISTS (SELECT FROM pg_enum WHERE (enumtypid, enumlabel) = (t.oid, $2)))";
 
 /// One effect of a command on a table of the subscriber.
 #[derive(Clone, Copy)]
@@ -25,6 +36,11 @@ enum TableEffect<'a> {
     Rename,
     RenameColumn(&'a str),
     Detach,
+    /// A change of a column's type that can round or cut its values.
+    Cast,
+    /// These two concern a type whose values the table holds.
+    DropAttribute(&'a str),
+    RenameLabel(&'a str),
 }
 
 impl<'a> TableEffect<'a> {
@@ -40,7 +56,10 @@ impl<'a> TableEffect<'a> {
     }
 
     fn removes_data(self) -> bool {
-        matches!(self, Self::Drop | Self::DropColumn(_))
+        matches!(
+            self,
+            Self::Drop | Self::DropColumn(_) | Self::Cast | Self::DropAttribute(_)
+        )
     }
 
     fn refuse(self, table: &TableName, why: impl std::fmt::Display) -> Failure {
@@ -50,6 +69,9 @@ impl<'a> TableEffect<'a> {
             Self::Rename => "rename".to_owned(),
             Self::RenameColumn(name) => format!("rename column \"{name}\" of"),
             Self::Detach => "detach".to_owned(),
+            Self::Cast => "change a column's type in".to_owned(),
+            Self::DropAttribute(name) => format!("drop attribute \"{name}\" from the values of"),
+            Self::RenameLabel(name) => format!("rename label \"{name}\" in the values of"),
         };
         let message = format!("cannot {action} table {table}, because {why}");
         Failure::Definite(Stop::new(StopKind::SubscriberShape, message).hint(
@@ -67,9 +89,13 @@ impl ChangeApplier<'_> {
             if let Some(schema) = former.as_ref().filter(|_| subject.kind == "SCHEMA") {
                 self.protect_schema(&schema.name).await?;
             }
+            if subject.kind == "TYPE" {
+                self.protect_values(subject).await?;
+            }
             if !subject.is_table() {
                 continue;
             }
+            self.protect_namesake(subject).await?;
             let table = former.unwrap_or_else(|| subject.table_name());
             let mut effects = TableEffect::list(subject);
             if self.is_detached(subject, &table).await? {
@@ -78,10 +104,91 @@ impl ChangeApplier<'_> {
             for effect in effects {
                 if self.has_object(&table, effect).await? {
                     self.protect_table(&table, effect).await?;
-                    self.protect_partitions(subject, effect).await?;
+                    self.protect_children(&table, effect).await?;
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Fails if the plan changes a column's type, and the publisher's values may have changed by it.
+    pub(super) async fn protect_from_casts(&mut self, plan: &CommandPlan) -> Result<(), Failure> {
+        let is_lossy =
+            |one: &RewriteChecksum| one.recomputed.as_ref().is_none_or(|c| !c.is_empty());
+        let mut checksums = self.change.subjects.iter().flat_map(|one| &one.checksum);
+        if !checksums.any(is_lossy) {
+            return Ok(());
+        }
+        let casts = plan.steps.iter().filter(|one| one.on_empty_table.is_some());
+        for table in BTreeSet::from_iter(casts.flat_map(|step| &step.table)) {
+            self.protect_table(table, TableEffect::Cast).await?;
+            self.protect_children(table, TableEffect::Cast).await?;
+        }
+        Ok(())
+    }
+
+    /// Looks at the tables that hold values of a type which loses an attribute or a label.
+    async fn protect_values(&mut self, subject: &ChangeSubject) -> Result<(), Failure> {
+        let (session, name) = (self.session, quote_table(&subject.table_name()));
+        let dropped = subject.drops.iter().filter(|one| one.kind == "ATTRIBUTE");
+        let dropped = dropped.filter_map(|one| one.part.as_deref());
+        let renamed = subject.renames.iter().filter(|one| one.kind == "VALUE");
+        let effects = (dropped.map(|part| (part, TableEffect::DropAttribute(part))))
+            .chain(renamed.map(|one| (&*one.from, TableEffect::RenameLabel(&one.from))));
+        for (part, effect) in Vec::from_iter(effects) {
+            let Some(row) = session.query(TYPE_WITH_PART, &[&name, &part]).await?.pop() else {
+                continue;
+            };
+            let mut tables = Vec::new();
+            for row in session
+                .query(USERS, &[&vec![row.try_get::<_, Oid>(0)?]])
+                .await?
+            {
+                let table = TableName::new(row.try_get::<_, &str>(0)?, row.try_get::<_, &str>(1)?);
+                self.protect_table(&table, effect).await?;
+                tables.push(table);
+            }
+            if effect.removes_data()
+                && let Some(table) = self.find_unreplicated(tables).await?
+            {
+                return Err(effect.refuse(&table, "it has rows and is not replicated"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Marks a table whose new column the subscriber already has, with values of its own. No copy
+    /// then replaces them.
+    async fn protect_namesake(&mut self, subject: &ChangeSubject) -> Result<(), Failure> {
+        let (session, context) = (self.session, self.context);
+        let columns = subject.objects.iter().filter(|one| one.kind == "column");
+        let added = columns.filter(|one| one.reason == DescriptionReason::New);
+        let added = Vec::from_iter(added.filter_map(|one| one.notes.get("unquoted").cloned()));
+        let Some(target) = subject.target.as_ref().filter(|_| !added.is_empty()) else {
+            return Ok(());
+        };
+        let is_replaced =
+            |name: &String| subject.drops.iter().any(|d| d.part.as_ref() == Some(name));
+        if subject.is_new
+            || subject.moves.is_some()
+            || added.iter().any(is_replaced)
+            || self.copies.is_unready(target)
+            || context.options.may_be_two_way()
+        {
+            return Ok(());
+        }
+        let (table, added) = (subject.table_name(), ColumnChoice::Only(&added));
+        let Some(writer) = find_own_column(session, &table, added).await? else {
+            return Ok(());
+        };
+        let writers = self.copies.read_writers(session, context).await?;
+        // Another publisher of a merged table has added the column first.
+        if (writers.find(target, &context.options)).is_some_and(|one| one.is_replicated()) {
+            return Ok(());
+        }
+        writers.add([target.clone()], &writer);
+        let reason = format!("the publisher has added a column, but {writer}");
+        (self.copies).mark(Mark::new(target.clone(), MIGRATED, reason));
         Ok(())
     }
 
@@ -100,7 +207,13 @@ impl ChangeApplier<'_> {
         effect: TableEffect<'_>,
     ) -> Result<(), Failure> {
         let writers = self.copies.read_writers(self.session, self.context).await?;
-        let Some(writer) = writers.find(table, &self.context.options) else {
+        let options = &self.context.options;
+        let writer = if effect.removes_data() {
+            writers.examine(self.session, table, options).await?
+        } else {
+            writers.find(table, options)
+        };
+        let Some(writer) = writer else {
             return Ok(());
         };
         let loses_data = effect.removes_data() && writer.forbids_removal();
@@ -110,28 +223,49 @@ impl ChangeApplier<'_> {
         Ok(())
     }
 
-    /// A drop reaches all partitions. If they are published by themselves, the command names the
-    /// stream's, and the rows of any other are not the stream's.
-    async fn protect_partitions(
+    /// A drop or a cast reaches the table's partitions and inheritance children, published or not.
+    async fn protect_children(
         &self,
-        subject: &ChangeSubject,
+        table: &TableName,
         effect: TableEffect<'_>,
     ) -> Result<(), Failure> {
-        if !(effect.removes_data() && subject.is_partitioned) || subject.former_target.is_some() {
+        // All partitions of a published root get the stream's rows.
+        let is_root = |one: &ChangeSubject| {
+            one.is_partitioned && one.former_target.is_some() && one.table_name() == *table
+        };
+        if !effect.removes_data() || self.change.subjects.iter().any(is_root) {
             return Ok(());
         }
-        let tables = self.change.subjects.iter().filter(|one| one.is_table());
-        let (named, table) = (
-            BTreeSet::from_iter(tables.map(ChangeSubject::table_name)),
-            subject.table_name(),
-        );
-        for leaf in read_leaves(self.session, &table).await? {
-            if !named.contains(&leaf) && has_rows(self.session, &leaf).await? {
-                let why = format!("its partition {leaf} has rows and is not replicated");
-                return Err(effect.refuse(&table, why));
+        let leaves = read_leaves(self.session, table).await?;
+        match self.find_unreplicated(leaves).await? {
+            Some(leaf) => {
+                let why = format!("its child {leaf} has rows and is not replicated");
+                Err(effect.refuse(table, why))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The first of the tables that has rows, and that neither the command nor the stream has.
+    async fn find_unreplicated(
+        &self,
+        mut tables: Vec<TableName>,
+    ) -> Result<Option<TableName>, Failure> {
+        let subjects = self.change.subjects.iter().filter(|one| one.is_table());
+        let named = BTreeSet::from_iter(subjects.map(ChangeSubject::table_name));
+        tables.retain(|table| !named.contains(table));
+        if tables.is_empty() {
+            return Ok(None);
+        }
+        let written = written_by(self.session, &self.context.config.stream).await?;
+        for table in tables {
+            if written.as_ref().is_some_and(|all| !all.contains(&table))
+                && has_rows(self.session, &table).await?
+            {
+                return Ok(Some(table));
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Whether the command takes the table out of the root under whose name it was published.

@@ -16,7 +16,7 @@ use walbraid_subscriber::database::catalog::Session;
 use super::describe::{quote_table, read_leaves};
 use super::foreign_keys;
 use super::schema_change::ChangeApplier;
-use crate::table_sync::writers::find_own_column;
+use crate::table_sync::writers::{ColumnChoice, find_own_column};
 
 /// A missing table, column, object, function or schema.
 const MISSING: [&str; 5] = ["42P01", "42703", "42704", "42883", "3F000"];
@@ -193,7 +193,9 @@ impl ChangeApplier<'_> {
         for leaf in read_leaves(session, table).await? {
             let found = subject(&leaf);
             if let Some(columns) = found.and_then(|one| one.checksum.as_ref()?.all_columns.as_ref())
-                && find_own_column(session, &leaf, columns).await?.is_some()
+                && find_own_column(session, &leaf, ColumnChoice::Except(columns))
+                    .await?
+                    .is_some()
             {
                 return Ok(false);
             }

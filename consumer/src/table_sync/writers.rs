@@ -5,11 +5,12 @@
 //! | Action | Refused for |
 //! |---|---|
 //! | An automatic copy | Every [`OtherWriter`] |
-//! | A replicated TRUNCATE or drop | [`OtherWriter::forbids_removal`] |
+//! | A replicated TRUNCATE, drop or cast | [`OtherWriter::forbids_removal`] |
 //! | A copy or a repair that a user has confirmed | [`OtherWriter::forbids_replacement`] |
 //! | A replicated rename or DETACH; a reversal | [`OtherWriter::is_replicated`] |
 
 mod content;
+mod filter;
 mod truncate;
 
 use std::collections::{HashMap, HashSet};
@@ -25,7 +26,10 @@ use walbraid_subscriber::database::encoding::escaped;
 use walbraid_subscriber::out_of_sync;
 use walbraid_wire::Sql;
 
-pub(crate) use self::content::{TableContent, content, find_own_column, note_if_empty};
+pub use self::content::has_rows_outside;
+pub(crate) use self::content::{
+    ColumnChoice, TableContent, content, find_own_column, note_if_empty,
+};
 pub(crate) use self::truncate::list_truncated;
 use super::progress::table_name;
 
@@ -105,6 +109,8 @@ impl fmt::Display for OtherWriter {
 pub struct OtherWriters {
     tables: HashMap<TableName, OtherWriter>,
     unreported_stream: Option<String>,
+    /// The stream's row filters. A row that fails its table's filter is not the stream's.
+    filters: HashMap<TableName, String>,
 }
 
 impl OtherWriters {
@@ -120,23 +126,20 @@ impl OtherWriters {
         }
         for row in sql.query(STREAMS, &[&stream]).await? {
             let other: String = row.try_get(0)?;
-            let Some((names, relations)) = out_of_sync::written_tables(sql, &other).await? else {
-                writers.unreported_stream = Some(other);
-                continue;
-            };
-            // A table keeps a stream's rows after it has left the publication.
-            let mut tables = filled_by(sql, &other).await?;
-            tables.extend(locate(sql, &names, &relations).await?);
-            writers.add(tables, &OtherWriter::Stream(other));
+            match written_by(sql, &other).await? {
+                Some(tables) => writers.add(tables, &OtherWriter::Stream(other)),
+                None => writers.unreported_stream = Some(other),
+            }
         }
         if !out_of_sync::is_available(sql).await? {
             return Ok(writers);
         }
-        let shared = out_of_sync::shared_relations(sql, stream).await?;
-        writers.add(
-            locate(sql, &[], &shared).await?,
-            &OtherWriter::OutsideFilter,
-        );
+        for (table, mut filter) in out_of_sync::row_filters(sql, stream).await? {
+            if !filter::is_plain_expression(&filter) {
+                "false".clone_into(&mut filter);
+            }
+            writers.filters.insert(table, filter);
+        }
         // Only with automatic copies is it recorded which tables were empty.
         if options.snapshot.initial {
             let mut marks = out_of_sync::read(sql, stream).await?;
@@ -152,13 +155,46 @@ impl OtherWriters {
     }
 
     /// Adds a writer to the tables that have none yet.
-    fn add(&mut self, tables: impl IntoIterator<Item = TableName>, writer: &OtherWriter) {
+    pub(crate) fn add(
+        &mut self,
+        tables: impl IntoIterator<Item = TableName>,
+        writer: &OtherWriter,
+    ) {
         for table in tables {
             self.tables.entry(table).or_insert_with(|| writer.clone());
         }
     }
 
+    /// Replaces the row filters from the topic by those that were just read from the publisher.
+    pub fn set_filters(&mut self, filters: HashMap<TableName, String>) {
+        self.filters = filters;
+    }
+
+    /// The condition that all the stream's rows of the table meet, if it has one.
+    pub(crate) fn find_filter(&self, table: &TableName, options: &Options) -> Option<&str> {
+        let filter = self.filters.get(table).map(String::as_str);
+        filter.filter(|_| !options.is_two_way())
+    }
+
     /// The table's other writer that forbids the most. `None` means that all rows are the stream's.
+    /// It scans a table that has a row filter.
+    pub async fn examine(
+        &self,
+        sql: &Sql,
+        table: &TableName,
+        options: &Options,
+    ) -> Result<Option<OtherWriter>, Failure> {
+        let writer = self.find(table, options);
+        if !writer.as_ref().is_some_and(OtherWriter::is_replicated)
+            && let Some(filter) = self.find_filter(table, options)
+            && has_rows_outside(sql, table, filter).await?
+        {
+            return Ok(Some(OtherWriter::OutsideFilter));
+        }
+        Ok(writer)
+    }
+
+    /// Like [`Self::examine`], but without looking at the table's rows.
     pub fn find(&self, table: &TableName, options: &Options) -> Option<OtherWriter> {
         // The streams of a mesh share their tables by design.
         if options.is_two_way() {
@@ -186,6 +222,20 @@ fn keeps_local_rows(rules: &Rules) -> bool {
     let is_kept = |one| matches!(one, Resolution::KeepLocal | Resolution::Skip);
     let mut conflicts = ConflictType::ALL.iter().filter(|one| !one.is_missing_row());
     !rules.is_convergent() && conflicts.any(|one| rules.chosen(*one).is_some_and(is_kept))
+}
+
+/// The tables that the stream writes to, or `None` if its producer has not reported them. A table
+/// keeps the stream's rows after it has left the publication, and then still counts.
+pub(crate) async fn written_by(
+    sql: &Sql,
+    stream: &str,
+) -> Result<Option<HashSet<TableName>>, Failure> {
+    let Some((names, relations)) = out_of_sync::written_tables(sql, stream).await? else {
+        return Ok(None);
+    };
+    let mut tables = filled_by(sql, stream).await?;
+    tables.extend(locate(sql, &names, &relations).await?);
+    Ok(Some(tables))
 }
 
 /// The tables with these names or OIDs, with their partitions and ancestors.

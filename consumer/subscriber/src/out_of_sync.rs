@@ -14,7 +14,7 @@ mod snapshot;
 mod store;
 
 pub use baseline::{pending, published_tables, set_baseline};
-pub use known::{known_members, set_shared_relations, shared_relations, written_tables};
+pub use known::{known_members, row_filters, written_tables};
 pub use mark::{Mark, NARROWED, REPAIR_HINT};
 pub use marker::MarkTracker;
 pub use snapshot::MarkSnapshot;

@@ -78,7 +78,7 @@ async fn a_truncate_stops_at_a_table_that_another_stream_fills() {
     skip(&mut pipeline, &message).await;
     assert_eq!(list_rows(&subscriber, "merged").await, "(1) (100)");
 
-    let reload = "TRUNCATE merged; INSERT INTO merged VALUES (2)";
+    let reload = "INSERT INTO merged VALUES (3); TRUNCATE merged; INSERT INTO merged VALUES (2)";
     expect_stop(&bed, &mut pipeline, reload, &parts).await;
     subscriber.run("DELETE FROM merged").await;
     restart(&mut pipeline).await;
@@ -142,7 +142,9 @@ mod long {
         let (bed, other) = (Bed::new().await, Bed::new().await);
         let subscriber = bed.subscriber().await;
         let create = "CREATE SCHEMA s; SET search_path = s;
-            CREATE TABLE t (id int PRIMARY KEY, a text, b text) PARTITION BY RANGE (id);
+            CREATE TYPE pair AS (x int, y int); CREATE TYPE mood AS ENUM ('ok');
+            CREATE TABLE t (id int PRIMARY KEY, a text, b text, n numeric, p pair, m mood)
+                PARTITION BY RANGE (id);
             CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (50);
             CREATE TABLE high PARTITION OF t DEFAULT";
         bed.both(create).await;
@@ -156,6 +158,9 @@ mod long {
             ("CREATE TABLE s.x (); TRUNCATE s.t", "truncate table", None),
             ("ALTER TABLE s.t DROP a", "drop column \"a\" of", None),
             ("ALTER TABLE s.t RENAME b TO c", "rename column \"b\"", None),
+            ("ALTER TABLE s.t ALTER n TYPE int", "change a column", None),
+            ("ALTER TYPE s.pair DROP ATTRIBUTE y", "drop attribute", None),
+            ("ALTER TYPE s.mood RENAME VALUE 'ok' TO 'z'", "rename", None),
             ("ALTER TABLE s.t DETACH PARTITION s.low", "detach", None),
             ("ALTER TABLE s.t RENAME TO u", "rename table", Some("s.u")),
             ("ALTER SCHEMA s RENAME TO z", "rename table", Some("z.u")),
@@ -248,24 +253,35 @@ mod long {
         let rows = "(1,ABC,mine) (2,NEW,none)";
         assert_eq!(list_rows(&subscriber, "noted").await, rows);
 
-        // Without a cast, the table would have to be emptied first.
-        let retype = "ALTER TABLE noted ALTER v TYPE int USING length(v)";
-        expect_stop(&bed, &mut pipeline, retype, &["cannot change"]).await;
+        let namesake = "ALTER TABLE noted ADD note text DEFAULT 'theirs'";
+        publisher.run(namesake).await;
+        pipeline.catch_up().await;
         assert_eq!(list_rows(&subscriber, "noted").await, rows);
+        let status = pipeline.run(&["status"]).await.stdout;
+        assert_has(&status, &["the publisher has added a column"]);
+
+        // Without a cast, the table would have to be emptied first.
+        subscriber.run("UPDATE blank SET note = 'mine'").await;
+        let retype = "ALTER TABLE blank ALTER v TYPE int USING length(v)";
+        expect_stop(&bed, &mut pipeline, retype, &["cannot change"]).await;
+        assert_eq!(list_rows(&subscriber, "blank").await, "(1,ABC,mine)");
     }
 
     #[tokio::test]
-    async fn a_tenant_that_moves_in_leaves_the_other_tenants_alone() {
+    async fn a_filtered_stream_leaves_the_other_tenants_alone() {
         let bed = Bed::new().await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-        bed.both("CREATE TABLE orders (tenant int PRIMARY KEY); INSERT INTO orders VALUES (1)")
+        bed.both("CREATE TABLE orders (tenant int PRIMARY KEY, v text)")
             .await;
-        subscriber.run("INSERT INTO orders VALUES (2)").await;
         publish(&bed, "TABLE orders WHERE (tenant = 1)").await;
-        let mut config = bed.config();
-        config.text("snapshot", "mode", "as_needed");
-        let mut pipeline = start(&bed, &config).await;
+        let mut pipeline = start(&bed, &replicating(&bed)).await;
         (pipeline.consumer()).expect_in_log(event("table_out_of_sync"));
+        let insert = "INSERT INTO orders VALUES (1)";
+        for sql in [insert, "TRUNCATE orders", insert] {
+            publisher.run(sql).await;
+        }
+        pipeline.catch_up().await;
+        subscriber.run("INSERT INTO orders VALUES (2)").await;
         let why = "rows outside its row filter";
         let refused = pipeline.run(&["resync", "orders", "--yes"]).await;
         assert_has(&refused.stops(USAGE), &[why]);
@@ -275,8 +291,10 @@ mod long {
         publisher.run(widen).await;
         let waited = pipeline.run(&["wait", "--timeout", "100"]).await.expect(0);
         assert_has(&waited.stderr, &[why]);
-        expect_stop(&bed, &mut pipeline, "TRUNCATE orders", &[why]).await;
-        assert_eq!(list_rows(&subscriber, "orders").await, "(1) (2)");
+        let message = expect_stop(&bed, &mut pipeline, "TRUNCATE orders", &[why]).await;
+        skip(&mut pipeline, &message).await;
+        expect_stop(&bed, &mut pipeline, "ALTER TABLE orders DROP v", &[why]).await;
+        assert_eq!(list_rows(&subscriber, "orders").await, "(1,) (2,)");
     }
 
     #[tokio::test]
@@ -286,7 +304,8 @@ mod long {
         bed.both(
             "CREATE TABLE t (id int PRIMARY KEY, a text, b text) PARTITION BY RANGE (id);
              CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (50);
-             CREATE SCHEMA later; CREATE TABLE later.namesake (id int)",
+             CREATE TABLE parent (id int, x int); CREATE SCHEMA later;
+             CREATE TABLE later.namesake (id int)",
         )
         .await;
         publish(&bed, "TABLES IN SCHEMA public").await;
@@ -296,13 +315,15 @@ mod long {
         publisher.run("ALTER TABLE t DROP a").await;
         pipeline.catch_up().await;
         let local = "CREATE TABLE archive PARTITION OF t DEFAULT; INSERT INTO t VALUES (100, 'b');
+                     CREATE TABLE kid () INHERITS (parent); INSERT INTO kid VALUES (1, 2);
                      INSERT INTO later.namesake VALUES (100)";
         subscriber.run(local).await;
         (publisher.run("ALTER PUBLICATION everything ADD TABLE later.namesake")).await;
         for (command, why) in [
             ("DROP TABLE later.namesake", "had rows before"),
-            ("ALTER TABLE t DROP b", "partition public.archive has rows"),
-            ("DROP TABLE t", "partition public.archive has rows"),
+            ("ALTER TABLE parent DROP x", "child public.kid has rows"),
+            ("ALTER TABLE t DROP b", "child public.archive has rows"),
+            ("DROP TABLE t", "child public.archive has rows"),
         ] {
             let message = expect_stop(&bed, &mut pipeline, command, &[why]).await;
             skip(&mut pipeline, &message).await;

@@ -10,9 +10,10 @@ use super::SchemaComparer;
 use crate::config::Config;
 
 impl SchemaComparer {
-    /// Whether the last comparison found another writer's rows in the table.
+    /// Whether the table may have another writer's rows, as of the last comparison.
     pub(super) fn is_shared(&self, table: &TableName) -> bool {
-        self.shared.contains(table)
+        let is_filtered = (self.scope.tables.get(table)).is_some_and(|one| one.is_filtered);
+        is_filtered || self.shared.contains(table)
     }
 
     /// Takes out of the scope what only the subscriber has in tables with other writers.

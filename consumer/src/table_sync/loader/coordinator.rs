@@ -227,9 +227,11 @@ impl<'a> LoadCoordinator<'a> {
                     let (stream, options) = (&self.context.stream.name, &self.context.options);
                     writers = Some(OtherWriters::read(&self.sql, stream, options).await?);
                 }
-                row.other_writers = writers
-                    .as_ref()
-                    .and_then(|all| all.find(&row.name, &self.context.options));
+                if let Some(writers) = &writers {
+                    let options = &self.context.options;
+                    row.other_writers = writers.find(&row.name, options);
+                    row.row_filter = writers.find_filter(&row.name, options).map(str::to_owned);
+                }
                 let mut table = SyncTable::new(row, self.context.options.replicates_sequences);
                 self.horizons
                     .admit(&self.sql, self.context, &mut table)

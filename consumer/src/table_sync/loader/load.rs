@@ -22,8 +22,8 @@ use super::own_columns::SavedColumns;
 use super::plan::{LoadPlan, refuse_binary};
 use super::sessions::redact;
 use super::store::SyncRow;
-use crate::table_sync::writers::find_own_column;
-use crate::table_sync::{OtherWriter, Reason, mark_withheld};
+use crate::table_sync::writers::{ColumnChoice, find_own_column};
+use crate::table_sync::{OtherWriter, Reason, has_rows_outside, mark_withheld};
 
 /// A foreign key whose ON DELETE action would change another table even in replica mode.
 const ACTING_KEY: &str = "
@@ -102,10 +102,10 @@ pub(super) async fn begin(
     session.batch_execute("BEGIN").await?;
     // A staged first copy only adds rows, unless an earlier one has left its own.
     if (row.reason != Reason::Initial || row.is_partial)
-        && let Some(writer) = find_endangered_writer(row)
+        && let Some(writer) = find_endangered_writer(session, row).await?
         && has_rows(session, &load.plan).await?
     {
-        return withhold(session, context, row, writer).await;
+        return withhold(session, context, row, &writer).await;
     }
     if load.is_direct && has_rows(session, &load.plan).await? {
         if !row.is_partial {
@@ -175,10 +175,11 @@ pub(super) async fn complete(
         let may_replace = row.reason != Reason::Initial || horizon.is_some();
         let replaces = may_replace && has_rows(session, &load.plan).await?;
         if replaces {
-            let mut writer = find_endangered_writer(row).cloned();
+            let mut writer = find_endangered_writer(session, row).await?;
             // The lanes have passed the snapshot, so the table has the publisher's migrations.
             if writer.is_none() && row.reason == Reason::OutOfSync && horizon.is_none() {
-                writer = find_own_column(session, &row.name, &load.plan.column_names).await?;
+                let unpublished = ColumnChoice::Except(&load.plan.column_names);
+                writer = find_own_column(session, &row.name, unpublished).await?;
             }
             if let Some(writer) = &writer {
                 return withhold(session, context, row, writer).await;
@@ -256,16 +257,28 @@ pub(super) async fn analyze(session: &Session, row: &SyncRow) {
 }
 
 /// The writer whose rows the copy must not replace.
-fn find_endangered_writer(row: &SyncRow) -> Option<&OtherWriter> {
+async fn find_endangered_writer(
+    session: &Session,
+    row: &SyncRow,
+) -> Result<Option<OtherWriter>, Failure> {
     // A merge keeps the rows that the copy is not known to replace.
     let is_merged =
         |one: CopyHorizon| one.is_drained == Some(true) || row.reason == Reason::Initial;
+    if row.horizon.is_some_and(is_merged) {
+        return Ok(None);
+    }
+    let writer = row.other_writers.clone();
     // The command that requests a resync compares the rows with the present row filter.
-    let is_endangered = |writer: &&OtherWriter| {
-        !row.horizon.is_some_and(is_merged)
-            && (row.reason != Reason::Resync || writer.is_replicated())
-    };
-    row.other_writers.as_ref().filter(is_endangered)
+    if row.reason == Reason::Resync {
+        return Ok(writer.filter(OtherWriter::is_replicated));
+    }
+    match (writer, &row.row_filter) {
+        (None, Some(filter)) => {
+            let has_others = has_rows_outside(session, &row.name, filter).await?;
+            Ok(has_others.then_some(OtherWriter::OutsideFilter))
+        }
+        (writer, _) => Ok(writer),
+    }
 }
 
 /// Gives the copy up and marks the table, which keeps its rows and is replicated again.

@@ -32,6 +32,8 @@ pub(super) struct SyncRow {
     pub(super) has_ddl: bool,
     /// Why the table may have other writers.
     pub(super) other_writers: Option<OtherWriter>,
+    /// The condition that all the stream's rows of the table meet.
+    pub(super) row_filter: Option<String>,
     /// Set for a table in two-way replication whose deletes are tracked.
     pub(super) horizon: Option<CopyHorizon>,
 }
@@ -85,6 +87,7 @@ pub(super) async fn unfinished(sql: &Sql, stream: &str) -> Result<Vec<SyncRow>, 
             has_backlog: row.try_get(11)?,
             has_ddl: row.try_get(12)?,
             other_writers: None,
+            row_filter: None,
             horizon: None,
         });
     }

@@ -8,8 +8,8 @@ use walbraid_wire::Sql;
 
 use super::OtherWriter;
 
-/// The stored columns of table `$1` that are not in `$2`, each with the value that a copy would
-/// give it. A default that draws from a sequence must not be evaluated, and counts as NULL.
+/// The stored columns of table `$1` that are in `$2` if `$3`, or else the others, with the value
+/// that a copy would give each. A default that draws from a sequence counts as NULL.
 const OWN_COLUMNS: &str = "
 SELECT attname::text, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END, coalesce((
     SELECT format('(%s)::%s', pg_get_expr(adbin, adrelid), format_type(atttypid, atttypmod))
@@ -18,7 +18,7 @@ SELECT attname::text, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END, coalesce((
         WHERE (classid, objid, refclassid) = (d.tableoid, d.oid, c.tableoid))), 'NULL::text')
 FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
 WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
-    AND attname <> ALL ($2::name[])
+    AND (attname = ANY ($2::name[])) = $3
 ORDER BY attnum";
 
 /// The result of checking a subscriber table for rows.
@@ -76,16 +76,26 @@ pub(crate) async fn note_if_empty(
     Ok(())
 }
 
-/// Finds a column that is not among the `published` ones, and has a value that a copy would lose.
+/// A choice of a table's columns by their names.
+#[derive(Clone, Copy)]
+pub(crate) enum ColumnChoice<'a> {
+    Only(&'a [String]),
+    Except(&'a [String]),
+}
+
+/// Finds one of the columns that has a value other than its default, which a copy would lose.
 pub(crate) async fn find_own_column(
     sql: &Sql,
     table: &TableName,
-    published: &[String],
+    columns: ColumnChoice<'_>,
 ) -> Result<Option<OtherWriter>, Failure> {
     let name = quote::qualified(&table.schema, &table.name);
+    let (ColumnChoice::Only(names) | ColumnChoice::Except(names)) = columns;
+    let is_only = matches!(columns, ColumnChoice::Only(_));
     let parameters = [
         (&name as _, Type::TEXT),
-        (&published as _, Type::TEXT_ARRAY),
+        (&names as _, Type::TEXT_ARRAY),
+        (&is_only as _, Type::BOOL),
     ];
     for row in sql.query_typed(OWN_COLUMNS, &parameters).await? {
         let (column, only, default): (&str, &str, &str) =
@@ -100,4 +110,40 @@ pub(crate) async fn find_own_column(
         }
     }
     Ok(None)
+}
+
+/// PL/pgSQL that sets `has_rows` if `relation` has a row for which `condition` does not hold. If the
+/// condition cannot be evaluated, as without one of its columns, any row counts.
+pub(super) fn test_rows_outside(relation: &str, condition: &str) -> String {
+    let select = format!("SELECT EXISTS (SELECT FROM {relation} WHERE ({condition}) IS NOT TRUE)");
+    format!(
+        "BEGIN
+             EXECUTE {} INTO has_rows;
+         EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception THEN
+             has_rows := EXISTS (SELECT FROM {relation});
+         END;",
+        quote::literal(&select)
+    )
+}
+
+/// Whether the table exists, and has a row for which `condition` does not hold.
+pub async fn has_rows_outside(
+    sql: &Sql,
+    table: &TableName,
+    condition: &str,
+) -> Result<bool, Failure> {
+    let name = quote::qualified(&table.schema, &table.name);
+    let find = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END FROM pg_class
+                WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
+    let Some(row) = sql.query_typed(find, &[(&name, Type::TEXT)]).await?.pop() else {
+        return Ok(false);
+    };
+    let block = format!(
+        "DECLARE has_rows boolean;
+         BEGIN {} PERFORM set_config('walbraid.has_rows', has_rows::text, false); END",
+        test_rows_outside(&format!("{} {name}", row.try_get::<_, &str>(0)?), condition)
+    );
+    (sql.batch_execute(&format!("DO {}", quote::literal(&block)))).await?;
+    let result = "SELECT current_setting('walbraid.has_rows')::boolean";
+    Ok(sql.query_typed_one(result, &[]).await?.try_get(0)?)
 }

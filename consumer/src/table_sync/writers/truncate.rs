@@ -13,6 +13,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Change, Table, quote};
 use walbraid_wire::Sql;
 
+use super::content::test_rows_outside;
 use super::{OtherWriter, OtherWriters};
 
 /// Table `$1` and, if `$2`, the tables that TRUNCATE CASCADE reaches from it.
@@ -22,6 +23,11 @@ WITH RECURSIVE reached (oid) AS (
     UNION SELECT conrelid FROM pg_constraint JOIN reached ON confrelid = reached.oid WHERE $2)
 SELECT nspname::text, relname::text, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END
 FROM reached JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace";
+
+/// Holds for a row that the transaction itself has written before its TRUNCATE. No other uncommitted
+/// row is visible.
+const IS_NEW_ROW: &str = "CASE WHEN age(xmin) <= 0 THEN pg_xact_status(
+    (pg_current_xact_id()::text::int8 - age(xmin))::text::xid8) = 'in progress' END";
 
 const HINT: &str = "To keep the other rows, skip the transaction and delete this publisher's rows \
     yourself. If all rows may go, empty the table on the subscriber and restart the consumer. See \
@@ -48,9 +54,10 @@ impl OtherWriters {
         (table, mapped): (&Table, &Mapped),
         cascades: bool,
     ) -> Result<(), Failure> {
-        let find = |name: &TableName| {
-            self.find(name, options)
-                .filter(OtherWriter::forbids_removal)
+        // The other writer, and a condition that holds for the rows which are the stream's.
+        let find = |name: &TableName| match self.find(name, options) {
+            Some(writer) if writer.forbids_removal() => Some((writer, IS_NEW_ROW)),
+            _ => Some((OtherWriter::OutsideFilter, self.find_filter(name, options)?)),
         };
         let mut checks = String::new();
         if cascades || find(&TableName::new(&*table.schema, &*table.name)).is_some() {
@@ -58,25 +65,29 @@ impl OtherWriters {
             let parameters = [(&name as _, Type::TEXT), (&cascades as _, Type::BOOL)];
             for row in sql.query_typed(REACHED, &parameters).await? {
                 let name = TableName::new(row.try_get::<_, &str>(0)?, row.try_get::<_, &str>(1)?);
-                if let Some(writer) = find(&name) {
-                    checks += &require_empty(&name, row.try_get(2)?, &writer);
+                if let Some((writer, is_own)) = find(&name) {
+                    checks += &require_own_rows(&name, row.try_get(2)?, &writer, is_own);
                 }
             }
         }
-        let block = || format!("DO {}", quote::literal(&format!("BEGIN {checks} END")));
-        mapped.set_truncate_guard((!checks.is_empty()).then(block));
+        let block =
+            format!("DECLARE has_rows boolean; BEGIN PERFORM pg_current_xact_id(); {checks} END");
+        let guard = (!checks.is_empty()).then(|| format!("DO {}", quote::literal(&block)));
+        mapped.set_truncate_guard(guard);
         Ok(())
     }
 }
 
 /// An error of class 42 makes the lane read the other writers again before it stops.
-fn require_empty(table: &TableName, only: &str, writer: &OtherWriter) -> String {
+fn require_own_rows(table: &TableName, only: &str, writer: &OtherWriter, is_own: &str) -> String {
     let name = quote::qualified(&table.schema, &table.name);
     format!(
         "LOCK {only} {name};
-         IF row_security_active({}) OR EXISTS (SELECT FROM {only} {name}) THEN
+         {}
+         IF has_rows OR row_security_active({}) THEN
              RAISE syntax_error_or_access_rule_violation USING MESSAGE = {}, HINT = {};
          END IF;",
+        test_rows_outside(&format!("{only} {name}"), is_own),
         quote::literal(&name),
         quote::literal(&format!("cannot truncate table {table}, because {writer}")),
         quote::literal(HINT)

@@ -13,7 +13,6 @@ use walbraid_schemas::inventory::{
     self, ColumnHistory, Difference, Entry, Inventory, Member, Remedy, TableName,
 };
 
-use super::known::shared_relations;
 use super::local::{self, LocalTables};
 use super::mark::{ClearCondition, Mark};
 use super::store;
@@ -35,9 +34,6 @@ pub(super) struct Baseline {
     /// The members that the consumer skips.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) excluded: BTreeSet<u32>,
-    /// The subscriber's tables that had rows outside their row filter when the stream was set up.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) shared: Vec<u32>,
 }
 
 /// Records the tables that a new stream starts with.
@@ -46,10 +42,7 @@ pub async fn set_baseline(
     stream: &str,
     inventory: Inventory,
 ) -> Result<(), Failure> {
-    let mut baseline = Baseline {
-        shared: shared_relations(client, stream).await?,
-        ..Baseline::default()
-    };
+    let mut baseline = Baseline::default();
     baseline.advance(inventory, &LocalTables::read(client).await?);
     baseline.save(client, stream).await
 }

@@ -46,28 +46,27 @@ pub async fn written_tables(
     }))
 }
 
-/// The subscriber's tables that had rows outside their row filter when the stream was set up.
-pub async fn shared_relations(client: &Client, stream: &str) -> Result<Vec<Oid>, Failure> {
-    #[derive(Deserialize)]
-    struct SharedField {
-        #[serde(default)]
-        shared: Vec<Oid>,
-    }
-    let field = load_fields::<SharedField>(client, stream).await?;
-    Ok(field.map(|one| one.shared).unwrap_or_default())
-}
-
-/// Stores the result of [`shared_relations`]. The stream must have a baseline, and no consumer.
-pub async fn set_shared_relations(
+/// The row filters of the last inventory, by table. They come from the topic, and are unchecked.
+pub async fn row_filters(
     client: &Client,
     stream: &str,
-    relations: Vec<Oid>,
-) -> Result<(), Failure> {
-    match Baseline::load(client, stream).await? {
-        Some(mut baseline) if baseline.shared != relations => {
-            baseline.shared = relations;
-            baseline.save(client, stream).await
-        }
-        _ => Ok(()),
+) -> Result<Vec<(TableName, String)>, Failure> {
+    #[derive(Deserialize)]
+    struct BaselineFilters {
+        inventory: InventoryFilters,
     }
+    #[derive(Deserialize)]
+    struct InventoryFilters {
+        members: Vec<MemberFilter>,
+    }
+    #[derive(Deserialize)]
+    struct MemberFilter {
+        table: TableName,
+        root: Option<TableName>,
+        row_filter: Option<String>,
+    }
+    let stored = load_fields::<BaselineFilters>(client, stream).await?;
+    let members = stored.into_iter().flat_map(|one| one.inventory.members);
+    let filter = |one: MemberFilter| Some((one.root.unwrap_or(one.table), one.row_filter?));
+    Ok(members.filter_map(filter).collect())
 }

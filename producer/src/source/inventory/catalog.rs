@@ -75,7 +75,9 @@ pub(super) struct CatalogPublication {
 /// A table or schema that a publication names.
 pub(super) struct PublicationListing {
     pub(super) added: CommandStamp,
+    /// The row filter's node tree, which a rename does not change.
     pub(super) filter: Option<String>,
+    pub(super) filter_sql: Option<String>,
     pub(super) columns: Option<String>,
     /// It is named in an EXCEPT clause.
     pub(super) is_exception: bool,
@@ -223,8 +225,13 @@ async fn publication(sql: &Sql, row: &Row) -> Result<CatalogPublication, Error> 
     summary.name = row.try_get(1)?;
     summary.settings = fingerprint::of(row.try_get(2)?);
     summary.xid = row.try_get(3)?;
-    let tables = "prrelid from pg_publication_rel l where prpubid = $1";
-    let schemas = "pnnspid from pg_publication_namespace l where pnpubid = $1";
+    let tables = match sql.server_version().major {
+        15.. => {
+            "prrelid, pg_get_expr(prqual, prrelid) from pg_publication_rel l where prpubid = $1"
+        }
+        _ => "prrelid, null from pg_publication_rel l where prpubid = $1",
+    };
+    let schemas = "pnnspid, null from pg_publication_namespace l where pnpubid = $1";
     let (all_tables, via_root, operations) = (row.try_get(4)?, row.try_get(5)?, row.try_get(6)?);
     let tables = listings(sql, tables, summary.oid).await?;
     let schemas = match sql.server_version().major {
@@ -255,6 +262,7 @@ async fn listings(
         let listing = PublicationListing {
             added: CommandStamp::read(row, "added")?,
             filter: row.try_get(1)?,
+            filter_sql: row.try_get(5)?,
             columns: row.try_get(2)?,
             is_exception: row.try_get(3)?,
         };

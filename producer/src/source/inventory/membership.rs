@@ -6,7 +6,9 @@ use std::iter::successors;
 use walbraid_schemas::fingerprint;
 use walbraid_schemas::inventory::{Member, MemberColumn};
 
-use super::catalog::{CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp};
+use super::catalog::{
+    CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp, PublicationListing,
+};
 
 /// INSERT, UPDATE and DELETE: all that counts of a publication that names a table below the target.
 const ROW_OPERATIONS: i32 = 7;
@@ -43,6 +45,7 @@ pub(super) fn of(
     (member.last_column, member.added_key) = (table.last_column, table.added_key);
     member.file = table.file;
     member.definition = definition(&routes, target, lineage[target]);
+    member.row_filter = join_filters(&routes, target, lineage[target]);
     member.columns = published_columns(&routes, target, table);
     let step =
         |pair: &[&CatalogTable]| format!("{} {:?}", pair[0].attached.xid, pair[1].name.to_string());
@@ -151,19 +154,35 @@ fn definition(routes: &[MembershipPath<'_>], level: usize, target: &CatalogTable
         false => route.publication.operations & ROW_OPERATIONS,
     };
     let operations = routes.iter().map(effective).fold(0, |all, one| all | one);
-    let listings = routes
-        .iter()
-        .filter(|route| route.target == level)
-        .map(|route| {
-            let CatalogPublication {
-                tables, schemas, ..
-            } = route.publication;
-            schemas.get(&target.schema).or(tables.get(&target.oid))
-        });
+    let listings = list_listings(routes, level, target);
     let filters: Option<BTreeSet<&str>> =
         listings.clone().map(|one| one?.filter.as_deref()).collect();
     let columns: Option<BTreeSet<&str>> = listings.map(|one| one?.columns.as_deref()).collect();
     let [filters, columns] =
         [filters, columns].map(|set| String::from_iter(set.unwrap_or_default()));
     fingerprint::of(&format!("{operations} {filters} {columns}"))
+}
+
+/// The SQL of the target's row filters, if every route has one.
+fn join_filters(
+    routes: &[MembershipPath<'_>],
+    level: usize,
+    target: &CatalogTable,
+) -> Option<String> {
+    let listings = list_listings(routes, level, target);
+    let filters = listings.map(|one| Some(format!("({})", one?.filter_sql.as_ref()?)));
+    let filters: BTreeSet<String> = filters.collect::<Option<_>>()?;
+    Some(Vec::from_iter(filters).join(" OR "))
+}
+
+/// For each route that publishes under the target's name, the listing that names it or its schema.
+fn list_listings<'a>(
+    routes: &'a [MembershipPath<'_>],
+    level: usize,
+    target: &'a CatalogTable,
+) -> impl Iterator<Item = Option<&'a PublicationListing>> + Clone {
+    let routes = routes.iter().filter(move |route| route.target == level);
+    let publications = Vec::from_iter(routes.map(|route| route.publication));
+    (publications.into_iter())
+        .map(|one| (one.schemas.get(&target.schema)).or(one.tables.get(&target.oid)))
 }
