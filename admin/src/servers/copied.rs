@@ -156,10 +156,13 @@ pub(crate) async fn published(
         .or_stop("publisher")
 }
 
-/// The number of rows, at most one more than the bound.
+/// The number of rows without those of inheritance children, at most one more than the bound.
 async fn rows(client: &Client, name: &str) -> Result<i64, tokio_postgres::Error> {
+    let kind = "SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass";
+    let is_partitioned: bool = client.query_one(kind, &[&name]).await?.get(0);
+    let only = if is_partitioned { "" } else { "ONLY " };
     let sql = format!(
-        "SELECT count(*) FROM (SELECT FROM {name} LIMIT {}) AS t",
+        "SELECT count(*) FROM (SELECT FROM {only}{name} LIMIT {}) AS t",
         ROWS_MAX + 1
     );
     Ok(client.query_one(&sql, &[]).await?.get(0))

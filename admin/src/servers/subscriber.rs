@@ -1,7 +1,7 @@
 //! Runs the consumer's checks of the subscriber, and finds out whether the stream is set up.
 
-use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::control::schema;
 use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::database::origin::privileges::OriginPrivileges;
@@ -9,6 +9,13 @@ use walbraid_subscriber::inspect::server;
 
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
+
+/// The session's role and the owner of schema `walbraid`, if the role has no access to it.
+const FOREIGN_SCHEMA: &str = "
+SELECT quote_ident(current_user), nspowner::regrole::text
+FROM pg_namespace n JOIN pg_class c ON relnamespace = n.oid AND relname = 'lanes'
+WHERE nspname = 'walbraid' AND NOT pg_has_role(nspowner, 'USAGE')
+    AND NOT (has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'UPDATE'))";
 
 /// Whether the stream is set up on this subscriber.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +59,24 @@ pub(crate) async fn look(
         findings.push(origins.or_stop("subscriber")?);
     }
     Ok(set_up)
+}
+
+/// Fails if another role has created schema `walbraid`, and has not shared it with this one.
+pub(crate) async fn refuse_foreign_schema(session: &Session) -> Result<(), Stop> {
+    let found = session.query_opt(FOREIGN_SCHEMA, &[]).await;
+    let Some(row) = found.or_stop("subscriber")? else {
+        return Ok(());
+    };
+    let (role, owner): (&str, &str) = (row.get(0), row.get(1));
+    let message = format!("subscriber: permission denied for schema walbraid to role {role}");
+    Err(Stop::new(StopKind::MissingRight, message)
+        .detail(format!(
+            "Role {owner} owns it, and all streams into this database share it."
+        ))
+        .hint(format!(
+            "Use role {owner} in \"subscriber.url\". Or run only setup as that role, with --set \
+             subscriber.url=URL, and then give {role} the grants that `walbraid check` lists."
+        )))
 }
 
 /// Fails if setup could not make on the subscriber what it makes there, whoever consumes.

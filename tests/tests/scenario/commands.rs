@@ -84,6 +84,11 @@ async fn setup_warns_of_rows_that_are_missing_and_of_tables_whose_rows_it_may_no
     let bed = Bed::new().await;
     bed.both("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE hidden (id int PRIMARY KEY)")
         .await;
+    bed.both("CREATE TABLE parent (id int); CREATE TABLE child () INHERITS (parent)")
+        .await;
+    bed.both("INSERT INTO parent VALUES (1)").await;
+    let subscriber = bed.subscriber().await;
+    subscriber.run("INSERT INTO child VALUES (2)").await;
     let publisher = bed.publisher().await;
     let role = &bed.name;
     publisher
@@ -91,7 +96,7 @@ async fn setup_warns_of_rows_that_are_missing_and_of_tables_whose_rows_it_may_no
             "INSERT INTO t VALUES (1); INSERT INTO hidden VALUES (1);
              ALTER TABLE hidden ENABLE ROW LEVEL SECURITY;
              CREATE ROLE {role} LOGIN REPLICATION PASSWORD 'theirs';
-             GRANT SELECT ON t, hidden TO {role}"
+             GRANT SELECT ON t, hidden, parent, child TO {role}"
         ))
         .await;
     let mut config = bed.config();
@@ -101,6 +106,7 @@ async fn setup_warns_of_rows_that_are_missing_and_of_tables_whose_rows_it_may_no
     config.text("publisher", "url", &url);
     let config = bed.write(&config, "walbraid");
     let said = run(&config, &["setup"]).await.expect(0).stderr;
+    assert!(!said.contains("\"parent\" has"), "{said}");
     for part in [
         "table \"public\".\"t\" has 1 rows on the publisher and 0 on the subscriber",
         "rows of table \"public\".\"hidden\" could not be counted",

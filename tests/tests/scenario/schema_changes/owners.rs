@@ -113,3 +113,16 @@ async fn the_code_of_an_ordinary_role_lends_no_privileges_until_it_has_its_owner
     assert_eq!(subscriber.value(&access).await, restored);
     pipeline.terminate().await;
 }
+
+#[tokio::test]
+async fn setup_names_the_owner_of_a_walbraid_schema_that_its_role_cannot_use() {
+    let bed = Bed::new().await;
+    let pipeline = prepare(&bed, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    let as_owner = format!("--set=subscriber.url={}", bed.subscriber_url);
+    let setup = [SETUP[0], SETUP[1], &as_owner];
+    pipeline.run(&setup).await.expect(0);
+    let refusal = pipeline.run(&["setup"]).await.stops(12);
+    assert_has(&refusal, &["Use role postgres", "`walbraid check`"]);
+    let report = pipeline.run(&["check"]).await.stdout;
+    assert_has(&report, &["GRANT USAGE ON SCHEMA walbraid"]);
+}
