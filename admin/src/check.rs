@@ -7,7 +7,7 @@
 mod access;
 mod backlog;
 mod copies;
-mod ddl;
+pub(crate) mod ddl;
 mod delay;
 mod export;
 mod routing;

@@ -28,8 +28,8 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 const UNKNOWN_ROLES: &str = "
 SELECT name FROM unnest($1::text[]) name WHERE name NOT IN (SELECT rolname::text FROM pg_roles)";
 
-/// Lists each missing privilege, its object, and the statement that grants it. No role is advised
-/// to become a member of a superuser.
+/// Lists each missing privilege, its object, the statement that grants it, and whether it is
+/// ownership. No role is advised to become a member of a superuser.
 const MISSING_PRIVILEGES: &str = "
 WITH tables AS (
     SELECT c.oid, relowner, relnamespace FROM unnest($1::text[], $2::text[]) AS t (schema, name)
@@ -37,16 +37,16 @@ WITH tables AS (
     JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name)
 SELECT 'does not own', 'table ' || t.oid::regclass,
        CASE WHEN rolsuper THEN format('ALTER TABLE %s OWNER TO %I', t.oid::regclass, current_user)
-            ELSE format('GRANT %I TO %I', rolname, current_user) END
+            ELSE format('GRANT %I TO %I', rolname, current_user) END, true
 FROM tables t JOIN pg_roles r ON r.oid = relowner WHERE NOT pg_has_role(relowner, 'USAGE')
 UNION ALL
 SELECT 'lacks CREATE on', 'schema ' || oid::regnamespace,
-       format('GRANT CREATE ON SCHEMA %I TO %I', nspname, current_user)
+       format('GRANT CREATE ON SCHEMA %I TO %I', nspname, current_user), false
 FROM pg_namespace
 WHERE oid IN (SELECT relnamespace FROM tables) AND NOT has_schema_privilege(oid, 'CREATE')
 UNION ALL
 SELECT 'lacks CREATE on', format('database %I', name),
-       format('GRANT CREATE ON DATABASE %I TO %I', name, current_user)
+       format('GRANT CREATE ON DATABASE %I TO %I', name, current_user), false
 FROM current_database() name WHERE NOT has_database_privilege(name, 'CREATE') ORDER BY 1, 2";
 
 const ESCAPES_ROW_SECURITY: &str = "
@@ -146,29 +146,52 @@ fn judge_defect(defect: CaptureDefect, is_set_up: bool, may_install: bool) -> Fi
     }
 }
 
+/// The errors that keep the subscriber's role from repeating schema changes.
+pub(crate) struct MissingDdlPrivileges {
+    /// One for each table whose owner's privileges it lacks.
+    pub(crate) ownership: Vec<Finding>,
+    pub(crate) grants: Vec<Finding>,
+}
+
+impl MissingDdlPrivileges {
+    pub(crate) async fn read(
+        config: &Config,
+        publisher: Option<&Session>,
+        subscriber: &Session,
+    ) -> Result<Self, Stop> {
+        let mut tables = Vec::new();
+        if let Some(publisher) = publisher {
+            tables = copy_targets::replicated(config, publisher).await?;
+        }
+        let names = tables.iter().map(|table| (&table.schema, &table.name));
+        let (schemas, names): (Vec<_>, Vec<_>) = names.unzip();
+        let rows = subscriber
+            .query(MISSING_PRIVILEGES, &[&schemas, &names])
+            .await;
+        let rows = rows.or_stop("subscriber")?;
+        let finding = |row: &Row| {
+            let (lack, object): (&str, &str) = (row.get(0), row.get(1));
+            let stop = Stop::new(StopKind::MissingRight, format!("the role {lack} {object}"))
+                .hint("ddl.mode = \"replicate\" repeats the publisher's changes as this role.");
+            Finding::error(PRIVILEGES, stop)
+                .grouped(PRIVILEGES, &format!("the role {lack} objects"), object)
+                .sql(row.get::<_, &str>(2))
+        };
+        let (ownership, grants): (Vec<&Row>, Vec<&Row>) = rows.iter().partition(|row| row.get(3));
+        Ok(Self {
+            ownership: ownership.into_iter().map(finding).collect(),
+            grants: grants.into_iter().map(finding).collect(),
+        })
+    }
+}
+
 async fn check_privileges(
     config: &Config,
     publisher: Option<&Session>,
     subscriber: &Session,
 ) -> Result<Vec<Finding>, Stop> {
-    let mut tables = Vec::new();
-    if let Some(publisher) = publisher {
-        tables = copy_targets::replicated(config, publisher).await?;
-    }
-    let names = tables.iter().map(|table| (&table.schema, &table.name));
-    let (schemas, names): (Vec<_>, Vec<_>) = names.unzip();
-    let rows = subscriber
-        .query(MISSING_PRIVILEGES, &[&schemas, &names])
-        .await;
-    let finding = |row: &Row| {
-        let (lack, object): (&str, &str) = (row.get(0), row.get(1));
-        let stop = Stop::new(StopKind::MissingRight, format!("the role {lack} {object}"))
-            .hint("ddl.mode = \"replicate\" repeats the publisher's changes as this role.");
-        Finding::error(PRIVILEGES, stop)
-            .grouped(PRIVILEGES, &format!("the role {lack} objects"), object)
-            .sql(row.get::<_, &str>(2))
-    };
-    let mut findings = Vec::from_iter(rows.or_stop("subscriber")?.iter().map(finding));
+    let missing = MissingDdlPrivileges::read(config, publisher, subscriber).await?;
+    let mut findings = [missing.ownership, missing.grants].concat();
     let role = subscriber.query_one(ESCAPES_ROW_SECURITY, &[]).await;
     let role = role.or_stop("subscriber")?;
     let mut note = "";

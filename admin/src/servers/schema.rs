@@ -220,8 +220,9 @@ impl SchemaComparer {
             ignore_public_defaults(&mut source, &mut target);
         }
         self.unify_spelling(&source, &mut target).await?;
-        let rules = self.read_owner_rules().await?;
-        let owners = rules.substitute(&mut source, &mut target);
+        let owners = self
+            .substitute_owners(config, &mut source, &mut target)
+            .await?;
         Ok(SchemaComparison {
             source,
             target,

@@ -13,6 +13,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::control::{promotion, schema, stream};
 
+use crate::check::ddl::MissingDdlPrivileges;
 use crate::config::draft::ConfigDraft;
 use crate::config::{Config, KeylessTables};
 use crate::init::request::SqlRequest;
@@ -35,6 +36,10 @@ const APPLICATION: &str = "walbraid cutover";
 
 const ASK_ADMINISTRATOR: &str = "Have each server's administrator run the output of `walbraid \
     init --goal migration --print-sql SERVER`, for the publisher and the subscriber.";
+
+const CHANGE_OWNER: &str = "It could not repeat schema changes on the publisher. There, run ALTER \
+    TABLE ... OWNER TO with a role that init got as --owner and that is no superuser, or grant \
+    an ordinary owner to walbraid's role. Otherwise omit --reverse.";
 
 /// Any other function would run with the privileges of walbraid's role.
 const HAS_FUNCTION: &str = "
@@ -132,6 +137,11 @@ impl ReverseStream {
         session::identify(config).await?;
         self.publish(forward, old, &new).await?;
         findings.extend(tables::look(config, &new).await?);
+        if config.consumer_options.replicates_ddl {
+            let missing = MissingDdlPrivileges::read(config, Some(&new), old).await?;
+            findings.extend(missing.grants);
+            findings.extend(merge_unowned(&missing.ownership));
+        }
         new.batch_execute("ROLLBACK").await.or_stop("subscriber")
     }
 
@@ -320,6 +330,14 @@ impl ReverseStream {
         operator.report("removed   the reverse stream again");
         Ok(())
     }
+}
+
+/// One error for the tables that the role does not own. init's scripts change no owner.
+fn merge_unowned(findings: &[Finding]) -> Option<Finding> {
+    let stops = findings.iter().filter_map(Finding::stop);
+    let messages = Vec::from_iter(stops.map(|stop| &stop.message));
+    let stop = Stop::new(StopKind::SubscriberShape, list(&messages)).hint(CHANGE_OWNER);
+    Some(Finding::error(&findings.first()?.subject, stop))
 }
 
 /// The errors, with one entry for all missing privileges. Their own hints are for other commands.

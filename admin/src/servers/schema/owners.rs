@@ -2,12 +2,16 @@
 
 use std::collections::HashMap;
 
-use walbraid_catalog::{ObjectId, ObjectKind, OwnerRules, UnassignableRole};
+use walbraid_catalog::{
+    CatalogSchema, ObjectId, ObjectKind, OwnerRules, OwnerSubstitutions, UnassignableRole,
+};
 use walbraid_schemas::Stop;
 
 use super::{SchemaComparer, SchemaComparison};
+use crate::config::Config;
+use crate::config::draft::is_reverse_name;
 use crate::servers::copy_targets::list;
-use crate::servers::session::OrStop;
+use crate::servers::session::{OrStop, Session};
 
 /// From PostgreSQL 16, only a membership with the SET option lets a role give objects away.
 const ROLES: &str = "
@@ -32,47 +36,70 @@ pub(crate) enum OwnerPolicy {
 }
 
 impl SchemaComparer {
-    pub(super) async fn read_owner_rules(&self) -> Result<OwnerRules, Stop> {
-        let mut rules = OwnerRules {
-            writers: self.scope.writers.clone(),
-            runs_statements: self.owner_policy == OwnerPolicy::Substitute,
-            ..OwnerRules::default()
-        };
+    /// Removes the differences of owners that are harmless from both descriptions.
+    pub(super) async fn substitute_owners(
+        &self,
+        config: &Config,
+        source: &mut CatalogSchema,
+        target: &mut CatalogSchema,
+    ) -> Result<OwnerSubstitutions, Stop> {
         if self.owner_policy == OwnerPolicy::Exact {
-            return Ok(rules);
+            return Ok(OwnerSubstitutions::default());
         }
-        let present = self.subscriber.query(ROLES, &[]).await;
-        let (mut assignable, mut is_superuser) = (HashMap::new(), false);
-        for row in present.or_stop("subscriber")? {
-            let (name, is_assignable): (String, bool) = (row.get("name"), row.get("is_assignable"));
-            if row.get("is_own") {
-                (rules.own_role, is_superuser) = (name.clone(), row.get("is_superuser"));
-            }
-            if is_assignable || row.get("is_administrator") {
-                rules.schema_keepers.insert(name.clone());
-            }
-            assignable.insert(name, is_assignable);
+        let publisher = (&self.publisher, "publisher");
+        let subscriber = (&self.subscriber, "subscriber");
+        // The publisher of a reverse stream has the owners that the first stream substituted.
+        let mut earlier = OwnerSubstitutions::default();
+        if is_reverse_name(&config.stream) {
+            let mut rules = read_rules(subscriber, publisher).await?;
+            rules.writers.insert(rules.own_role.clone());
+            earlier = rules.substitute(target, source);
         }
-        let wanted = self.publisher.query(ROLES, &[]).await;
-        for row in wanted.or_stop("publisher")? {
-            let name: String = row.get("name");
-            let role = UnassignableRole {
-                is_superuser: row.get("is_superuser"),
-                is_administrator: row.get("is_administrator"),
-                is_missing: !assignable.contains_key(&name),
-            };
-            // A superuser must not own an ordinary role's code. It can create the role instead.
-            if assignable.get(&name) != Some(&true) && (role.is_superuser || !is_superuser) {
-                rules.unassignable.insert(name, role);
-            }
+        let mut rules = read_rules(publisher, subscriber).await?;
+        rules.writers.clone_from(&self.scope.writers);
+        rules.runs_statements = self.owner_policy == OwnerPolicy::Substitute;
+        let mut found = rules.substitute(source, target);
+        for (owner, objects) in earlier.accepted {
+            found.accepted.entry(owner).or_default().extend(objects);
         }
-        let definers = self.publisher.query(DEFINERS, &[]).await;
-        for row in definers.or_stop("publisher")? {
-            let id = ObjectId::new(ObjectKind::Routine, row.get::<_, String>(0));
-            rules.definers.insert(id);
-        }
-        Ok(rules)
+        Ok(found)
     }
+}
+
+/// The rules for the objects that are created on the second server as they are on the first.
+async fn read_rules(
+    (origin, origin_name): (&Session, &str),
+    (copy, copy_name): (&Session, &str),
+) -> Result<OwnerRules, Stop> {
+    let mut rules = OwnerRules::default();
+    let (mut assignable, mut is_superuser) = (HashMap::new(), false);
+    for row in copy.query(ROLES, &[]).await.or_stop(copy_name)? {
+        let (name, is_assignable): (String, bool) = (row.get("name"), row.get("is_assignable"));
+        if row.get("is_own") {
+            (rules.own_role, is_superuser) = (name.clone(), row.get("is_superuser"));
+        }
+        if is_assignable || row.get("is_administrator") {
+            rules.schema_keepers.insert(name.clone());
+        }
+        assignable.insert(name, is_assignable);
+    }
+    for row in origin.query(ROLES, &[]).await.or_stop(origin_name)? {
+        let name: String = row.get("name");
+        let role = UnassignableRole {
+            is_superuser: row.get("is_superuser"),
+            is_administrator: row.get("is_administrator"),
+            is_missing: !assignable.contains_key(&name),
+        };
+        // A superuser must not own an ordinary role's code. It can create the role instead.
+        if assignable.get(&name) != Some(&true) && (role.is_superuser || !is_superuser) {
+            rules.unassignable.insert(name, role);
+        }
+    }
+    for row in origin.query(DEFINERS, &[]).await.or_stop(origin_name)? {
+        let id = ObjectId::new(ObjectKind::Routine, row.get::<_, String>(0));
+        rules.definers.insert(id);
+    }
+    Ok(rules)
 }
 
 impl SchemaComparison {

@@ -51,7 +51,7 @@ mod long {
 
     use crate::ddl_commands::assert_has;
     use crate::tutorials::reader::TutorialReader;
-    use crate::tutorials::{WORK, upgrade};
+    use crate::tutorials::{WORK, await_exit, upgrade};
 
     const SERVERS: &str = "--kafka kafka.example:9092 --registry http://registry.example:8081 \
         --stream shop --publisher postgres://walbraid@db1.example/shop \
@@ -143,6 +143,39 @@ mod long {
         reader.bed.subscriber().await.run(&remedies).await;
         reader.type_command(check).await.expect(0);
         reader.background.take().unwrap().terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_migration_with_a_superusers_objects_goes_back_and_is_undone() {
+        let mut reader = TutorialReader::open("migration.md", None).await;
+        let (old, new) = (reader.bed.publisher().await, reader.bed.subscriber().await);
+        let objects = "ALTER SCHEMA public OWNER TO postgres; GRANT ALL ON SCHEMA public TO app;
+            CREATE SCHEMA ext; GRANT USAGE ON SCHEMA ext TO PUBLIC;
+            ALTER DEFAULT PRIVILEGES IN SCHEMA ext GRANT SELECT ON TABLES TO app;
+            CREATE FUNCTION ext.one() RETURNS int SECURITY DEFINER RETURN 1;
+            CREATE TABLE kept (id int PRIMARY KEY)";
+        old.run(objects).await;
+        reader.follow_until("walbraid wait").await;
+        let rehearsal = "walbraid cutover --check --reverse";
+        let report = reader.type_command(rehearsal).await.expect(8).stdout;
+        assert_has(&report, &["does not own table public.kept", "OWNER TO"]);
+        old.run("ALTER TABLE kept OWNER TO app").await;
+        reader.follow_until("cutover --verify --reverse").await;
+        await_exit(&mut reader).await;
+
+        reader.follow_until("reverse.toml wait").await;
+        let status = "walbraid --config walbraid.reverse.toml status --strict";
+        reader.type_command(status).await.expect(0);
+        let report = reader.follow_until("cutover --verify").await.stdout;
+        assert_has(&report, &["not compared: the owner postgres", "schema ext"]);
+
+        let warning = reader.follow_until("subscriber --undo").await.stderr;
+        assert_has(&warning, &["owner of schema ext", "REASSIGN OWNED"]);
+        new.run("REASSIGN OWNED BY walbraid TO admin").await;
+        let undo = "walbraid init --print-sql subscriber --undo |
+            psql postgres://admin@db2.example/shop";
+        reader.type_command(undo).await.expect(0);
+        assert!(new.holds("SELECT to_regrole('walbraid') IS NULL").await);
     }
 
     #[tokio::test]
