@@ -25,7 +25,8 @@ SELECT FROM pg_attribute WHERE (attrelid, attname) = (to_regclass($1), $2) AND N
 /// Type `$1`, if it has the attribute or the label `$2`.
 const TYPE_WITH_PART: &str = "
 SELECT oid FROM pg_type t WHERE oid = to_regtype($1) AND (
-    EXISTS (SELECT FROM pg_attribute WHERE (attrelid, attname) = (typrelid, $2) AND NOT attisdropped)
+    EXISTS (SELECT FROM pg_attribute
+            WHERE (attrelid, attname) = (typrelid, $2) AND NOT attisdropped)
     OR EXISTS (SELECT FROM pg_enum WHERE (enumtypid, enumlabel) = (t.oid, $2)))";
 
 /// One effect of a command on a table of the subscriber.
@@ -111,7 +112,7 @@ impl ChangeApplier<'_> {
         Ok(())
     }
 
-    /// Fails if the plan changes a column's type, and the publisher's values may have changed by it.
+    /// Looks at the plan's casts, if the command may have changed the publisher's values.
     pub(super) async fn protect_from_casts(&mut self, plan: &CommandPlan) -> Result<(), Failure> {
         let is_lossy =
             |one: &RewriteChecksum| one.recomputed.as_ref().is_none_or(|c| !c.is_empty());

@@ -112,8 +112,8 @@ pub(crate) async fn find_own_column(
     Ok(None)
 }
 
-/// PL/pgSQL that sets `has_rows` if `relation` has a row for which `condition` does not hold. If the
-/// condition cannot be evaluated, as without one of its columns, any row counts.
+/// PL/pgSQL that sets `has_rows` if `relation` has a row for which `condition` does not hold. If
+/// the condition cannot be evaluated, as without one of its columns, any row counts.
 pub(super) fn test_rows_outside(relation: &str, condition: &str) -> String {
     let select = format!("SELECT EXISTS (SELECT FROM {relation} WHERE ({condition}) IS NOT TRUE)");
     format!(

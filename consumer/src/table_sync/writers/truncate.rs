@@ -24,8 +24,8 @@ WITH RECURSIVE reached (oid) AS (
 SELECT nspname::text, relname::text, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END
 FROM reached JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace";
 
-/// Holds for a row that the transaction itself has written before its TRUNCATE. No other uncommitted
-/// row is visible.
+/// Holds for a row that the transaction itself has written before its TRUNCATE. No other
+/// uncommitted row is visible.
 const IS_NEW_ROW: &str = "CASE WHEN age(xmin) <= 0 THEN pg_xact_status(
     (pg_current_xact_id()::text::int8 - age(xmin))::text::xid8) = 'in progress' END";
 
