@@ -54,7 +54,7 @@ pub enum OtherWriter {
     OutsideFilter,
     /// The table had rows when it joined the stream.
     EarlierRows,
-    /// A conflict resolution prefers local rows.
+    /// A conflict has the resolution `keep_local`.
     LocalRowsWin,
     /// Other conflict settings apply.
     ConflictRules,
@@ -218,10 +218,10 @@ impl OtherWriters {
     }
 }
 
+/// `skip` has the same effect on a row, but is also chosen where no local rows exist.
 fn keeps_local_rows(rules: &Rules) -> bool {
-    let is_kept = |one| matches!(one, Resolution::KeepLocal | Resolution::Skip);
-    let mut conflicts = ConflictType::ALL.iter().filter(|one| !one.is_missing_row());
-    !rules.is_convergent() && conflicts.any(|one| rules.chosen(*one).is_some_and(is_kept))
+    let is_kept = |one: &ConflictType| rules.chosen(*one) == Some(Resolution::KeepLocal);
+    !rules.is_convergent() && ConflictType::ALL.iter().any(is_kept)
 }
 
 /// The tables that the stream writes to, or `None` if its producer has not reported them. A table
@@ -328,8 +328,8 @@ mod tests {
         let keeps_local: fn(&mut Options) = |one| {
             (one.conflicts.rules).choose(ConflictType::InsertExists, Resolution::KeepLocal);
         };
-        let skips_missing: fn(&mut Options) = |one| {
-            (one.conflicts.rules).choose(ConflictType::UpdateMissing, Resolution::Skip);
+        let skips: fn(&mut Options) = |one| {
+            (one.conflicts.rules).choose(ConflictType::InsertExists, Resolution::Skip);
         };
         for (known, configure, expected) in [
             (None, unchanged, None),
@@ -339,9 +339,9 @@ mod tests {
             (stream(), is_mesh, Some(TwoWay)),
             (None, filters_origins, Some(TwoWay)),
             (None, converges, Some(ConflictRules)),
-            (None, skips_missing, Some(ConflictRules)),
+            (None, skips, Some(ConflictRules)),
             (None, keeps_local, Some(LocalRowsWin)),
-            (Some(EarlierRows), skips_missing, Some(EarlierRows)),
+            (Some(EarlierRows), skips, Some(EarlierRows)),
         ] {
             let (mut writers, mut options) = (OtherWriters::default(), Options::default());
             let table = TableName::new("public", "t");
