@@ -25,11 +25,13 @@ use crate::command::{
 use crate::report::log;
 use args::{CliCommand, CommandLine};
 
+#[doc(hidden)]
+pub use report::exit::end_process;
+
 /// How long the end waits for calls that nobody waits for any more.
 const LEFT_BEHIND_MS: u64 = 1_000;
 
-/// Runs the command line of this process. Returns the exit code only if no thread was started, and
-/// otherwise ends the process with it.
+/// Runs the command line of this process, and returns its exit code.
 pub fn main() -> ExitCode {
     if let Some(help) = manual::requested() {
         log::start(help.shared.log_format);
@@ -55,11 +57,10 @@ pub fn main() -> ExitCode {
     // The clients of `status` write nothing and join no group, so they need not be closed.
     let closes_clients = !matches!(command, CliCommand::Status(_));
     let code = execute(&runtime, command, &shared, format);
-    if closes_clients {
-        // A request to an unreachable Kafka may still be waiting; nobody needs its answer.
-        runtime.shutdown_timeout(Duration::from_millis(LEFT_BEHIND_MS));
-    }
-    report::exit::end_process(code)
+    // A request to an unreachable Kafka may still be waiting; nobody needs its answer.
+    let patience_ms = if closes_clients { LEFT_BEHIND_MS } else { 0 };
+    runtime.shutdown_timeout(Duration::from_millis(patience_ms));
+    code
 }
 
 fn execute(

@@ -4,8 +4,8 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-fn main() -> std::process::ExitCode {
+fn main() {
     // By default, freed memory stays resident for seconds, which can add 80 MB during a backlog.
     mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 0);
-    walbraid::main()
+    walbraid::end_process(walbraid::main())
 }

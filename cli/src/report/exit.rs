@@ -15,7 +15,7 @@ unsafe extern "C" {
 }
 
 /// Flushes the standard output, which is the only buffered stream, and ends all threads at once.
-pub(crate) fn end_process(code: ExitCode) -> ! {
+pub fn end_process(code: ExitCode) -> ! {
     // A reader that has closed the pipe needs no more output.
     let _ = std::io::stdout().flush();
     // `ExitCode` has no accessor for its number.
