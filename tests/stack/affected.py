@@ -51,7 +51,6 @@ _COMMANDS = {
 TABLE: dict[str, tuple[str, ...]] = {
     **{f"admin/src/{name}": tests for name, tests in _COMMANDS.items()},
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
-    "admin/src/writers": _scenarios("shared_tables"),
     "admin/src/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
     "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
