@@ -57,7 +57,7 @@ const DEFINITIONS: &str = "
     FROM pg_class c
     WHERE relnamespace = current_schema()::regnamespace AND relname LIKE 'ledger%' ORDER BY 1";
 
-/// What the sessions share with the test.
+/// The state that the sessions share with the test.
 #[derive(Default)]
 struct Progress {
     is_stopping: AtomicBool,

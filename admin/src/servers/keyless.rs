@@ -12,7 +12,7 @@ use super::script::{attempt, do_block, text_array};
 use super::session::{OrStop, Session};
 use crate::config::Config;
 
-/// What a block waits for while it creates a publication or installs the capture.
+/// The subject of a lock wait while a block creates a publication or installs the capture.
 pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
 
 /// How often the tables are listed before a publication is given up.

@@ -104,7 +104,7 @@ impl fmt::Display for OtherWriter {
     }
 }
 
-/// What the subscriber's database knows about writers other than one stream.
+/// The writers besides one stream that the subscriber's database knows of.
 #[derive(Debug, Default)]
 pub struct OtherWriters {
     tables: HashMap<TableName, OtherWriter>,

@@ -12,7 +12,7 @@ pub(super) struct CopyError {
     pub class: CopyErrorClass,
 }
 
-/// What follows a failed attempt.
+/// The consequence of a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum CopyErrorClass {
     /// The next attempt will probably succeed, so the subscriber is not told at once.

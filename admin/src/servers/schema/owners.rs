@@ -111,7 +111,7 @@ impl SchemaComparison {
         })
     }
 
-    /// What to do about an object that needs an owner which cannot be assigned.
+    /// The remedy for an object that needs an owner which cannot be assigned.
     pub(crate) fn find_owner_remedy(&self, object: &ObjectId) -> Option<String> {
         self.owners.unresolved.get(object).map(|sql| {
             format!(

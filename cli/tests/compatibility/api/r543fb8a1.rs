@@ -1,4 +1,4 @@
-//! What release 543fb8a1 added to the public Rust API, with its types. The compiler checks this.
+//! The public Rust API that release 543fb8a1 added, with its types. The compiler checks it.
 //!
 //! The list is what the release's rustdoc JSON has beyond the earlier lists, and follows their
 //! conventions. It leaves out the internal crates and the hidden items.
