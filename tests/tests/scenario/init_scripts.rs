@@ -133,6 +133,37 @@ async fn a_script_with_a_new_password_says_that_the_role_keeps_its_own() {
     assert!(bed.publisher().await.holds(&may_limit).await);
 }
 
+#[tokio::test]
+async fn the_script_survives_a_simultaneous_grant_of_its_parameter() {
+    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let stream = InitializedStream::new(&bed, &programs, &bed.name, &[]).await;
+    let (other, watcher) = (bed.publisher().await, bed.publisher().await);
+    let pid = other.value("SELECT pg_backend_pid()").await;
+    // The scripts of other tests grant the same parameter on this server.
+    let grant = "BEGIN; DO $$ BEGIN LOOP BEGIN
+        GRANT SET ON PARAMETER temp_file_limit TO pg_signal_backend; EXIT;
+        EXCEPTION WHEN unique_violation OR internal_error THEN END; END LOOP; END $$";
+    other.run(grant).await;
+    let commit = async {
+        let is_blocked = format!(
+            "SELECT EXISTS (SELECT FROM pg_stat_activity
+             WHERE datname = current_database() AND {pid} = ANY (pg_blocking_pids(pid)))"
+        );
+        until("the script waits", PATIENCE, async || {
+            watcher.holds(&is_blocked).await.then_some(())
+        })
+        .await;
+        other.run("COMMIT").await;
+    };
+    let (outcome, ()) = tokio::join!(stream.run_script("publisher", &[]), commit);
+    outcome.expect(0);
+    let may_limit = format!(
+        "SELECT has_parameter_privilege('{}', 'temp_file_limit', 'SET')",
+        bed.name
+    );
+    assert!(watcher.holds(&may_limit).await);
+}
+
 mod long {
     use super::*;
 

@@ -129,8 +129,7 @@ impl GrantScript<'_> {
         self.scopes.add_shared(&["PARAMETER", self.role]);
         self.scopes.add_local(&["SETTING", self.role]);
         let (role, name) = (identifier(self.role), literal(self.role));
-        let grant = format!("GRANT SET ON PARAMETER session_replication_role TO {role}");
-        let grant = attempt(&format!("EXECUTE {};", literal(&grant)), "NULL;");
+        let grant = grant_parameter("session_replication_role", &role);
         let default = format!(
             "ALTER ROLE {role} IN DATABASE {} SET session_replication_role = replica;\nRETURN;",
             identifier(self.database)
@@ -169,7 +168,6 @@ RAISE WARNING 'role \"%\" was not granted session_replication_role', {name}
         self.scopes.add_shared(&["TEMP PARAMETER", self.role]);
         self.scopes.add_local(&["TEMP SETTING", self.role]);
         let (role, name) = (identifier(self.role), literal(self.role));
-        let grant = format!("GRANT SET ON PARAMETER temp_file_limit TO {role}");
         let default = format!(
             "ALTER ROLE {role} IN DATABASE {} SET temp_file_limit = '{TEMP_FILE_LIMIT}';\nRETURN;",
             identifier(self.database)
@@ -198,7 +196,7 @@ END IF;
 RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
     USING HINT = 'Set that parameter for the server if you can. walbraid check shows the effect.';",
             self.test_role("rolsuper"),
-            attempt(&format!("EXECUTE {};", literal(&grant)), "NULL;"),
+            grant_parameter("temp_file_limit", &role),
             !self.request.is_reversible,
             self.test_dedication(),
             attempt(&default, "NULL;")
@@ -336,4 +334,24 @@ END;",
             find_login_group("owner_name", "current_user")
         ));
     }
+}
+
+/// Lets a role set a parameter, if the administrator may grant that. All databases of a server
+/// share the parameter's catalog row, so the grant is repeated if another script changed the row
+/// at the same moment.
+fn grant_parameter(parameter: &str, quoted_role: &str) -> String {
+    let grant = format!("GRANT SET ON PARAMETER {parameter} TO {quoted_role}");
+    format!(
+        "FOR tries_left IN REVERSE 9..0 LOOP
+    BEGIN
+        EXECUTE {};
+        EXIT;
+    EXCEPTION WHEN insufficient_privilege THEN
+        EXIT;
+    WHEN unique_violation OR internal_error THEN
+        IF tries_left = 0 THEN RAISE; END IF;
+    END;
+END LOOP;",
+        literal(&grant)
+    )
 }

@@ -37,6 +37,10 @@ BEGIN
                     'REASSIGN OWNED, revoke its other privileges, and run this script again.';
             END IF;
             is_complete := false;
+        WHEN internal_error THEN
+            -- Another script changed a shared catalog row at the same moment.
+            IF is_last_pass THEN RAISE; END IF;
+            is_complete := false;
         END;
     END LOOP;
     IF is_complete THEN
