@@ -25,9 +25,10 @@ use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::inspect::trust;
 
 use crate::config::Config;
-use crate::servers::session::{self, OrStop};
-use crate::servers::subscriber::{self, SetUp};
-use crate::servers::{conflicts, fan_out, out_of_sync, refusal, resume, same_database, tables};
+use crate::session::{self, OrStop};
+use crate::startup::{refusal, resume, same_database};
+use crate::subscriber::{self, SetUp};
+use crate::subscriber::{conflicts, fan_out, out_of_sync, tables};
 
 /// What is said of a thing that is to come.
 const NOT_THERE: &str = "does not exist yet; `walbraid setup` creates it";
@@ -91,7 +92,7 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
 
 async fn find_promotion(config: &Config) -> Option<Finding> {
     let sql = session::subscriber(config, "walbraid check").await.ok()?;
-    let is_promoted = walbraid_subscriber::control::promotion::is_promoted(&sql, &config.stream);
+    let is_promoted = walbraid_subscriber::store::promotions::is_promoted(&sql, &config.stream);
     let message = "the subscriber has been promoted, so nothing is replicated to it";
     let hint = "Run \"walbraid teardown\" when you no longer need the topic.";
     (is_promoted.await.ok()?).then(|| Finding::warning("subscriber: promotion", message, hint))

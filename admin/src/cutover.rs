@@ -27,12 +27,12 @@ use self::reverse::ReverseStream;
 use super::verify::{self, UnequalTable};
 use super::wait;
 use crate::config::Config;
+use crate::ddl::reports;
 use crate::operator::Operator;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
-use crate::servers::ddl::reports;
-use crate::servers::schema::SchemaComparer;
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::{delay, unknown_stream};
+use crate::schema_diff::SchemaComparer;
+use crate::session::{self, OrStop, Session};
+use crate::subscriber::{delay, unknown_stream};
 use crate::verify::outcome::VerifyReport;
 
 const STOP_WRITES: &str = "Stop the applications that write to the publisher, and try again.";

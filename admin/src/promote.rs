@@ -22,7 +22,7 @@ use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::log::release::{ApplyLimit, ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::promotion::{self, AppliedHistory};
+use walbraid_subscriber::store::promotions::{self, AppliedHistory};
 
 use self::history::{HistoryAudit, SubscriberStream};
 use self::scope::PromotionScope;
@@ -32,8 +32,8 @@ use crate::cutover::materialized_views::{self, ViewList};
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
 use crate::options::promotion::PromoteArgs;
-use crate::servers::refusal::PATIENCE;
-use crate::servers::session::OrStop;
+use crate::session::OrStop;
+use crate::startup::refusal::PATIENCE;
 
 const APPLICATION: &str = "walbraid promote";
 
@@ -97,18 +97,18 @@ pub async fn promote(
 impl PromoteCommand<'_> {
     async fn run(&mut self, report: &mut PromotionReport) -> Result<(), Stop> {
         let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
-        promotion::require_rights(sql).await?;
-        let mut sealed = promotion::read(sql, name).await?;
+        promotions::require_rights(sql).await?;
+        let mut sealed = promotions::read(sql, name).await?;
         if sealed.is_none() {
             self.check_start().await?;
         }
         if !self.options.check {
             self.set_synchronous_commit("on").await?;
-            promotion::begin(sql, name).await?;
+            promotions::begin(sql, name).await?;
             // Another promotion may have ended before this one got the lock.
-            sealed = promotion::read(sql, name).await?;
+            sealed = promotions::read(sql, name).await?;
             if sealed.is_none() {
-                self.target = promotion::keep_target(sql, name, self.target).await?;
+                self.target = promotions::keep_target(sql, name, self.target).await?;
             }
             if self.target != self.options.until {
                 self.operator
@@ -134,13 +134,13 @@ impl PromoteCommand<'_> {
         let outcome = self.complete(&mut consumer, report).await;
         let is_safe = crate::cutover::is_clear(&report.obstacles, &self.options.accepted, &outcome);
         outcome?;
-        Ok(promotion::finish(sql, name, is_safe).await?)
+        Ok(promotions::finish(sql, name, is_safe).await?)
     }
 
     /// Makes every refusal that is possible before the fence.
     async fn check_start(&self) -> Result<(), Stop> {
         let (stream, options) = (&self.stream, self.options);
-        let is_begun = promotion::is_promoted(&stream.sql, &stream.config.stream).await?;
+        let is_begun = promotions::is_promoted(&stream.sql, &stream.config.stream).await?;
         let needs_lost_publisher =
             !(is_begun || options.check || options.force || options.until.is_some());
         if needs_lost_publisher {
@@ -177,7 +177,7 @@ impl PromoteCommand<'_> {
             if !gaps.iter().all(|gap| gap.is_waived(&self.options.accepted)) {
                 return self.prepare(report, &[], true).await;
             }
-            promotion::seal(sql, name, &history).await?;
+            promotions::seal(sql, name, &history).await?;
             history
         };
         if !prepared::decide(&self.stream, consumer, self.options, self.operator).await? {

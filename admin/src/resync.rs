@@ -7,21 +7,22 @@ mod export;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
-use walbraid_subscriber::control::promotion;
-use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
-use walbraid_subscriber::control::stream::Stream;
 use walbraid_subscriber::database::fence::describe_promoted;
 use walbraid_subscriber::out_of_sync;
+use walbraid_subscriber::store::promotions;
+use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
+use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
+use crate::copies::copy_targets::{self, count, list};
 use crate::operator::{Operator, confirm};
 use crate::options::ResyncArgs;
+use crate::publisher::capture::{self, CAPTURE_NAME};
+use crate::recovery::{self, RecoveryAction};
 use crate::schema::restore::{self, SchemaRestorer};
-use crate::servers::capture::{self, CAPTURE_NAME};
-use crate::servers::copy_targets::{self, count, list};
-use crate::servers::recovery::{self, RecoveryAction};
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::{reversed, unknown_stream};
+use crate::session::{self, OrStop, Session};
+use crate::startup::reversed;
+use crate::subscriber::unknown_stream;
 use crate::writers::{self, SharedTable};
 
 const APPLICATION: &str = "walbraid resync";
@@ -39,7 +40,7 @@ pub async fn request_copies(
     let subscriber = session::writing_subscriber(config, APPLICATION).await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let is_whole = options.all && config.sides.publisher;
-    let is_promoted = promotion::is_promoted(&subscriber, &stream.name).await?;
+    let is_promoted = promotions::is_promoted(&subscriber, &stream.name).await?;
     if is_promoted && !is_whole {
         let stop = describe_promoted(&stream.name);
         return Err(stop.detail("Only --all, with \"publisher.url\", makes it a subscriber again."));

@@ -44,20 +44,22 @@ use walbraid_producer::source::{facts, publication, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
-use walbraid_subscriber::control::former_labels;
-use walbraid_subscriber::control::schema::{self, Installed};
-use walbraid_subscriber::control::stream::{self, Announced, Stream};
+use walbraid_subscriber::store::former_labels;
+use walbraid_subscriber::store::schema::{self, Installed};
+use walbraid_subscriber::store::streams::{self, Announced, Stream};
 use walbraid_wire::replication::SystemIdentity;
 
 use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::config::Config;
+use crate::copies::copied;
 use crate::operator::Operator;
 use crate::options::{SchemaExtent, SetupArgs};
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::subscriber::refuse_foreign_schema;
-use crate::servers::{conflicts, copied, fan_out, out_of_sync, resume, reversed};
+use crate::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
+use crate::startup::{resume, reversed};
+use crate::subscriber::refuse_foreign_schema;
+use crate::subscriber::{conflicts, fan_out, out_of_sync};
 
 /// The schema holds row values, so its tables cannot be readable for every role that takes backups.
 const BACKUP_NOTE: &str = "to back up the subscriber, run pg_dump as a superuser or a member of \
@@ -235,7 +237,7 @@ impl SetupRun<'_> {
     }
 
     async fn announce(&self, mut stream: Stream) -> Result<AnnouncementOutcome, Stop> {
-        match stream::announce(self.subscriber, &stream).await? {
+        match streams::announce(self.subscriber, &stream).await? {
             Announced::New => Ok(Unfinished(stream)),
             Announced::Unfinished(incarnation) => {
                 stream.incarnation = incarnation;
@@ -246,7 +248,7 @@ impl SetupRun<'_> {
     }
 
     async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
-        let claim = async { Ok(stream::claim_topic(self.subscriber, &stream.name).await?) };
+        let claim = async { Ok(streams::claim_topic(self.subscriber, &stream.name).await?) };
         self.source().create_topic(claim, made).await?;
         self.side_topics(made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
@@ -280,7 +282,7 @@ impl SetupRun<'_> {
         walbraid_subscriber::out_of_sync::set_baseline(self.subscriber, &stream.name, inventory)
             .await?;
         let lanes = config.kafka.partitions.unsigned_abs();
-        stream::create(self.subscriber, &stream, lanes).await?;
+        streams::create(self.subscriber, &stream, lanes).await?;
         let Stream {
             name, start_lsn, ..
         } = &stream;

@@ -23,21 +23,22 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::schema;
-use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::database::holder::{self, Holder};
+use walbraid_subscriber::store::schema;
+use walbraid_subscriber::store::streams::{self, Stream};
 
 use self::export::ExportTeardown;
 use self::report::TeardownReport;
 use self::shared::StreamSharing;
 use crate::config::Config;
+use crate::copies::copied;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
-use crate::servers::fan_out::SHARED;
-use crate::servers::refusal::PATIENCE;
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::stream_state::StreamState;
-use crate::servers::{copied, unknown_stream};
+use crate::session::{self, OrStop, Session};
+use crate::startup::refusal::PATIENCE;
+use crate::stream_state::StreamState;
+use crate::subscriber::fan_out::SHARED;
+use crate::subscriber::unknown_stream;
 
 /// What to do about unapplied transactions.
 #[derive(Clone, Copy)]
@@ -89,7 +90,7 @@ async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bo
     if schema::version(&subscriber).await?.is_none() {
         return Ok((subscriber, None));
     }
-    let found = stream::find_any(&subscriber, &config.stream).await?;
+    let found = streams::find_any(&subscriber, &config.stream).await?;
     Ok((subscriber, found))
 }
 
@@ -149,7 +150,7 @@ async fn remove_from(
             report.kept.push(sharing.kept(&stream));
         }
         warn_of_missing_keys(&subscriber, &stream).await?;
-        if stream::remove(&subscriber, &stream.name).await? {
+        if streams::remove(&subscriber, &stream.name).await? {
             let what = format!("stream \"{}\" with its origins", stream.name);
             report.removed.push(what);
             if !options.is_reversal {
@@ -234,7 +235,7 @@ async fn remove_shared(
     producer.kafka.topic.clone_from(&stream.topic);
     let mut made = sharing.inherits_topic();
     if let Some(subscriber) = subscriber {
-        made |= stream::made_topic(subscriber, &stream.name).await?;
+        made |= streams::made_topic(subscriber, &stream.name).await?;
     }
     let whose = whose_log(&producer.kafka, stream).await?;
     if subjects_are_ours(whose, made, ready) {

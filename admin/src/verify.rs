@@ -21,8 +21,8 @@ pub mod verdict;
 
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::promotion;
 use walbraid_subscriber::out_of_sync::MarkSnapshot;
+use walbraid_subscriber::store::promotions;
 
 use self::align::ServerPair;
 use self::directions::OtherDirections;
@@ -31,7 +31,7 @@ use self::plan::ComparisonPlan;
 use crate::config::Config;
 use crate::operator::{Operator, confirm};
 use crate::options::diagnosis::VerifyArgs;
-use crate::servers::delay;
+use crate::subscriber::delay;
 use crate::verify::outcome::VerifyReport;
 
 /// How often a table is compared again because it was truncated or rewritten meanwhile.
@@ -60,7 +60,7 @@ pub async fn unequal_tables(
     delay::refuse_delayed(config, "verify", reason)?;
     let pair = ServerPair::connect(config, options, operator).await?;
     if options.repair {
-        promotion::refuse_promoted(&pair.control, &config.stream).await?;
+        promotions::refuse_promoted(&pair.control, &config.stream).await?;
     }
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;

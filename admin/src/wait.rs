@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::reason::Reason;
+use walbraid_subscriber::store::lanes::reason::Reason;
 
 use self::progress_meter::ProgressMeter;
 use crate::config::Config;
+use crate::copies::copy_progress::CopyProgress;
 use crate::operator::Operator;
-use crate::servers::copy_progress::CopyProgress;
-use crate::servers::delay::{LIFT_DELAY_HINT, describe_delay};
-use crate::servers::session::{self, OrStop};
+use crate::session::{self, OrStop};
+use crate::subscriber::delay::{LIFT_DELAY_HINT, describe_delay};
 
 const APPLICATION: &str = "walbraid wait";
 /// How often the end of the log is looked at for the last words of a producer.

@@ -12,8 +12,8 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
-use crate::servers::copy_targets::{self, list};
-use crate::servers::session::{OrStop, Session};
+use crate::copies::copy_targets::{self, list};
+use crate::session::{OrStop, Session};
 
 /// The stored columns of each table, in the order of the tables.
 const STORED_COLUMNS: &str = "

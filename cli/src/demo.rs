@@ -31,7 +31,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_admin::config::{self, Config};
 use walbraid_admin::options::SetupArgs;
-use walbraid_admin::servers::session::{self, OrStop};
+use walbraid_admin::session::{self, OrStop};
 use walbraid_admin::signals::Interrupts;
 use walbraid_admin::{teardown, wait};
 use walbraid_schemas::{Stop, StopKind};

@@ -36,9 +36,9 @@ pub mod explain {
     };
 }
 
-/// Re-exports from `control::fan_out`.
+/// Re-exports from `store::fan_out`.
 pub mod fan_out {
-    pub use walbraid_subscriber::control::fan_out::{announce, start, subscriber_id};
+    pub use walbraid_subscriber::store::fan_out::{announce, start, subscriber_id};
 }
 
 /// Re-exports from `database::fence`.
@@ -122,11 +122,11 @@ pub mod inspect {
 
 /// Re-exports from `out_of_sync`.
 pub mod marks {
-    pub use walbraid_subscriber::control::schema::UPGRADE_HINT;
     pub use walbraid_subscriber::out_of_sync::{
         Mark, MarkSnapshot, NARROWED, REPAIR_HINT, clear, is_available, pending, published_tables,
         read, set_baseline,
     };
+    pub use walbraid_subscriber::store::schema::UPGRADE_HINT;
 }
 
 /// Re-exports from `metrics`.
@@ -148,18 +148,18 @@ pub mod policy {
     };
 }
 
-/// Re-exports from `control::queries`.
+/// Re-exports from `store::queries`.
 pub mod queries {
-    pub use walbraid_subscriber::control::queries::{
+    pub use walbraid_subscriber::store::queries::{
         StoredPosition, applied_lsn, applied_lsn_by_lane, has_pending_prepared,
         is_every_lane_consumed, may_update_lanes, require_lane_update, similar_stream,
         stored_position,
     };
 }
 
-/// Re-exports from `control::reason`.
+/// Re-exports from `store::lanes::reason`.
 pub mod reason {
-    pub use walbraid_subscriber::control::reason::Reason;
+    pub use walbraid_subscriber::store::lanes::reason::Reason;
 }
 
 /// Re-exports from `diagnostics::recording`.
@@ -193,9 +193,9 @@ pub mod registry {
     pub use walbraid_reader::log::table_cache::Tables;
 }
 
-/// Re-exports from `control::schema`.
+/// Re-exports from `store::schema`.
 pub mod schema {
-    pub use walbraid_subscriber::control::schema::{
+    pub use walbraid_subscriber::store::schema::{
         FUNCTIONS, Installed, SETUP_FUNCTIONS, STEPS, VERSION, install, remove, require,
         rights_sql, version,
     };
@@ -206,21 +206,21 @@ pub mod seek {
     pub use walbraid_reader::log::seek::{Search, Seen, Start, Wanted};
 }
 
-/// Re-exports from `control::state`.
+/// Re-exports from `store::lanes::state`.
 pub mod state {
-    pub use walbraid_subscriber::control::state::{LaneRow, LaneState};
+    pub use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
 }
 
-/// Re-exports from `control::status`.
+/// Re-exports from `store::lanes::status`.
 pub mod status {
-    pub use walbraid_subscriber::control::status::{
+    pub use walbraid_subscriber::store::lanes::status::{
         LaneStatus, PreparedStatus, PreparedTransaction, order, prepared, reached, read,
     };
 }
 
-/// Re-exports from `control::stream`.
+/// Re-exports from `store::streams`.
 pub mod stream {
-    pub use walbraid_subscriber::control::stream::{
+    pub use walbraid_subscriber::store::streams::{
         Announced, Stream, announce, claim_topic, create, database_oid, find, find_any, lanes,
         made_topic, mark_copy, origins, remove, require,
     };

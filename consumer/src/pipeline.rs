@@ -29,7 +29,7 @@ use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::group::{Group, Membership};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_subscriber::control::layout::StoredLayout;
+use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use self::assignment::MemberAssignment;
 use self::standby::StandbyNotice;

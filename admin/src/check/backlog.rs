@@ -6,11 +6,11 @@ use walbraid_producer::log::survey;
 use walbraid_producer::source::slot;
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
-use walbraid_subscriber::control::status;
+use walbraid_subscriber::store::lanes::status;
 
 use crate::config::Config;
-use crate::servers::session::{self, OrStop};
-use crate::servers::{progress, unknown_stream};
+use crate::session::{self, OrStop};
+use crate::subscriber::{progress, unknown_stream};
 
 const RECORDS: &str = "kafka: unapplied records";
 

@@ -6,9 +6,9 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 use super::{NOT_THERE, access, unchecked};
 use crate::config::Config;
-use crate::servers::copy_targets;
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::subscriber::SetUp;
+use crate::copies::copy_targets;
+use crate::session::{self, OrStop, Session};
+use crate::subscriber::SetUp;
 
 const APPLICATION: &str = "walbraid check";
 

@@ -6,17 +6,17 @@ use tokio_postgres::Row;
 use walbraid_producer::capture_status;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
+use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 
 use super::delay::postpones_schema;
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
-use crate::servers::capture::{self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT};
-use crate::servers::copy_progress::CopyProgress;
-use crate::servers::copy_targets::{self, list};
-use crate::servers::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison};
-use crate::servers::schema::{SchemaComparer, UncomparedObject};
-use crate::servers::session::{self, OrStop, Session};
+use crate::copies::copy_progress::CopyProgress;
+use crate::copies::copy_targets::{self, list};
+use crate::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison};
+use crate::publisher::capture::{self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT};
+use crate::schema_diff::{SchemaComparer, UncomparedObject};
+use crate::session::{self, OrStop, Session};
 
 const CAPTURE: &str = "publisher: DDL capture";
 const PRIVILEGES: &str = "subscriber: DDL privileges";

@@ -18,8 +18,9 @@ use self::compatibility::{COMPATIBILITY, check_levels};
 use self::keys::check_key;
 use super::{has_passed, unchecked};
 use crate::config::Config;
-use crate::servers::export::{describe_marks, describe_stop, list_tables};
-use crate::servers::{copy_targets, session};
+use crate::copies::copy_targets;
+use crate::export::{describe_marks, describe_stop, list_tables};
+use crate::session;
 
 const TABLES: &str = "export: tables";
 const STATE: &str = "export: state";

@@ -3,7 +3,7 @@
 use walbraid_schemas::finding::Finding;
 
 use crate::config::Config;
-use crate::servers::session::{self, OrStop};
+use crate::session::{self, OrStop};
 
 const SUBJECT: &str = "publisher: routing key";
 

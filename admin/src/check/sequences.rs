@@ -6,7 +6,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::inspect::{Published, replicated_sequences};
 
 use crate::config::Config;
-use crate::servers::session::{self, OrStop, Session};
+use crate::session::{self, OrStop, Session};
 
 const SUBJECT: &str = "publisher: sequences";
 

@@ -6,7 +6,7 @@
 use super::raw::RawConfig;
 
 /// Fills the connection options of a side that is left out. No socket can exist under this path,
-/// and `servers::session` refuses such a side before it tries to connect.
+/// and `session` refuses such a side before it tries to connect.
 pub(super) const NO_SERVER: &str = "host=/dev/null user=none";
 
 /// A subset of the two PostgreSQL servers.

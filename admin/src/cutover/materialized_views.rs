@@ -11,7 +11,7 @@ use super::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 /// The views that are in scope or read a table in scope; unless `$2`, only populated ones. A view
 /// reads more relations, directly or not, than any view that it reads, so their number gives the

@@ -5,9 +5,9 @@ use tokio_postgres::types::Oid;
 use walbraid_catalog::{CatalogSchema, ObjectKind};
 use walbraid_schemas::Stop;
 
-use crate::servers::schema::{SchemaComparer, SchemaComparison};
-use crate::servers::scope::PublishedScope;
-use crate::servers::session::{OrStop, Session};
+use crate::publisher::scope::PublishedScope;
+use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::session::{OrStop, Session};
 
 /// Unlike a cast to `regclass`, this needs no privilege on the schemas.
 const OIDS: &str = "

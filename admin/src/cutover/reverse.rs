@@ -17,14 +17,14 @@ use walbraid_consumer::pipeline::sole::SoleConsumer;
 use walbraid_export::ExportWatch;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::promotion;
+use walbraid_subscriber::store::promotions;
 
 pub(super) use self::stream::ReverseStream;
 use super::obstacle::CutoverObstacle;
 use super::{CutoverProcedure, is_clear, writes};
+use crate::copies::copy_targets::count;
 use crate::options::TeardownArgs;
 use crate::options::diagnosis::ObstacleKind;
-use crate::servers::copy_targets::count;
 use crate::teardown::report::TeardownReport;
 use crate::teardown::{self, OnLoss};
 use crate::wait::export::ExportWait;
@@ -39,7 +39,7 @@ impl CutoverProcedure<'_> {
         &self,
         reverse: &ReverseStream,
     ) -> Result<Vec<CutoverObstacle>, Stop> {
-        promotion::require_rights(&self.subscriber).await?;
+        promotions::require_rights(&self.subscriber).await?;
         let problems = reverse.rehearse(self.config, &self.publisher).await;
         let mut found = Vec::from_iter(problems.iter().map(describe_problem));
         if found.is_empty() {

@@ -7,11 +7,11 @@ use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 
 use super::obstacle::CutoverObstacle;
+use crate::copies::copy_targets::list;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::servers::copy_targets::list;
-use crate::servers::schema::SchemaComparer;
-use crate::servers::session::{OrStop, Session};
+use crate::schema_diff::SchemaComparer;
+use crate::session::{OrStop, Session};
 
 /// The roles that own objects or hold privileges in this database, with their members.
 /// Administrators and walbraid's roles differ between servers on purpose. The latter are `$1`, and

@@ -8,12 +8,12 @@ use walbraid_schemas::inventory::TableName;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
+use crate::copies::copy_targets::list;
+use crate::ddl::reports;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::servers::copy_targets::list;
-use crate::servers::ddl::reports;
-use crate::servers::schema::{SchemaComparer, SchemaComparison};
-use crate::servers::session::OrStop;
+use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::session::OrStop;
 
 const OTHER_TABLES: &str = "
 SELECT n.nspname::text, c.relname::text

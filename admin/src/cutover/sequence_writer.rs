@@ -15,7 +15,7 @@ use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit, is_from
 
 use super::obstacle::CutoverObstacle;
 use crate::options::diagnosis::ObstacleKind;
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 /// `serves_scope` is NULL if no table owns the sequence or names it in a default.
 const SEQUENCES: &str = "

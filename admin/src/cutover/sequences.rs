@@ -15,7 +15,7 @@ use super::relations::CutoverScope;
 use super::sequence_writer::{CatalogSequence, SequenceState, SequenceWriter, read_sequences};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 /// Whether the application may rely on this sequence of the publisher. A function or a client can
 /// use any sequence, whatever its schema.

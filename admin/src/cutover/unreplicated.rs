@@ -6,7 +6,7 @@ use walbraid_schemas::quote;
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::options::diagnosis::ObstacleKind;
-use crate::servers::session::Session;
+use crate::session::Session;
 
 /// The number of large objects, and whether a table has a column of type `oid`, or of a domain or
 /// an array of it.

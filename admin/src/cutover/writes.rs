@@ -8,7 +8,7 @@ use walbraid_subscriber::inspect::Published;
 use walbraid_subscriber::inspect::tail::{Start, Tail};
 
 use crate::config::Config;
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 /// Transactions with an ID and a write lock on a published table. Every role can read `pg_locks`.
 const UNCOMMITTED: &str = "

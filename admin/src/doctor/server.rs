@@ -11,7 +11,7 @@ use walbraid_wire::{ConnectOptions, ServerRole};
 use super::finding::{DoctorFinding, FindingLevel};
 use super::{holders, indexes, slots, vacuum, waits};
 use crate::options::diagnosis::DoctorArgs;
-use crate::servers::session::{self, OrStop};
+use crate::session::{self, OrStop};
 
 /// Transactions and lock waits are listed only if they last this long.
 const OBSERVATION: Duration = Duration::from_secs(1);

@@ -21,8 +21,8 @@ use super::undo::ScriptScopes;
 use super::{publication, reverse};
 use crate::config::Config;
 use crate::options::SqlServer;
-use crate::servers::scope::REVERSE_SCHEMA;
-use crate::servers::script::do_block;
+use crate::publisher::scope::REVERSE_SCHEMA;
+use crate::script::do_block;
 
 const REQUIRE_WAL_LEVEL: &str = "IF current_setting('wal_level') <> 'logical'
     AND current_setting('server_version_num')::integer < 190000

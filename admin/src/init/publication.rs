@@ -5,9 +5,9 @@ use walbraid_schemas::quote::literal;
 
 use super::request::SqlRequest;
 use crate::config::{Config, KeylessTables};
-use crate::servers::capture;
-use crate::servers::keyless::{self, SCHEMA_CHANGES};
-use crate::servers::script::{PIN_SEARCH_PATH, do_block, locks, text_array};
+use crate::publisher::capture;
+use crate::publisher::keyless::{self, SCHEMA_CHANGES};
+use crate::script::{PIN_SEARCH_PATH, do_block, locks, text_array};
 
 const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a table that is created \
     later without a key'\n        USING HINT = 'Give such a table REPLICA IDENTITY FULL. walbraid \

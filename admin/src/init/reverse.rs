@@ -10,8 +10,8 @@ use walbraid_schemas::quote::{identifier, qualified};
 use super::publication;
 use super::request::SqlRequest;
 use crate::config::Config;
-use crate::servers::scope::REVERSE_SCHEMA;
-use crate::servers::script::dollar_quote;
+use crate::publisher::scope::REVERSE_SCHEMA;
+use crate::script::dollar_quote;
 
 /// The configuration of the reverse stream.
 pub(crate) fn configure(config: &Config) -> Result<Config, Stop> {

@@ -14,10 +14,10 @@ use super::reverse::name_function;
 use super::script::IS_NEON;
 use crate::config::Config;
 use crate::options::SqlServer;
-use crate::servers::capture::{self, DROP_TRIGGERS, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
-use crate::servers::keyless;
-use crate::servers::script::locks::{self, TableLock};
-use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
+use crate::publisher::capture::{self, DROP_TRIGGERS, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::publisher::keyless;
+use crate::script::locks::{self, TableLock};
+use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 
 const HIDE_NOTICES: &str = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true);";
 

@@ -10,14 +10,14 @@ use walbraid_reader::log::release::ApplyLimit;
 use walbraid_reader::log::transactions::survey::{TopicSurvey, commits_changes, read_commit_time};
 use walbraid_reader::log::transactions::{Start, TransactionReader};
 use walbraid_schemas::{LinkKind, Lsn, Stop};
-use walbraid_subscriber::control::promotion::AppliedHistory;
-use walbraid_subscriber::control::status::{self, LaneStatus};
-use walbraid_subscriber::control::stream::Stream;
 use walbraid_subscriber::hold;
+use walbraid_subscriber::store::lanes::status::{self, LaneStatus};
+use walbraid_subscriber::store::promotions::AppliedHistory;
+use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::unknown_stream;
+use crate::session::{self, OrStop, Session};
+use crate::subscriber::unknown_stream;
 
 /// A stream, with a session on its subscriber.
 pub(super) struct SubscriberStream {
@@ -169,7 +169,7 @@ impl SubscriberStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::servers::stream_state::tests::lane;
+    use crate::stream_state::tests::lane;
 
     #[test]
     fn lanes_in_dependency_order_are_complete_only_up_to_the_slowest() {

@@ -3,8 +3,8 @@
 use walbraid_consumer::pipeline::sole::EndedCopy;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
 use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::control::promotion::AppliedHistory;
 use walbraid_subscriber::out_of_sync;
+use walbraid_subscriber::store::promotions::AppliedHistory;
 
 use super::history::SubscriberStream;
 use super::scope::PromotionScope;
@@ -12,9 +12,9 @@ use crate::cutover::materialized_views::ViewList;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::unfinished::{describe_deferred, find_invalid_indexes};
 use crate::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
+use crate::ddl::reports;
 use crate::options::diagnosis::ObstacleKind;
-use crate::servers::ddl::reports;
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 use crate::text::count_of;
 
 /// Why the subscriber is not the publisher as it was at the wanted commit.

@@ -19,8 +19,8 @@ use crate::cutover::sequence_writer::{
     CatalogSequence, NEEDS_PRIVILEGES, SequenceState, SequenceWriter, read_sequences,
 };
 use crate::operator::Operator;
-use crate::servers::refusal::PATIENCE;
-use crate::servers::session::OrStop;
+use crate::session::OrStop;
+use crate::startup::refusal::PATIENCE;
 
 /// The margin is the larger of this many values and this much time at the sequence's recent rate.
 const MARGIN_STEPS: i128 = 1_000;

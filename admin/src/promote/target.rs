@@ -9,14 +9,14 @@ use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::log::release::{ApplyLimit, ReleaseRule};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::promotion::AppliedHistory;
+use walbraid_subscriber::store::promotions::AppliedHistory;
 
 use super::history::SubscriberStream;
 use crate::config::Config;
-use crate::servers::copy_progress::CopyProgress;
-use crate::servers::copy_targets::list;
-use crate::servers::refusal::PATIENCE;
-use crate::servers::session;
+use crate::copies::copy_progress::CopyProgress;
+use crate::copies::copy_targets::list;
+use crate::session;
+use crate::startup::refusal::PATIENCE;
 use crate::text::time::{count_micros, rfc3339};
 
 const APPLICATION: &str = "walbraid consume";

@@ -11,24 +11,22 @@ use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::{ALTERED, TableName};
-use walbraid_subscriber::control::promotion;
-use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
-use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::out_of_sync::NARROWED;
+use walbraid_subscriber::store::promotions;
+use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
+use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::backlog::StreamBacklog;
 use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
 use super::replicated::ReplicatedDdl;
 use crate::config::Config;
+use crate::copies::copy_targets::{self, count, list};
+use crate::ddl::reports;
 use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
-use crate::servers::copy_targets::{self, count, list};
-use crate::servers::ddl::reports;
-use crate::servers::schema::{
-    CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
-};
-use crate::servers::session::OrStop;
-use crate::servers::{delay, out_of_sync};
+use crate::schema_diff::{CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison};
+use crate::session::OrStop;
+use crate::subscriber::{delay, out_of_sync};
 use crate::writers;
 
 struct ApplyCommand<'a> {
@@ -53,7 +51,7 @@ pub async fn migrate_schema(
     if stream.is_some() {
         let reason = "It would bring the publisher's changes early, including a mistaken one.";
         delay::refuse_delayed(config, "change the schema of", reason)?;
-        promotion::refuse_promoted(&servers.subscriber, &config.stream).await?;
+        promotions::refuse_promoted(&servers.subscriber, &config.stream).await?;
     }
     let (comparison, replicated) =
         ReplicatedDdl::compare(config, &mut servers, stream.is_some(), options.timeout).await?;
@@ -84,7 +82,7 @@ pub async fn migrate_schema(
 
 async fn find_stream(config: &Config, servers: &SchemaComparer) -> Result<Option<Stream>, Failure> {
     match schema::version(&servers.subscriber).await? {
-        Some(_) => stream::find(&servers.subscriber, &config.stream).await,
+        Some(_) => streams::find(&servers.subscriber, &config.stream).await,
         None => Ok(None),
     }
 }

@@ -12,16 +12,16 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::{LinkKind, Lsn, Stop, Table};
-use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::hold;
 use walbraid_subscriber::inspect::tail::{Start, Tail};
+use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::servers::progress::request_heartbeat;
-use crate::servers::schema::SchemaComparer;
-use crate::servers::session::OrStop;
-use crate::servers::stream_state::{BacklogFinding, SlotState, StreamState, poll_within};
+use crate::schema_diff::SchemaComparer;
+use crate::session::OrStop;
+use crate::stream_state::{BacklogFinding, SlotState, StreamState, poll_within};
+use crate::subscriber::progress::request_heartbeat;
 use crate::wait;
 
 /// How long a running stream gets to show that it has no backlog.
@@ -124,7 +124,7 @@ pub(super) async fn may_hold_schema_changes(
     servers: &SchemaComparer,
 ) -> Result<bool, Stop> {
     let publisher = &servers.publisher;
-    let stream = stream::require(&servers.subscriber, &config.stream).await?;
+    let stream = streams::require(&servers.subscriber, &config.stream).await?;
     let end = inspect::committed_lsn(publisher).await;
     let (end, applied) = (
         end.or_stop("publisher")?,

@@ -12,15 +12,15 @@ use tokio::time::Instant;
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::schema;
+use walbraid_subscriber::store::schema;
 
 use super::backlog::may_hold_schema_changes;
 use crate::config::Config;
-use crate::servers::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_last_change};
-use crate::servers::ddl::reports;
-use crate::servers::schema::{SchemaComparer, SchemaComparison};
-use crate::servers::session::Session;
-use crate::servers::stream_state::{StreamState, poll_within};
+use crate::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_last_change};
+use crate::ddl::reports;
+use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::session::Session;
+use crate::stream_state::{StreamState, poll_within};
 
 const CONSUMER_POLL: Duration = Duration::from_millis(250);
 

@@ -18,19 +18,19 @@ use walbraid_catalog::{
 use walbraid_consumer::table_sync::{clear_deferred, index_builds, restart};
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::store::streams::Stream;
 
 use self::labels::LabelRename;
 use self::limits::{ReplicationLimits, WithheldObjects};
 use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
 use crate::config::Config;
+use crate::copies::copy_targets::{list, missing};
 use crate::operator::Operator;
 use crate::options::ResyncArgs;
-use crate::servers::copy_targets::{list, missing};
-use crate::servers::fan_out;
-use crate::servers::recovery::RestoredSchema;
-use crate::servers::schema::{CopyPolicy, SchemaComparer, SchemaComparison};
-use crate::servers::session::OrStop;
+use crate::recovery::RestoredSchema;
+use crate::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison};
+use crate::session::OrStop;
+use crate::subscriber::fan_out;
 use crate::text::{count_of, printable};
 
 const APPLICATION: &str = "walbraid resync";
@@ -86,7 +86,7 @@ impl<'a> SchemaRestorer<'a> {
     ) -> Result<Self, Stop> {
         let mut servers = SchemaComparer::open(config, APPLICATION).await?;
         // The limits decide by the real owner whether an object's code is trusted.
-        servers.owner_policy = crate::servers::schema::OwnerPolicy::Exact;
+        servers.owner_policy = crate::schema_diff::OwnerPolicy::Exact;
         let mut comparison = servers.compare(config).await?;
         let limits = ReplicationLimits::read(config, &servers).await?;
         let withheld = limits.restrict(&mut comparison);

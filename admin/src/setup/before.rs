@@ -6,13 +6,15 @@
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Incarnation, Stop, StopKind};
-use walbraid_subscriber::control::schema::{self, VERSION};
-use walbraid_subscriber::control::stream::{self, Stream};
+use walbraid_subscriber::store::schema::{self, VERSION};
+use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupRun, copy};
-use crate::servers::fan_out::JoinableStream;
-use crate::servers::session::OrStop;
-use crate::servers::{same_database, subscriber, unknown_stream};
+use crate::session::OrStop;
+use crate::startup::same_database;
+use crate::subscriber;
+use crate::subscriber::fan_out::JoinableStream;
+use crate::subscriber::unknown_stream;
 
 impl SetupRun<'_> {
     /// Fails if something of the stream could not be made. Returns the stream to join, if any.
@@ -51,7 +53,7 @@ impl SetupRun<'_> {
             Some(..=VERSION) => {}
             Some(_) => schema::require(self.subscriber).await?,
         }
-        let found = stream::find_any(self.subscriber, &stream.name).await?;
+        let found = streams::find_any(self.subscriber, &stream.name).await?;
         let other = found
             .as_ref()
             .and_then(|(found, _)| found.other_than(stream));

@@ -19,12 +19,12 @@ use std::time::Duration;
 use tokio::process::Command;
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::stream;
+use walbraid_subscriber::store::streams;
 
 use super::SetupRun;
+use crate::copies::copied;
 use crate::operator::Operator;
-use crate::servers::copied;
-use crate::servers::session::{self, OrStop};
+use crate::session::{self, OrStop};
 use crate::signals::Interrupts;
 
 /// How long the publisher may take to drop the slot of a copy that failed.
@@ -78,7 +78,7 @@ impl SetupRun<'_> {
     }
 
     async fn mark_copy(&self, start: Lsn) -> Result<(), Stop> {
-        Ok(stream::mark_copy(self.subscriber, &self.config.stream, start).await?)
+        Ok(streams::mark_copy(self.subscriber, &self.config.stream, start).await?)
     }
 
     /// Drops the slot after a failure. What ended the command may have ended our session too.

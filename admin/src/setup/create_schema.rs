@@ -25,10 +25,10 @@ use walbraid_schemas::{Stop, StopKind};
 use self::privileges::PrivilegeGuard;
 use self::whole::WholeSchemaPlan;
 use super::{SetupProgress, SetupRun};
+use crate::copies::copy_targets::{self, count, list};
 use crate::options::SchemaExtent;
-use crate::servers::copy_targets::{self, count, list};
-use crate::servers::schema::SchemaComparer;
-use crate::servers::session::{OrStop, Session};
+use crate::schema_diff::SchemaComparer;
+use crate::session::{OrStop, Session};
 
 /// The generated columns whose values are published. Before PostgreSQL 18 there are none, and
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON.

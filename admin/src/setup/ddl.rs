@@ -7,8 +7,8 @@ use walbraid_schemas::Stop;
 
 use super::{SetupProgress, SourceSetup};
 use crate::config::KeylessTables;
-use crate::servers::capture::{self, CAPTURE_NAME};
-use crate::servers::keyless;
+use crate::publisher::capture::{self, CAPTURE_NAME};
+use crate::publisher::keyless;
 use crate::text::count_of;
 
 impl SourceSetup<'_> {

@@ -15,11 +15,12 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 use super::source::SourceSetup;
 use super::{SetupProgress, before};
 use crate::config::Config;
+use crate::copies::copy_targets;
+use crate::export::{list_tables, roster_id};
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::servers::export::{list_tables, roster_id};
-use crate::servers::session::{OrStop, Session};
-use crate::servers::{copy_targets, fan_out};
+use crate::session::{OrStop, Session};
+use crate::subscriber::fan_out;
 
 /// Fails if the export could not start. Changes nothing.
 pub(super) async fn check_tables(config: &Config, publisher: &Session) -> Result<(), Stop> {

@@ -7,7 +7,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use super::{SetupProgress, SetupRun};
-use crate::servers::copy_targets;
+use crate::copies::copy_targets;
 
 impl SetupRun<'_> {
     /// Whether the existing rows come through Kafka. A `--copy` command takes precedence.

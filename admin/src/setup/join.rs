@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use walbraid_producer::join;
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::fan_out as local;
-use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::store::fan_out as local;
+use walbraid_subscriber::store::streams::Stream;
 
 use super::create_schema::SchemaCreation;
 use super::{SetupProgress, SetupRun};
-use crate::servers::fan_out::{self, JoinableStream};
-use crate::servers::out_of_sync;
-use crate::servers::session::OrStop;
+use crate::session::OrStop;
+use crate::subscriber::fan_out::{self, JoinableStream};
+use crate::subscriber::out_of_sync;
 
 const BEGIN: &str = "BEGIN; SET LOCAL synchronous_commit = on";
 

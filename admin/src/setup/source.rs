@@ -10,7 +10,7 @@ use walbraid_wire::replication::SystemIdentity;
 
 use super::{SetupProgress, before};
 use crate::config::Config;
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 /// How often a slot that another session holds is looked at.
 const SLOT_POLL_MS: u64 = 200;

@@ -12,7 +12,7 @@ use walbraid_subscriber::conflicts;
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
-use crate::servers::session::{self, OrStop, Session};
+use crate::session::{self, OrStop, Session};
 
 const LOCK_TIMEOUT_MS: u32 = 300;
 const RETRY_PAUSE_MS: u64 = 300;

@@ -4,7 +4,7 @@ use indicatif::{DecimalBytes, HumanCount};
 use serde_json::{Value, json};
 use walbraid_consumer::table_sync::{Deferred, Progress, State};
 
-use crate::servers::copy_progress::CopyProgress;
+use crate::copies::copy_progress::CopyProgress;
 use crate::text::time::rfc3339;
 
 pub(super) fn tables_json(progress: &CopyProgress) -> Value {

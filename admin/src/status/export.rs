@@ -6,10 +6,10 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, MARK_HINT};
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::control::reason::Reason;
+use walbraid_subscriber::store::lanes::reason::Reason;
 
-use crate::servers::copy_targets::count;
-use crate::servers::export::{describe_marks, describe_stop};
+use crate::copies::copy_targets::count;
+use crate::export::{describe_marks, describe_stop};
 use crate::text::time::rfc3339;
 
 /// The number of marked tables in the text form.

@@ -10,11 +10,11 @@ use std::time::{Duration, SystemTime};
 use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 use walbraid_schemas::{Lsn, Notice, Stop};
-use walbraid_subscriber::control::reason::Reason;
-use walbraid_subscriber::control::status::LaneStatus;
+use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_subscriber::store::lanes::status::LaneStatus;
 
 use super::prepared::PreparedSummary;
-use crate::servers::stream_state::StreamAnswer;
+use crate::stream_state::StreamAnswer;
 use crate::text::time;
 
 /// A row that is older is not the word of a consumer that is well: it writes one every second.

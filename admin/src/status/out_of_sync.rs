@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use walbraid_subscriber::out_of_sync::{Mark, REPAIR_HINT};
 
-use crate::servers::copy_progress::CopyProgress;
+use crate::copies::copy_progress::CopyProgress;
 use crate::text::time::rfc3339;
 
 pub(super) fn json(marks: &[Mark]) -> Value {

@@ -7,9 +7,9 @@
 use serde_json::{Value, json};
 use walbraid_producer::inspect;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::control::status::{PreparedStatus, PreparedTransaction};
+use walbraid_subscriber::store::lanes::status::{PreparedStatus, PreparedTransaction};
 
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 /// How many are told of in the form for people.
 const LINES_MAX: usize = 5;

@@ -13,9 +13,9 @@ use super::lane::{LaneReport, describe_lag};
 use super::verdict::StreamVerdict;
 use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::Config;
-use crate::servers::ddl::reports;
-use crate::servers::ddl::running::RunningSchemaChange;
-use crate::servers::stream_state::{StreamAnswer, StreamState};
+use crate::ddl::reports;
+use crate::ddl::running::RunningSchemaChange;
+use crate::stream_state::{StreamAnswer, StreamState};
 
 /// The answers of all servers. A server that is not configured or not reachable has no part.
 pub struct StreamReport<'a> {

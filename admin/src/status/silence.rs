@@ -16,8 +16,8 @@ use walbraid_producer::log::reader::{self, LaneEnd};
 use walbraid_schemas::Lsn;
 
 use crate::config::Config;
-use crate::servers::progress::wake_producer;
-use crate::servers::refusal::PATIENCE;
+use crate::startup::refusal::PATIENCE;
+use crate::subscriber::progress::wake_producer;
 
 /// A newest record that is older is not the word of a producer that is well, unless it is told to
 /// write more seldom; then a heartbeat may be late by that much.

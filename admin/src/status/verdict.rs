@@ -5,15 +5,15 @@
 
 use indicatif::HumanBytes;
 use walbraid_schemas::stop_text::read_cause;
-use walbraid_subscriber::control::reason::Reason;
+use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::lane::LaneReport;
 use super::report::StreamReport;
-use crate::servers::copy_targets::count;
-use crate::servers::delay::describe_delay;
-use crate::servers::drift::DRIFT_HINT;
-use crate::servers::stream_state::StreamAnswer;
+use crate::copies::copy_targets::count;
+use crate::drift::DRIFT_HINT;
 use crate::status::health::StreamHealth;
+use crate::stream_state::StreamAnswer;
+use crate::subscriber::delay::describe_delay;
 use crate::text::count_of;
 
 /// The length of a message in the verdict's line.
@@ -315,9 +315,9 @@ mod tests {
 
     use super::*;
     use crate::config::{self, ServerSides};
-    use crate::servers::stream_state::StreamState;
-    use crate::servers::stream_state::tests::slot;
     use crate::status::lane::tests::lane;
+    use crate::stream_state::StreamState;
+    use crate::stream_state::tests::slot;
 
     #[test]
     fn a_stream_is_healthy_only_if_every_server_answered_and_nothing_is_wrong() {

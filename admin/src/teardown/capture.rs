@@ -5,10 +5,10 @@
 use walbraid_schemas::Stop;
 
 use super::report::TeardownReport;
-use crate::servers::capture::{CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_OF_DATABASE};
-use crate::servers::copy_targets::list;
-use crate::servers::script::run_script;
-use crate::servers::session::{OrStop, Session};
+use crate::copies::copy_targets::list;
+use crate::publisher::capture::{CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_OF_DATABASE};
+use crate::script::run_script;
+use crate::session::{OrStop, Session};
 
 /// The stream's own slot must be gone.
 pub(super) async fn remove(publisher: &Session, report: &mut TeardownReport) -> Result<(), Stop> {

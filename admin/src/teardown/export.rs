@@ -6,17 +6,18 @@ use walbraid_export::{ExportConfig, ExportWatch};
 use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::log::survey;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
-use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::store::streams::Stream;
 
 use super::report::TeardownReport;
 use super::shared::StreamSharing;
 use super::{OnLoss, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::config::Config;
+use crate::export::{require_export, roster_id};
 use crate::options::TeardownArgs;
-use crate::servers::export::{require_export, roster_id};
-use crate::servers::session::Session;
-use crate::servers::stream_state::SlotState;
-use crate::servers::{fan_out, refusal};
+use crate::session::Session;
+use crate::startup::refusal;
+use crate::stream_state::SlotState;
+use crate::subscriber::fan_out;
 
 /// A teardown of the export that has passed its checks.
 pub(super) struct ExportTeardown<'a> {

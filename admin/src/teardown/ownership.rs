@@ -2,7 +2,7 @@
 
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 const OWNERS: &str = "
 SELECT quote_ident(current_user) AS role, n.nspowner::regrole::text AS schema_owner,

@@ -5,9 +5,9 @@ use walbraid_producer::source::publication;
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
-use crate::servers::copy_targets::list;
-use crate::servers::keyless;
-use crate::servers::session::{OrStop, Session};
+use crate::copies::copy_targets::list;
+use crate::publisher::keyless;
+use crate::session::{OrStop, Session};
 
 /// The outcome of a teardown. Each entry completes "removed ..." or "kept ...".
 #[derive(Debug, Default)]

@@ -4,13 +4,13 @@ use walbraid_consumer::table_sync;
 use walbraid_kafka::snapshot::{Control, Subscriber};
 use walbraid_schemas::Stop;
 use walbraid_schemas::snapshot::Message;
-use walbraid_subscriber::control::stream::{self, Stream};
+use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::config::Config;
-use crate::servers::copy_targets::{list, side_topics};
-use crate::servers::export::roster_id;
-use crate::servers::fan_out::{self, FIRST};
-use crate::servers::session::Session;
+use crate::copies::copy_targets::{list, side_topics};
+use crate::export::roster_id;
+use crate::session::Session;
+use crate::subscriber::fan_out::{self, FIRST};
 
 /// This subscriber's place among those of its stream.
 pub(super) struct StreamSharing {
@@ -106,7 +106,7 @@ impl StreamSharing {
         }
         entry.has_left = true;
         entry.group.get_or_insert(group);
-        entry.created_topic = stream::made_topic(subscriber, &stream.name).await?;
+        entry.created_topic = streams::made_topic(subscriber, &stream.name).await?;
         let roster = fan_out::roster(&self.config);
         roster.write(&[entry]).await?;
         self.roster = roster.read().await?;

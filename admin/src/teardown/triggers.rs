@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::Stop;
-use walbraid_subscriber::control::schema;
+use walbraid_subscriber::store::schema;
 
-use crate::servers::script::do_block;
-use crate::servers::script::locks::{TableLock, change_tables};
-use crate::servers::session::{OrStop, Session};
+use crate::script::do_block;
+use crate::script::locks::{TableLock, change_tables};
+use crate::session::{OrStop, Session};
 
 /// Each table's OID, name and DROP statements.
 const TRACKED_TABLES: &str = "

@@ -5,13 +5,13 @@
 
 use walbraid_consumer::table_sync::{self, State};
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::stream::Stream;
 use walbraid_subscriber::prepared::pending::list_pending;
+use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
-use crate::servers::copy_targets::list;
-use crate::servers::session::Session;
-use crate::servers::stream_state::BacklogFinding;
+use crate::copies::copy_targets::list;
+use crate::session::Session;
+use crate::stream_state::BacklogFinding;
 use crate::teardown::OnLoss;
 
 /// `None` for a place in which the teardown discards nothing.

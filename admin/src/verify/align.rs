@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
-use walbraid_subscriber::control::queries;
-use walbraid_subscriber::control::schema::UPGRADE_HINT;
-use walbraid_subscriber::control::stream::Stream;
 use walbraid_subscriber::hold::{self, Answer, Phase, Progress, Request};
+use walbraid_subscriber::store::queries;
+use walbraid_subscriber::store::schema::UPGRADE_HINT;
+use walbraid_subscriber::store::streams::Stream;
 
 use super::side::{PageMeter, VerifySide};
 use super::snapshot;
@@ -19,9 +19,9 @@ use super::standby::{self, StandbyWait, StandbyWaiters};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::VerifyArgs;
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
-use crate::servers::{progress, unknown_stream};
+use crate::session::{self, OrStop, Session};
+use crate::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
+use crate::subscriber::{progress, unknown_stream};
 
 const POLL: Duration = Duration::from_millis(15);
 /// How long an attempt may go without any progress of the consumer.

@@ -9,8 +9,8 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::align::ServerPair;
-use crate::servers::session::OrStop;
-use crate::servers::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
+use crate::session::OrStop;
+use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
 const POLL: Duration = Duration::from_millis(100);
 

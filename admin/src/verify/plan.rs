@@ -17,7 +17,7 @@ use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::side::VerifySide;
 use crate::options::diagnosis::selects;
-use crate::servers::session::OrStop;
+use crate::session::OrStop;
 
 /// One row for each column of a table. `b` is the type below all domains and arrays.
 const COLUMNS: &str = "

@@ -14,7 +14,7 @@ use super::outcome::VerifyOutcome;
 use super::plan::{ComparedColumn, ComparisonPlan};
 use super::recheck::{self, BATCH_ROWS};
 use super::row_writer::{self, TextParameter};
-use crate::servers::session::OrStop;
+use crate::session::OrStop;
 use crate::writers;
 
 const PIPELINED_MAX: usize = 32;

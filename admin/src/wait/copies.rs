@@ -17,10 +17,11 @@ use walbraid_subscriber::out_of_sync::Mark;
 
 use super::OLD_STOP_MS;
 use crate::config::Config;
-use crate::servers::copy_progress::{CopyProgress, describe};
-use crate::servers::copy_targets::list;
-use crate::servers::session::Session;
-use crate::servers::{out_of_sync, refusal};
+use crate::copies::copy_progress::{CopyProgress, describe};
+use crate::copies::copy_targets::list;
+use crate::session::Session;
+use crate::startup::refusal;
+use crate::subscriber::out_of_sync;
 
 const POLL: Duration = Duration::from_millis(250);
 /// The producer reports a catalog change within this time, unless it was undone meanwhile.

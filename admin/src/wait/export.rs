@@ -8,14 +8,15 @@ use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
 use walbraid_producer::log::{reader, topic};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::reason::Reason;
+use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::{LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
-use crate::servers::copy_targets::{count, list};
-use crate::servers::export::{describe_marks, describe_stop, list_tables, require_state};
-use crate::servers::stream_state::{find_notice, poll};
-use crate::servers::{out_of_sync, refusal};
+use crate::copies::copy_targets::{count, list};
+use crate::export::{describe_marks, describe_stop, list_tables, require_state};
+use crate::startup::refusal;
+use crate::stream_state::{find_notice, poll};
+use crate::subscriber::out_of_sync;
 
 const POLL: Duration = Duration::from_millis(20);
 const CREATION_POLL: Duration = Duration::from_millis(250);

@@ -11,21 +11,19 @@ use tokio::time::{Instant, timeout};
 use walbraid_producer::log::reader;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::reason::Reason;
-use walbraid_subscriber::control::status::LaneStatus;
-use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_subscriber::store::lanes::status::LaneStatus;
+use walbraid_subscriber::store::streams::Stream;
 
 use super::copies::{self, CopyWait, PendingCopies};
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
-use crate::servers::copy_progress::CopyProgress;
-use crate::servers::ddl::running::RunningSchemaChange;
-use crate::servers::refusal::{self, PATIENCE};
-use crate::servers::session::{self, Session};
-use crate::servers::stream_state::{
-    SlotState, StreamAnswer, StreamState, WalTarget, find_notice, poll,
-};
-use crate::servers::{progress, unknown_stream};
+use crate::copies::copy_progress::CopyProgress;
+use crate::ddl::running::RunningSchemaChange;
+use crate::session::{self, Session};
+use crate::startup::refusal::{self, PATIENCE};
+use crate::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice, poll};
+use crate::subscriber::{progress, unknown_stream};
 
 const POLL: Duration = Duration::from_millis(50);
 const RECONNECT: Duration = Duration::from_millis(500);
@@ -265,7 +263,7 @@ fn warn_of_idle_producer() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::servers::stream_state::tests::{lane, state_of, stopped};
+    use crate::stream_state::tests::{lane, state_of, stopped};
 
     #[test]
     fn a_stop_from_before_the_wait_ends_it_only_if_it_stays() {

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value, json};
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::session::{self, OrStop};
-use walbraid_admin::servers::unknown_stream;
+use walbraid_admin::session::{self, OrStop};
+use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::conflicts::{self, Filter};
 

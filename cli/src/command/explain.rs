@@ -10,14 +10,14 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::session;
+use walbraid_admin::session;
 use walbraid_admin::text::{printable, time};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::control::{schema, stream};
 use walbraid_subscriber::diagnostics::explain::{
     self, Counted, Explained, LaneExplained, LaneShare, Serial, TableExplained, Transactions,
 };
+use walbraid_subscriber::store::{schema, streams};
 
 use self::lanes::LanesSummary;
 use crate::report::output::{block, json as print_json};
@@ -54,7 +54,7 @@ async fn read(config: &Config) -> Result<(Vec<LaneExplained>, Vec<LaneShare>), F
     let subscriber = session::subscriber(config, "walbraid explain").await;
     let subscriber = subscriber.map_err(Failure::Definite)?;
     schema::require(&subscriber).await?;
-    stream::require(&subscriber, &config.stream).await?;
+    streams::require(&subscriber, &config.stream).await?;
     let lanes = explain::read(&subscriber, &config.stream).await?;
     Ok((
         lanes,

@@ -1,11 +1,11 @@
 //! `walbraid mark-synced`: clears out-of-sync marks after a manual repair. It compares no rows.
 
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::session::{self, OrStop};
-use walbraid_admin::servers::unknown_stream;
+use walbraid_admin::session::{self, OrStop};
+use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::queries;
 use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::queries;
 
 use crate::args;
 use crate::report::output::line;

@@ -8,7 +8,7 @@ use walbraid_admin::options::promotion::PromoteArgs;
 use walbraid_admin::promote::{PromotionReport, find_first_lost, promote};
 use walbraid_admin::text::time::rfc3339;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::control::promotion::AppliedHistory;
+use walbraid_subscriber::store::promotions::AppliedHistory;
 
 use crate::report::hint::advice;
 use crate::report::output::{self, line};

@@ -16,11 +16,11 @@ use prometheus_client::registry::Registry;
 use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
+use walbraid_admin::export::require_export;
 use walbraid_admin::promote::target::consume_until;
-use walbraid_admin::servers::export::require_export;
-use walbraid_admin::servers::resume;
-use walbraid_admin::servers::session::as_producer;
+use walbraid_admin::session::as_producer;
 use walbraid_admin::signals::listen;
+use walbraid_admin::startup::resume;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -2,7 +2,8 @@
 
 use walbraid_admin::config::Config;
 use walbraid_admin::options::SetupArgs;
-use walbraid_admin::servers::{capture, session};
+use walbraid_admin::publisher::capture;
+use walbraid_admin::session;
 use walbraid_admin::setup;
 use walbraid_schemas::Stop;
 

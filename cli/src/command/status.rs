@@ -6,7 +6,7 @@ mod text;
 mod view;
 
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::drift::DriftFallback;
+use walbraid_admin::drift::DriftFallback;
 use walbraid_admin::status::read_report;
 use walbraid_admin::status::verdict::StreamVerdict;
 use walbraid_schemas::Stop;

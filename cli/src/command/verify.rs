@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use serde_json::{Map, Value, json};
 use walbraid_admin::config::Config;
+use walbraid_admin::copies::copy_targets;
 use walbraid_admin::options::diagnosis::VerifyArgs;
-use walbraid_admin::servers::copy_targets;
 use walbraid_admin::text::printable;
 use walbraid_admin::verify;
 use walbraid_admin::verify::compare::TableComparison;

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::session::{self, OrStop, Session};
+use walbraid_admin::session::{self, OrStop, Session};
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::status;
+use walbraid_subscriber::store::lanes::status;
 
 use super::load::ShopLoad;
 use crate::report::output::line;

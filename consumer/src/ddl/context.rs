@@ -9,12 +9,12 @@ use walbraid_reader::metrics::LaneMetrics;
 use walbraid_reader::metrics::ddl::DdlMetrics;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::conflicts::ConflictInbox;
-use walbraid_subscriber::control::schema::{self, SchemaFeature, UPGRADE_HINT};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::schema::{self, SchemaFeature, UPGRADE_HINT};
 
 use super::SESSION_PURPOSE;
 use super::row_worker::RowWorker;

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::control::former_labels;
 use walbraid_subscriber::out_of_sync;
+use walbraid_subscriber::store::former_labels;
 
 use super::describe::quote_table;
 use super::schema_change::ChangeApplier;

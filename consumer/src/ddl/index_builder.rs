@@ -25,11 +25,11 @@ use walbraid_reader::error::{Cause, Failure, Retry, in_time};
 use walbraid_reader::metrics::Metrics;
 use walbraid_reader::metrics::ddl::IndexBuildMetrics;
 use walbraid_schemas::quote;
-use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::streams::{self, Stream};
 use walbraid_wire::Sql;
 
 use super::describe::quote_table;
@@ -72,7 +72,7 @@ impl IndexBuilder {
         (stream, database_oid): (&Stream, u32),
         metrics: &Metrics,
     ) -> Self {
-        let origins = stream::origins(database_oid, stream, 0);
+        let origins = streams::origins(database_oid, stream, 0);
         Self {
             config: Arc::clone(config),
             origin: options.needs_origins().then(|| origins.index_builds()),

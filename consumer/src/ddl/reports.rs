@@ -7,8 +7,8 @@ use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
-use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_subscriber::database::encoding::legible;
+use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 /// The object's name is part of an index key, so it is cut to this many characters.

@@ -13,7 +13,7 @@ use walbraid_reader::log::group::Group;
 use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::{LaneMetrics, Metrics};
 use walbraid_schemas::notice::Stop;
-use walbraid_subscriber::control::stream::{self, Stream};
+use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::ddl::DdlContext;
 use crate::lane::held_states::HeldStates;
@@ -181,7 +181,7 @@ impl LaneContext {
 
     /// The context in which this bundle applies schema changes.
     pub(crate) fn ddl(&self) -> DdlContext {
-        let origins = stream::origins(self.database_oid, &self.stream, 0);
+        let origins = streams::origins(self.database_oid, &self.stream, 0);
         DdlContext {
             config: Arc::clone(&self.config),
             options: Arc::clone(&self.options),

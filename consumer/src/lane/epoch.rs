@@ -38,8 +38,8 @@ use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::seek::Start;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_subscriber::control::fan_out::waive_earlier_prepare;
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::fan_out::waive_earlier_prepare;
 
 use self::offsets::OffsetCommitter;
 use self::reader::LogReader;

@@ -25,9 +25,9 @@ use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::config::Ack;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::control::state::LaneRow;
 use walbraid_subscriber::database::fence::Ownership;
 use walbraid_subscriber::database::flush::flush_wal;
+use walbraid_subscriber::store::lanes::state::LaneRow;
 
 use crate::lane::held_states::HeldStates;
 use crate::lane::maintenance::{Maintenance, MaintenanceTask};

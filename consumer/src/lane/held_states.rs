@@ -13,9 +13,9 @@ use std::time::{Duration, SystemTime};
 
 use walbraid_schemas::stop_text::remove_end_lsn;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::state::{LaneRow, LaneState};
-use walbraid_subscriber::control::status::LaneStatus;
 use walbraid_subscriber::database::encoding::legible;
+use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
+use walbraid_subscriber::store::lanes::status::LaneStatus;
 
 /// Interrupted epochs in a row after which the next one is not expected to work.
 const INTERRUPTIONS_MIN: u32 = 2;
@@ -210,7 +210,7 @@ mod tests {
             lane: 1,
             state: "stopped".to_owned(),
             since: LONG_AGO,
-            reason: Some(walbraid_subscriber::control::reason::Reason::of(
+            reason: Some(walbraid_subscriber::store::lanes::reason::Reason::of(
                 "table \"?\" refuses it",
             )),
             stop_kind: Some(stop.kind.name().to_owned()),

@@ -10,7 +10,7 @@ use walbraid_apply::engine::Status;
 use walbraid_reader::config::LaneOrder;
 use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_schemas::{Lsn, StopKind};
-use walbraid_subscriber::control::layout::StoredLayout;
+use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use crate::lane::context::LaneContext;
 

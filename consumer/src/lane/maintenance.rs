@@ -7,11 +7,11 @@ use walbraid_reader::error::repair::is_same_error;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::conflicts::ConflictRecorder;
-use walbraid_subscriber::control::state::{LaneRow, LaneState};
-use walbraid_subscriber::control::status;
 use walbraid_subscriber::diagnostics::explain::ExplainWriter;
 use walbraid_subscriber::diagnostics::recording::requests::RecordingRequests;
 use walbraid_subscriber::prepared::store::watch::StoreWatch;
+use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
+use walbraid_subscriber::store::lanes::status;
 
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;

@@ -18,8 +18,8 @@ use walbraid_apply::engine::{Activity, Engine, Watermark};
 use walbraid_apply::protocol::event::Event;
 use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_subscriber::control::watermarks::{RowKey, WatermarkTable};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::watermarks::{RowKey, WatermarkTable};
 
 use self::exchange::WatermarkExchange;
 use crate::lane::context::LaneContext;

@@ -5,8 +5,8 @@ use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::lane_progress::{LaneProgress, LaneProgressMap};
 use walbraid_schemas::Lsn;
-use walbraid_subscriber::control::state::{LaneRow, LaneState, time_of};
 use walbraid_subscriber::database::encoding::legible;
+use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState, time_of};
 use walbraid_wire::Sql;
 
 use crate::lane::held_states::HeldStates;

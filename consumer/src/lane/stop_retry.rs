@@ -17,8 +17,9 @@ use walbraid_reader::error::repair::{FIXED_AFTER_IDLE, RepairAttempts};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::stop_text::{HintContext, render_hint};
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::{schema, status};
 use walbraid_subscriber::database::{holder, side_session};
+use walbraid_subscriber::store::lanes::status;
+use walbraid_subscriber::store::schema;
 use walbraid_wire::Sql;
 
 use crate::lane::context::LaneContext;

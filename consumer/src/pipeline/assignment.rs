@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use walbraid_reader::config::{Config, LaneOrder, Options};
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_subscriber::control::layout::{self, StoredLayout};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
 
 use super::plan;
 use crate::lane::context::BundleShare;

@@ -4,7 +4,7 @@
 //! limits apply to all members together, so a member's part is its part of the lanes.
 
 use walbraid_reader::config::{Apply, Bundle, LaneOrder, Workers};
-use walbraid_subscriber::control::layout::StoredLayout;
+use walbraid_subscriber::store::lanes::layout::StoredLayout;
 
 use crate::lane::context::BundleShare;
 

@@ -15,9 +15,10 @@ use walbraid_reader::log::fetch::CommitDecision;
 use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::control::{layout, promotion, stream};
 use walbraid_subscriber::database::fence::{self, LaneKey, PROMOTED_EPOCH};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::lanes::layout;
+use walbraid_subscriber::store::{promotions, streams};
 use walbraid_wire::Sql;
 
 use super::plan;
@@ -65,7 +66,7 @@ impl SoleConsumer {
     /// Fails if another consumer is running, or the subscriber has been promoted.
     pub async fn require_alone(&self) -> Result<(), Failure> {
         let (sql, stream) = (self.connect().await?, &self.config.stream);
-        promotion::refuse_promoted(&sql, stream).await?;
+        promotions::refuse_promoted(&sql, stream).await?;
         if !settled_holders(&sql, stream).await?.is_empty() {
             let message = format!("another consumer is applying stream \"{stream}\"");
             let stop = Stop::new(StopKind::LaneOwnedElsewhere, message);
@@ -77,7 +78,7 @@ impl SoleConsumer {
     /// Takes the lanes from all consumers, present and future, and ends their sessions.
     pub async fn fence_lanes(&mut self) -> Result<(), Failure> {
         let (sql, known) = (self.connect().await?, &mut self.known);
-        let origins = stream::origins(known.database_oid, &known.stream, 0);
+        let origins = streams::origins(known.database_oid, &known.stream, 0);
         let (limit, never) = (
             self.config.subscriber.answer_limit(),
             CancellationToken::new(),

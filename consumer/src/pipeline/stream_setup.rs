@@ -7,10 +7,10 @@ use walbraid_reader::error::{Failure, Retry, in_time};
 use walbraid_reader::log::fetch::Reader;
 use walbraid_reader::log::topic;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::control::layout::{self, StoredLayout};
-use walbraid_subscriber::control::stream::{self, Stream};
-use walbraid_subscriber::control::{renamed, schema};
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
+use walbraid_subscriber::store::streams::{self, Stream};
+use walbraid_subscriber::store::{renamed, schema};
 
 use crate::lane::context::clients;
 use crate::table_sync::restart::StreamGeneration;
@@ -70,9 +70,9 @@ pub(super) async fn read(config: &Config) -> Result<StreamSetup, Failure> {
     }
     let (generation, stream, layout, database_oid) = join4(
         StreamGeneration::read(&sql, &config.stream),
-        stream::require(&sql, &config.stream),
+        streams::require(&sql, &config.stream),
         layout::read(&sql, &config.stream),
-        stream::database_oid(&sql),
+        streams::database_oid(&sql),
     )
     .await;
     // Nothing was asked that could fail at its end.

@@ -5,8 +5,8 @@ use walbraid_catalog::{DeferredStatement, IndexBuild};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 use super::index_builds::{cancel_all, interrupt_all, is_build_sql};

@@ -26,8 +26,8 @@ use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, fingerprint};
-use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_subscriber::database::fence::LOCK_CLASS;
+use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 use super::deferred::is_reached_sql;

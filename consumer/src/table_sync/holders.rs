@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use walbraid_reader::error::Failure;
-use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_subscriber::database::holder::{Holder, holders, waiting_holders};
+use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 const RETRIES: u32 = 10;

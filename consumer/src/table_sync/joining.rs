@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 use super::progress::table_name;

@@ -7,8 +7,8 @@ use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_subscriber::database::encoding::unescaped;
+use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 use super::request::Reason;

@@ -14,10 +14,10 @@ use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::fan_out;
-use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::database::fence::LOCK_CLASS;
 use walbraid_subscriber::database::{holder, side_session};
+use walbraid_subscriber::store::fan_out;
+use walbraid_subscriber::store::streams::{self, Stream};
 use walbraid_wire::Sql;
 
 use crate::table_sync;
@@ -72,9 +72,9 @@ pub async fn restart(
     let name = &old.name;
     fence(sql, name).await?;
     table_sync::index_builds::interrupt_all(sql, name).await?;
-    let database = stream::database_oid(sql).await?;
-    for lane in stream::lanes(sql, name).await? {
-        stream::origins(database, old, lane).drop_all(sql).await?;
+    let database = streams::database_oid(sql).await?;
+    for lane in streams::lanes(sql, name).await? {
+        streams::origins(database, old, lane).drop_all(sql).await?;
     }
     let delete = "WITH lanes AS (DELETE FROM walbraid.lanes WHERE stream = $1 RETURNING id)
                   DELETE FROM walbraid.progress WHERE lane_id IN (TABLE lanes)";
@@ -143,7 +143,7 @@ pub(crate) async fn require_current(
         // The server runs the two queries in this order.
         let both = try_join(
             is_running(client, &known.name),
-            stream::find(client, &known.name),
+            streams::find(client, &known.name),
         );
         if let (false, current) = in_time(limit, both).await? {
             break current;

@@ -21,9 +21,9 @@ use walbraid_apply::resolution::{ConflictType, Resolution, Rules};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::control::schema;
 use walbraid_subscriber::database::encoding::escaped;
 use walbraid_subscriber::out_of_sync;
+use walbraid_subscriber::store::schema;
 use walbraid_wire::Sql;
 
 pub use self::content::has_rows_outside;

@@ -4,7 +4,7 @@ use tokio::sync::mpsc;
 use walbraid_apply::protocol::event::Event;
 use walbraid_apply::worker::{SourceCommit, Summary};
 use walbraid_reader::metrics::LaneMetrics;
-use walbraid_subscriber::control::state::unix_us;
+use walbraid_subscriber::store::lanes::state::unix_us;
 
 use crate::worker::conflicts::ConflictReporter;
 use crate::worker::driver::WorkerRole;

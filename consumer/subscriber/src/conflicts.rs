@@ -24,7 +24,7 @@ use tokio_postgres::Client;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-use crate::control::schema::{self, SchemaFeature};
+use crate::store::schema::{self, SchemaFeature};
 
 /// Fails unless the subscriber's schema can hold conflicts.
 async fn require_schema(client: &Client) -> Result<(), Failure> {

@@ -19,7 +19,7 @@ use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Error};
 use walbraid_schemas::Lsn;
 
-use crate::control::schema::{self, SchemaFeature};
+use crate::store::schema::{self, SchemaFeature};
 
 /// The end of a lease that starts now. It bounds every pause.
 const LEASE: &str = "clock_timestamp() + interval '1.5 s'";

@@ -8,7 +8,6 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
 pub mod conflicts;
-pub mod control;
 pub mod database;
 pub mod diagnostics;
 pub mod hold;
@@ -16,3 +15,4 @@ pub mod inspect;
 pub mod out_of_sync;
 pub mod prepared;
 pub mod sequences;
+pub mod store;

@@ -316,9 +316,9 @@ const TO_VERSION_3: &str = concat!(
     "CREATE TEMP TABLE old_streams AS SELECT to_jsonb(s) FROM walbraid.streams s;
      CREATE TEMP TABLE old_lanes AS SELECT to_jsonb(l) FROM walbraid.lanes l;
      DROP SCHEMA walbraid CASCADE;",
-    include_str!("../../../consumer/subscriber/src/control/schema/version_1.sql"),
-    include_str!("../../../consumer/subscriber/src/control/schema/version_2.sql"),
-    include_str!("../../../consumer/subscriber/src/control/schema/version_3.sql"),
+    include_str!("../../../consumer/subscriber/src/store/schema/version_1.sql"),
+    include_str!("../../../consumer/subscriber/src/store/schema/version_2.sql"),
+    include_str!("../../../consumer/subscriber/src/store/schema/version_3.sql"),
     "INSERT INTO walbraid.streams
        SELECT s.* FROM old_streams, jsonb_populate_record(NULL::walbraid.streams, to_jsonb) s;
      INSERT INTO walbraid.lanes OVERRIDING SYSTEM VALUE

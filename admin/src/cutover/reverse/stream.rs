@@ -11,22 +11,23 @@ use walbraid_producer::source::{facts, publication as published, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::control::{promotion, schema, stream};
+use walbraid_subscriber::store::{promotions, schema, streams};
 
 use crate::check::ddl::MissingDdlPrivileges;
 use crate::config::draft::ConfigDraft;
 use crate::config::{Config, KeylessTables};
+use crate::copies::copy_targets::{self, list};
 use crate::init::request::SqlRequest;
 use crate::init::{publication, reverse};
 use crate::operator::Operator;
 use crate::options::diagnosis::CutoverArgs;
 use crate::options::{SetupArgs, TeardownArgs};
-use crate::servers::copy_targets::{self, list};
-use crate::servers::scope::{PublishedScope, REVERSE_SCHEMA};
-use crate::servers::script::locks;
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::subscriber::{self, SetUp};
-use crate::servers::{capture, keyless, tables};
+use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
+use crate::publisher::{capture, keyless};
+use crate::script::locks;
+use crate::session::{self, OrStop, Session};
+use crate::subscriber::tables;
+use crate::subscriber::{self, SetUp};
 use crate::teardown::report::TeardownReport;
 use crate::teardown::{self, OnLoss};
 use crate::text::shell_word;
@@ -98,10 +99,10 @@ impl ReverseStream {
         let found = slot::inspect(subscriber, &self.config.producer.publisher.slot).await;
         if found.or_stop("subscriber")?.is_none()
             || schema::version(subscriber).await?.is_some()
-                && stream::find_any(subscriber, &forward.stream)
+                && streams::find_any(subscriber, &forward.stream)
                     .await?
                     .is_some()
-                && !promotion::is_promoted(subscriber, &forward.stream).await?
+                && !promotions::is_promoted(subscriber, &forward.stream).await?
         {
             return Ok(());
         }
@@ -307,7 +308,7 @@ impl ReverseStream {
         if config.export.is_some() {
             // With a start LSN, an export continues topics that have events.
             let mut keys = config.given.clone();
-            let start_lsn = stream::require(old, &config.stream).await?.start_lsn;
+            let start_lsn = streams::require(old, &config.stream).await?.start_lsn;
             keys.set("export.start_lsn", start_lsn.to_string());
             self.write_file(&keys, false)?;
         }

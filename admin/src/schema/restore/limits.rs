@@ -10,8 +10,8 @@ use walbraid_catalog::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, Privi
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
-use crate::servers::schema::{SchemaComparer, SchemaComparison};
-use crate::servers::session::{OrStop, Session};
+use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::session::{OrStop, Session};
 
 const TRUSTED_ROLES: &str =
     "SELECT quote_ident(rolname), rolsuper OR rolname = ANY ($1::text[]) FROM pg_roles";

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tokio_postgres::types::Oid;
 use walbraid_schemas::inventory::{Member, TableName};
 use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::control::stream::Stream;
 use walbraid_subscriber::out_of_sync::known_members;
+use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::servers::out_of_sync;
-use crate::servers::schema::SchemaComparer;
-use crate::servers::session::{self, OrStop};
+use crate::schema_diff::SchemaComparer;
+use crate::session::{self, OrStop};
+use crate::subscriber::out_of_sync;
 
 /// Every relation, with the root of its partition tree or else itself. For a table that is no
 /// inheritance child, also its columns.

@@ -6,8 +6,8 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::Config;
-use crate::servers::schema::SchemaComparer;
-use crate::servers::session::OrStop;
+use crate::schema_diff::SchemaComparer;
+use crate::session::OrStop;
 
 /// For a small table, a separate statement costs more than it saves. A view that groups by a key
 /// needs that key at once.

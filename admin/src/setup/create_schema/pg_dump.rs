@@ -13,7 +13,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::ConnectOptions;
 
 use super::archive::{self, ArchiveEntry, ObjectAddress};
-use crate::servers::session::{OrStop, Session};
+use crate::session::{OrStop, Session};
 
 const ARGUMENTS: [&str; 12] = [
     "--schema-only",

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use tokio_postgres::Row;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::servers::schema::SchemaComparer;
-use crate::servers::session::{OrStop, Session};
+use crate::schema_diff::SchemaComparer;
+use crate::session::{OrStop, Session};
 
 /// Each statement that can restrict an object: a key that is the same on both servers, whether the
 /// publisher needs it, and whether it would have an effect. Only older versions quote `json`.

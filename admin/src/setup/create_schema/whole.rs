@@ -17,8 +17,8 @@ use walbraid_schemas::inventory::TableName;
 
 use super::archive::ObjectAddress;
 use crate::config::Config;
-use crate::servers::copy_targets::list;
-use crate::servers::schema::{
+use crate::copies::copy_targets::list;
+use crate::schema_diff::{
     CopyPolicy, OwnerPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
 };
 

@@ -10,9 +10,9 @@ use std::future::Future;
 use std::time::Duration;
 
 use walbraid_admin::config::Config;
-use walbraid_admin::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
-use walbraid_admin::servers::session::{self, OrStop, Session};
-use walbraid_admin::servers::tables;
+use walbraid_admin::publisher::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
+use walbraid_admin::session::{self, OrStop, Session};
+use walbraid_admin::subscriber::tables;
 use walbraid_producer::capture_status;
 use walbraid_producer::source::publication;
 use walbraid_schemas::{Stop, StopKind};

@@ -1,7 +1,7 @@
 //! The text form of a report: the verdict, one row per lane, and then the details.
 
-use walbraid_admin::servers::copy_progress::{CopyProgress, describe};
-use walbraid_admin::servers::ddl::reports;
+use walbraid_admin::copies::copy_progress::{CopyProgress, describe};
+use walbraid_admin::ddl::reports;
 use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
 use walbraid_admin::status::report::StreamReport;
 use walbraid_admin::status::verdict::{StreamVerdict, describe_activity};

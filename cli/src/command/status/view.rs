@@ -4,8 +4,8 @@
 //! a default can contain a secret.
 
 use indicatif::{DecimalBytes, HumanBytes, HumanCount, HumanDuration};
-use walbraid_admin::servers::copy_progress::CopyProgress;
-use walbraid_admin::servers::ddl::reports::MANUAL_REMEDY;
+use walbraid_admin::copies::copy_progress::CopyProgress;
+use walbraid_admin::ddl::reports::MANUAL_REMEDY;
 use walbraid_admin::status::health::StreamHealth;
 use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport};
 use walbraid_admin::status::report::StreamReport;
@@ -14,8 +14,8 @@ use walbraid_admin::status::{SubscriberStatus, copies};
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;
-use walbraid_subscriber::control::reason::Reason;
 use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::report::hint::qualify_commands;
 use crate::report::page::{MetricTotals, PagePanel, PageProblem, StreamView};

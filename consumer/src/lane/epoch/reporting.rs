@@ -8,9 +8,9 @@ use walbraid_apply::protocol::action::Report;
 use walbraid_apply::schedule::retry_rule::Cause;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_subscriber::control::state::{LaneRow, LaneState, unix_us};
 use walbraid_subscriber::diagnostics::explain::Statistics;
 use walbraid_subscriber::diagnostics::recording::requests::EpochRecorder;
+use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState, unix_us};
 
 use super::reader::LogReader;
 use crate::lane::bundle_state::ReportedTotals;

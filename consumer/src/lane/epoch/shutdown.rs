@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_subscriber::control::state::LaneState;
+use walbraid_subscriber::store::lanes::state::LaneState;
 
 use super::{Epoch, EpochEnd};
 use crate::lane::isolation::Replan;

@@ -15,14 +15,14 @@ use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::fetch::Reader;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_subscriber::conflicts::{ConflictRecorder, requested_skips};
-use walbraid_subscriber::control::state::{LaneRow, LaneState, unix_us};
-use walbraid_subscriber::control::stream;
 use walbraid_subscriber::database::fence::Taken;
 use walbraid_subscriber::database::origin::LaneOrigins;
 use walbraid_subscriber::database::origin::privileges::OriginPrivileges;
 use walbraid_subscriber::diagnostics::explain::{ExplainWriter, Statistics};
 use walbraid_subscriber::diagnostics::recording;
 use walbraid_subscriber::prepared::store::watch::StoreWatch;
+use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState, unix_us};
+use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
 
 use super::offsets::OffsetCommitter;
@@ -267,7 +267,7 @@ async fn worker_origins(
         );
         return Ok(None);
     }
-    let origins = stream::origins(lane.database_oid, &lane.stream, 0);
+    let origins = streams::origins(lane.database_oid, &lane.stream, 0);
     if lane.bundle.has_peers() || lane.options.conflicts.reads_origins() {
         // Other engines may be using any of them, or rows refer to them.
         return Ok(Some(origins));

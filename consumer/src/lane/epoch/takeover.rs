@@ -8,10 +8,10 @@ use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::lane_progress::{LaneProgress, LaneProgressMap};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::merge;
-use walbraid_subscriber::control::layout::{self, StoredLayout};
-use walbraid_subscriber::control::status::{self, LaneStatus};
-use walbraid_subscriber::control::stream;
 use walbraid_subscriber::database::fence::{self, LaneKey, Ownership, Taken};
+use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
+use walbraid_subscriber::store::lanes::status::{self, LaneStatus};
+use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
 
 use crate::lane::bundle_state::BundleState;
@@ -102,7 +102,7 @@ async fn take_lane(
     sql: &Sql,
     stop: &CancellationToken,
 ) -> Result<Taken, Failure> {
-    let origins = stream::origins(lane.database_oid, &lane.stream, 0);
+    let origins = streams::origins(lane.database_oid, &lane.stream, 0);
     let key = LaneKey {
         stream: &lane.stream.name,
         lane: number,

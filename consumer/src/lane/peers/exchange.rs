@@ -15,8 +15,8 @@ use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::notice::Stop;
-use walbraid_subscriber::control::stream::Stream;
-use walbraid_subscriber::control::watermarks::{PublishedWatermark, RowKey, WatermarkTable};
+use walbraid_subscriber::store::streams::Stream;
+use walbraid_subscriber::store::watermarks::{PublishedWatermark, RowKey, WatermarkTable};
 
 use crate::worker::loss::SessionErrorSlot;
 

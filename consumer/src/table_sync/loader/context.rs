@@ -7,8 +7,8 @@ use uuid::Uuid;
 use walbraid_reader::config::{Config, Options, application_name};
 use walbraid_reader::error::Failure;
 use walbraid_reader::metrics::LaneMetrics;
-use walbraid_subscriber::control::stream::Stream;
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::streams::Stream;
 use walbraid_wire::Sql;
 
 /// What stays the same while this process has lane 0.

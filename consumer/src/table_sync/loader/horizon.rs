@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio_postgres::Row;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::snapshot::Id;
-use walbraid_subscriber::control::schema::{self, SchemaFeature};
+use walbraid_subscriber::store::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;

@@ -15,8 +15,8 @@ use walbraid_apply::unpack_parked;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Change, Lsn, StopKind, Table};
 use walbraid_subscriber::conflicts::set_handling;
-use walbraid_subscriber::control::state::time_of;
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::store::lanes::state::time_of;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;

@@ -10,13 +10,13 @@ use walbraid_apply::change::failure::{self, ServerFailure};
 use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::control::stream;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{
     APPLY_SETTINGS, SessionConfig, TEXT_SETTINGS, WriterSession,
 };
 use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -132,7 +132,7 @@ pub(super) struct LoaderSessions {
 impl LoaderSessions {
     pub(super) fn new(context: &LoaderContext) -> Self {
         let needs_origin = context.options.needs_origins();
-        let origins = stream::origins(context.database_oid, &context.stream, 0);
+        let origins = streams::origins(context.database_oid, &context.stream, 0);
         Self {
             idle: Vec::new(),
             busy: 0,

@@ -19,7 +19,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::lsn::Lsn;
 
 use super::inbox::ConflictInbox;
-use crate::control::status;
+use crate::store::lanes::status;
 
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 

@@ -5,8 +5,8 @@ use walbraid_apply::resolution::{Handling, Resolution, Uniqueness};
 use walbraid_reader::config::{Config, OnMissing, Options};
 use walbraid_reader::error::Failure;
 
-use crate::control::schema::{self, SchemaFeature};
 use crate::database::catalog::Session;
+use crate::store::schema::{self, SchemaFeature};
 
 /// Whether all unique indexes are immediate, and whether there is an ON UPDATE rule.
 /// pg_partition_tree would lock every partition.

@@ -15,8 +15,8 @@ use super::skip::SkipRequest;
 use super::tombstones::{self, TombstonePruner};
 use super::triggers::TriggerWatcher;
 use super::{records, require_schema};
-use crate::control::schema::{self, SchemaFeature};
-use crate::control::state::LaneState;
+use crate::store::lanes::state::LaneState;
+use crate::store::schema::{self, SchemaFeature};
 
 /// Ticks between two prunings of the conflict records.
 const PRUNE_TICKS: u32 = 10;

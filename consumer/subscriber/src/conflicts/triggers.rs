@@ -20,9 +20,9 @@ use walbraid_schemas::Table;
 use walbraid_schemas::notice::Stop;
 use walbraid_wire::Sql;
 
-use crate::control::schema::{self, SchemaFeature};
 use crate::database::encoding::legible;
 use crate::out_of_sync;
+use crate::store::schema::{self, SchemaFeature};
 
 /// The watcher rests so many times as long as its look at the catalog took.
 const REST_FACTOR: u32 = 400;

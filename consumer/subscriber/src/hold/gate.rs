@@ -8,7 +8,7 @@ use tokio_postgres::{Client, Error};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part};
 
 use super::{Answer, Phase, Request, json};
-use crate::control::schema::{self, SchemaFeature};
+use crate::store::schema::{self, SchemaFeature};
 
 /// Admitted transactions that are remembered. One that waits for a synchronous standby is in the
 /// stream before the publisher's snapshots see it.

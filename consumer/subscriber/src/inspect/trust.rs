@@ -9,7 +9,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::finding::Finding;
 
 use super::published::Published;
-use crate::control::schema::{self, UPGRADE_HINT, VERSION};
+use crate::store::schema::{self, UPGRADE_HINT, VERSION};
 
 /// Objects that a finding names.
 const EXAMPLES_MAX: usize = 3;

@@ -21,8 +21,8 @@ use super::baseline::Baseline;
 use super::local::LocalTables;
 use super::mark::{Mark, NARROWED, REPAIR_HINT};
 use super::store;
-use crate::control::schema::{self, SchemaFeature};
-use crate::control::stream::Stream;
+use crate::store::schema::{self, SchemaFeature};
+use crate::store::streams::Stream;
 
 /// How often the subscriber's tables are listed.
 const LIST_INTERVAL: Duration = Duration::from_secs(60);

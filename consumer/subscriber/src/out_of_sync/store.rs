@@ -9,8 +9,8 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
 use super::mark::{ClearCondition, Mark};
-use crate::control::schema::{self, SchemaFeature};
 use crate::database::encoding::{escaped, legible, unescaped};
+use crate::store::schema::{self, SchemaFeature};
 
 /// Whether the subscriber's schema is new enough to store marks.
 pub async fn is_available(client: &Client) -> Result<bool, Failure> {

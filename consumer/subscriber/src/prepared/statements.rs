@@ -1,6 +1,6 @@
 //! The SQL that reads and changes the store of prepared transactions.
 //!
-//! The store's rules are the functions in `control/schema/version_3.sql`. The recovery coordinator
+//! The store's rules are the functions in `store/schema/version_3.sql`. The recovery coordinator
 //! and the running consumer both call them through this module, and neither changes
 //! `walbraid.prepared` in any other way:
 //!

@@ -10,8 +10,8 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::Sql;
 
 use crate::conflicts;
-use crate::control::schema::{self, SchemaFeature, UNMATCHED_KEYS};
 use crate::inspect::published::Published;
+use crate::store::schema::{self, SchemaFeature, UNMATCHED_KEYS};
 
 const SUBJECT: &str = "conflicts: delete tracking";
 

@@ -17,9 +17,9 @@ use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use crate::control::state::{LaneRow, LaneState, time_of, unix_us};
 use crate::database::encoding::unescaped;
 use crate::prepared::statements::StoreStatements;
+use crate::store::lanes::state::{LaneRow, LaneState, time_of, unix_us};
 
 /// How often it is looked at what is prepared.
 const LOOK_MS: u64 = 5_000;

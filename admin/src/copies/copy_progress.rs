@@ -1,0 +1,102 @@
+//! The progress of a subscriber's table copies, for `status` and `wait`.
+
+mod index;
+
+use indicatif::{DecimalBytes, HumanCount, HumanDuration};
+use walbraid_consumer::table_sync::index_builds::read_pending_indexes;
+use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
+use walbraid_schemas::Stop;
+
+use self::index::IndexProgress;
+use crate::session::Session;
+
+/// Every table that was ever requested, and the schema statements that have yet to run.
+#[derive(Default)]
+pub struct CopyProgress {
+    pub tables: Vec<Progress>,
+    pub statements: Vec<Deferred>,
+    /// The indexes that some of those statements build beside the stream.
+    pub indexes: Vec<IndexProgress>,
+}
+
+impl CopyProgress {
+    pub async fn read(subscriber: &Session, stream: &str) -> Result<Self, Stop> {
+        let tables = table_sync::read(subscriber, stream).await?;
+        let statements = table_sync::deferred(subscriber, stream).await?;
+        let mut indexes = Vec::new();
+        if statements.iter().any(|one| one.index.is_some()) {
+            for pending in read_pending_indexes(subscriber, stream).await? {
+                indexes.push(IndexProgress::read(subscriber, pending).await?);
+            }
+        }
+        Ok(Self {
+            tables,
+            statements,
+            indexes,
+        })
+    }
+
+    /// The tables that are not ready: those with an error first, those not started last.
+    pub fn unfinished(&self) -> Vec<&Progress> {
+        let mut tables: Vec<_> = self
+            .tables
+            .iter()
+            .filter(|one| one.state != State::Ready)
+            .collect();
+        tables.sort_by_key(|one| {
+            (
+                one.error.is_none(),
+                one.state == State::Pending,
+                one.rows == 0,
+            )
+        });
+        tables
+    }
+
+    /// The number of statements that have neither run nor failed.
+    pub(crate) fn statements_left(&self) -> usize {
+        self.statements
+            .iter()
+            .filter(|one| one.error.is_none())
+            .count()
+    }
+
+    /// A message for each statement that failed.
+    pub fn failed_statements(&self) -> impl Iterator<Item = String> {
+        self.statements.iter().filter_map(|one| {
+            let (statement, error) = (one.statement.trim(), one.error.as_ref()?);
+            Some(format!(
+                "a deferred schema statement failed: {error}: {statement}"
+            ))
+        })
+    }
+
+    /// Such as "3 of 5 copies finished". A table that replicated DDL creates has no copy.
+    pub fn summary(&self) -> String {
+        let all = self.tables.len();
+        let ready = format!("{} of {all} copies finished", all - self.unfinished().len());
+        match self.statements_left() {
+            0 => ready,
+            left => format!("{ready}, {left} index and constraint statements left"),
+        }
+    }
+}
+
+/// One table's name, state, rows, bytes and time left.
+pub fn describe(table: &Progress) -> String {
+    let mut text = format!("{} {}", table.table, table.state.name());
+    if table.state != State::Pending {
+        text += &format!(", {}", HumanCount(table.rows));
+        if let Some(total) = table.rows_total.filter(|total| *total > table.rows) {
+            text += &format!(" of about {}", HumanCount(total));
+        }
+        text += &format!(" rows, {}", DecimalBytes(table.bytes));
+    }
+    if let Some(left) = table.time_left.filter(|_| table.state == State::Copying) {
+        text += &format!(", {} left", HumanDuration(left));
+    }
+    if let Some(error) = &table.error {
+        text += &format!(", last error: {error}");
+    }
+    text
+}

@@ -1,0 +1,172 @@
+//! One comparison for drift, and the test of whether its differences were only in flight.
+//!
+//! PostgreSQL locks a table while it prints a definition that refers to it. A second session on
+//! each server therefore ends the comparison as soon as anything waits for it.
+
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio_postgres::types::PgLsn;
+use walbraid_consumer::ddl::DdlReport;
+use walbraid_producer::read_catalog_version;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::judgment::DriftRules;
+use crate::config::Config;
+use crate::copies::copy_progress::CopyProgress;
+use crate::ddl::catch_up::read_last_change;
+use crate::schema_diff::{SchemaComparer, UncomparedObject};
+use crate::session::{self, OrStop, Session};
+use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
+use crate::subscriber::progress::request_heartbeat;
+
+/// The `application_name` of the sessions.
+pub(super) const APPLICATION: &str = "walbraid drift";
+
+const WAITER_POLL: Duration = Duration::from_millis(10);
+const PROGRESS_POLL: Duration = Duration::from_millis(250);
+
+/// The server ends the comparison if this process freezes or is cut off.
+const LIMITS: &str = "SET idle_in_transaction_session_timeout = '30s'; \
+    SET statement_timeout = '120s'";
+
+const GIVE_WAY: &str = "
+SELECT pg_terminate_backend($1) FROM pg_locks
+WHERE NOT granted AND $1 = ANY (pg_blocking_pids(pid)) LIMIT 1";
+
+const ROLES: &str = "SELECT quote_ident(rolname) FROM pg_roles";
+
+/// The result of a comparison. It holds no session.
+pub(super) struct DriftComparison {
+    /// The differences that are drift unless they were in flight. Access rules come first.
+    pub(super) suspects: Vec<DdlReport>,
+    /// The objects that were not compared, and the differences that only tune a server.
+    pub(super) notes: Vec<DdlReport>,
+    /// Whether there was no difference at all, not even an accepted one.
+    pub(super) are_equal: bool,
+    /// False if only access rules were judged, because the subscriber is still being built.
+    pub(super) is_complete: bool,
+    /// The subscriber's catalog version and last schema change before the comparison.
+    before: (String, Option<PgLsn>),
+    /// The end of the publisher's WAL after it.
+    target: WalTarget,
+}
+
+impl DriftComparison {
+    /// Compares the schemas. A difference that one of `reports` explains is no drift.
+    pub(super) async fn make(
+        config: &Config,
+        reports: &[DdlReport],
+        timeout: Duration,
+    ) -> Result<Self, Stop> {
+        let late = |_| Stop::new(StopKind::ServerUnreachable, "the comparison took too long");
+        let comparing = Box::pin(Self::compare(config, reports));
+        tokio::time::timeout(timeout, comparing)
+            .await
+            .map_err(late)?
+    }
+
+    async fn compare(config: &Config, reports: &[DdlReport]) -> Result<Self, Stop> {
+        let mut servers = SchemaComparer::open(config, APPLICATION).await?;
+        let before = read_subscriber_state(config, &servers.subscriber).await?;
+        let mut guards = JoinSet::new();
+        let guard = session::publisher(config, APPLICATION).await?;
+        let pid = limit_session(&servers.publisher)
+            .await
+            .or_stop("publisher")?;
+        guards.spawn(give_way(guard, pid));
+        let guard = session::subscriber(config, APPLICATION).await?;
+        let pid = limit_session(&servers.subscriber)
+            .await
+            .or_stop("subscriber")?;
+        guards.spawn(give_way(guard, pid));
+        // What is published must be read after `before`, like the definitions.
+        servers.refresh(config).await?;
+        let comparison = servers.compare_once(config).await?;
+        let uncompared = servers.list_uncompared(&comparison).await?;
+        guards.shutdown().await;
+
+        let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
+        let lanes = StreamState::read_lanes(subscriber, &config.stream).await?;
+        let target = WalTarget::read(publisher, &lanes).await?;
+        let copies = CopyProgress::read(subscriber, &config.stream).await?;
+        let roles = publisher.query(ROLES, &[]).await.or_stop("publisher")?;
+        let rules = DriftRules {
+            options: &config.consumer_options,
+            reports,
+            publisher_roles: roles.iter().map(|row| row.get(0)).collect(),
+            scope: &servers.scope,
+            is_being_built: !copies.unfinished().is_empty() || copies.statements_left() > 0,
+        };
+        let differences = comparison.differences();
+        let (suspects, mut notes) = rules.find_drift(&comparison, &differences);
+        notes.extend(uncompared.iter().map(note_uncompared));
+        if !suspects.is_empty() {
+            request_heartbeat(config, publisher).await;
+        }
+        Ok(Self {
+            suspects,
+            notes,
+            are_equal: differences.is_empty(),
+            is_complete: !rules.is_being_built,
+            before,
+            target,
+        })
+    }
+
+    /// Whether no schema change was in flight. `None` if the stream does not pass the comparison
+    /// within `patience`. In two-way replication, one may be on its way to the publisher.
+    pub(super) async fn is_exact(
+        &self,
+        config: &Config,
+        patience: Duration,
+    ) -> Result<Option<bool>, Stop> {
+        let subscriber = session::subscriber(config, APPLICATION).await?;
+        let passed = poll_within(patience, PROGRESS_POLL, async || {
+            let state = StreamState::read_lanes(&subscriber, &config.stream).await?;
+            Ok((state.has_reached(&self.target) == StreamAnswer::Yes).then_some(()))
+        });
+        if passed.await?.is_none() {
+            return Ok(None);
+        }
+        let is_unchanged = read_subscriber_state(config, &subscriber).await? == self.before;
+        Ok(Some(
+            is_unchanged && !config.consumer_options.may_be_two_way(),
+        ))
+    }
+}
+
+fn note_uncompared(object: &UncomparedObject) -> DdlReport {
+    let reason = if object.is_missing {
+        "is not compared, and the subscriber lacks it"
+    } else {
+        "is not compared"
+    };
+    DdlReport::of_note(&object.name, reason)
+}
+
+/// The version alone would miss an object that was created and dropped again.
+async fn read_subscriber_state(
+    config: &Config,
+    subscriber: &Session,
+) -> Result<(String, Option<PgLsn>), Stop> {
+    let version = read_catalog_version(subscriber).await;
+    let last_change = read_last_change(config, subscriber).await?;
+    Ok((version.or_stop("subscriber")?, last_change))
+}
+
+/// Returns the session's process id.
+async fn limit_session(session: &Session) -> Result<i32, tokio_postgres::Error> {
+    session.batch_execute(LIMITS).await?;
+    let row = session.query_one("SELECT pg_backend_pid()", &[]).await?;
+    row.try_get(0)
+}
+
+/// Ends the session of process `pid` once another waits for it.
+async fn give_way(guard: Session, pid: i32) -> Result<(), tokio_postgres::Error> {
+    let statement = guard.prepare(GIVE_WAY).await?;
+    while guard.query(&statement, &[&pid]).await?.is_empty() {
+        tokio::time::sleep(WAITER_POLL).await;
+    }
+    Ok(())
+}

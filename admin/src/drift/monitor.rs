@@ -1,0 +1,235 @@
+//! Keeps the stored drift up to date, beside a running consumer.
+//!
+//! A round compares the schemas only if a catalog or the reports have changed. A difference is
+//! stored once the stream has passed the comparison without a schema change, or once it has
+//! outlasted several such passes. No session is held between rounds.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+use walbraid_consumer::ddl::{DdlReport, clear_reports, read_reports};
+use walbraid_producer::read_catalog_version;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::comparison::{APPLICATION, DriftComparison};
+use super::{DRIFT_HINT, list_drifted};
+use crate::config::Config;
+use crate::session::{self, OrStop, Session};
+
+const COMPARISON_TIME_MAX: Duration = Duration::from_secs(150);
+const ROUND_TIME_MAX: Duration = Duration::from_secs(200);
+
+/// How long one round waits for the stream. The next round goes on waiting.
+const CATCH_UP: Duration = Duration::from_secs(15);
+
+/// A difference that this many comparisons in a row have found is drift, even among migrations.
+const SIGHTINGS_MIN: u32 = 3;
+
+/// After this many failed rounds in a row, `status` learns that the drift is not known.
+const FAILURES_MAX: u32 = 3;
+
+/// A short interval is lengthened to this multiple of a comparison's duration, up to a limit that
+/// is both a multiple of the interval and absolute.
+const PAUSE_FACTOR: u32 = 10;
+const LENGTHENING_MAX: u32 = 50;
+const LENGTHENED_PAUSE_MAX: Duration = Duration::from_secs(150);
+
+/// The number of objects that are stored, and the number that one round logs.
+const STORED_MAX: usize = 1000;
+const LOGGED_MAX: usize = 20;
+
+/// Watches for drift until the future is dropped. `show_count` gets the number of drifted objects.
+pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
+    let interval = Duration::from_millis(config.consumer_options.drift_interval_ms);
+    let mut monitor = DriftMonitor {
+        config,
+        judged: None,
+        pending: None,
+        sightings: Vec::new(),
+        failures: 0,
+        comparison_time: Duration::ZERO,
+    };
+    let pause_max = (interval.saturating_mul(LENGTHENING_MAX)).min(LENGTHENED_PAUSE_MAX);
+    loop {
+        let pause = (monitor.comparison_time * PAUSE_FACTOR).min(pause_max);
+        sleep(interval.max(pause)).await;
+        match timeout(ROUND_TIME_MAX, Box::pin(monitor.run_round())).await {
+            Ok(Ok(count)) => show_count(count),
+            // The consumer itself reports a subscriber that it cannot use.
+            Ok(Err(stop)) => tracing::debug!("could not look for drift: {stop}"),
+            Err(_) => tracing::debug!("could not look for drift: no answer"),
+        }
+    }
+}
+
+/// Everything that the result of a comparison depends on.
+#[derive(PartialEq)]
+struct ComparisonInput {
+    catalog_versions: [String; 2],
+    reports: Vec<DdlReport>,
+}
+
+struct DriftMonitor<'a> {
+    config: &'a Config,
+    /// The input of the last comparison, if it left nothing open.
+    judged: Option<ComparisonInput>,
+    /// A comparison that the stream has not passed yet.
+    pending: Option<(ComparisonInput, DriftComparison)>,
+    /// The suspects of the last comparison, and how many in a row have found each.
+    sightings: Vec<(DdlReport, u32)>,
+    failures: u32,
+    comparison_time: Duration,
+}
+
+impl DriftMonitor<'_> {
+    /// Returns the number of objects that have drifted.
+    async fn run_round(&mut self) -> Result<usize, Stop> {
+        let (config, stream) = (self.config, &self.config.stream);
+        let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+        let outcome = self.update_drift(&subscriber).await;
+        self.failures = outcome.as_ref().map_or(self.failures + 1, |()| 0);
+        match outcome {
+            Ok(()) => DdlReport::store_drift_failure(&subscriber, stream, None).await?,
+            Err(stop) if self.failures >= FAILURES_MAX || !config.sides.publisher => {
+                if self.failures == FAILURES_MAX && config.sides.publisher {
+                    tracing::warn!(
+                        event = "schemas_not_compared",
+                        error = stop.message,
+                        "cannot compare the schemas for drift; retrying"
+                    );
+                }
+                DdlReport::store_drift_failure(&subscriber, stream, Some(&stop.message)).await?;
+            }
+            Err(stop) => tracing::debug!("could not compare the schemas: {stop}"),
+        }
+        let reports = read_reports(&subscriber, stream).await?;
+        Ok(list_drifted(&reports).len())
+    }
+
+    async fn update_drift(&mut self, subscriber: &Session) -> Result<(), Stop> {
+        let config = self.config;
+        if self.pending.is_none() {
+            let input = read_input(config, subscriber).await?;
+            if self.judged.as_ref() == Some(&input) {
+                return Ok(());
+            }
+            let began = Instant::now();
+            let made = DriftComparison::make(config, &input.reports, COMPARISON_TIME_MAX).await;
+            (self.judged, self.comparison_time) = (None, began.elapsed());
+            self.pending = Some((input, made?));
+        }
+        let is_exact = match &self.pending {
+            Some((_, comparison)) if !comparison.suspects.is_empty() => {
+                comparison.is_exact(config, CATCH_UP).await?
+            }
+            _ => Some(true),
+        };
+        if let Some(is_exact) = is_exact
+            && let Some((input, comparison)) = self.pending.take()
+        {
+            let is_final = self.store_drift(subscriber, &input, comparison, is_exact);
+            if is_final.await? {
+                self.judged = Some(input);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether another comparison of the same input would tell nothing new.
+    async fn store_drift(
+        &mut self,
+        subscriber: &Session,
+        input: &ComparisonInput,
+        mut comparison: DriftComparison,
+        is_exact: bool,
+    ) -> Result<bool, Stop> {
+        let stream = &self.config.stream;
+        comparison.suspects.truncate(STORED_MAX);
+        comparison.notes.truncate(STORED_MAX);
+        replace_notes(subscriber, stream, &comparison.notes).await?;
+        let earlier = std::mem::take(&mut self.sightings);
+        for suspect in comparison.suspects {
+            let seen = earlier.iter().find(|(one, _)| is_same(one, &suspect));
+            let count = seen.map_or(1, |(_, count)| count.saturating_add(1));
+            self.sightings.push((suspect, count));
+        }
+        let stored = Vec::from_iter(input.reports.iter().filter(|one| one.is_found_drift()));
+        let (mut is_final, mut added) = (comparison.is_complete, 0);
+        for (suspect, count) in &self.sightings {
+            if stored.iter().any(|one| is_same(one, suspect)) {
+                continue;
+            } else if !is_exact && *count < SIGHTINGS_MIN {
+                is_final = false;
+                continue;
+            }
+            suspect.store(subscriber, stream).await?;
+            added += 1;
+            if added <= LOGGED_MAX {
+                tracing::warn!(event = "schema_drift", hint = DRIFT_HINT, "{suspect}");
+            }
+        }
+        if !comparison.is_complete {
+            return Ok(false);
+        }
+        let is_gone = |one: &&DdlReport| {
+            let mut suspects = self.sightings.iter().map(|(suspect, _)| suspect);
+            suspects.all(|suspect| suspect.object != one.object)
+        };
+        let mut obsolete = Vec::from_iter(stored.into_iter().filter(is_gone).cloned());
+        // The publisher's audit does not know whether the subscriber differs.
+        if self.sightings.is_empty() {
+            for unseen in input.reports.iter().filter(|one| one.is_unseen()) {
+                if !comparison.are_equal {
+                    unseen.without_drift().store(subscriber, stream).await?;
+                }
+                obsolete.push(unseen.clone());
+            }
+        }
+        clear_reports(subscriber, stream, &obsolete).await?;
+        if self.sightings.is_empty() && !obsolete.is_empty() {
+            tracing::info!(
+                event = "schema_drift_ended",
+                "the schemas no longer show drift"
+            );
+        }
+        Ok(is_final)
+    }
+}
+
+fn is_same(one: &DdlReport, other: &DdlReport) -> bool {
+    one.object == other.object && one.reason == other.reason
+}
+
+/// A note that is already stored keeps its time.
+async fn replace_notes(
+    subscriber: &Session,
+    stream: &str,
+    notes: &[DdlReport],
+) -> Result<(), Stop> {
+    let stored = DdlReport::read_notes(subscriber, stream).await?;
+    let (kept, obsolete): (Vec<_>, Vec<_>) =
+        (stored.into_iter()).partition(|one| notes.iter().any(|note| is_same(one, note)));
+    clear_reports(subscriber, stream, &obsolete).await?;
+    for note in notes {
+        if !kept.iter().any(|one| is_same(one, note)) {
+            note.store(subscriber, stream).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn read_input(config: &Config, subscriber: &Session) -> Result<ComparisonInput, Stop> {
+    if !config.sides.publisher {
+        let message = "the consumer has no \"publisher.url\"";
+        return Err(Stop::new(StopKind::Usage, message));
+    }
+    let reports = read_reports(subscriber, &config.stream).await?;
+    let publisher = session::publisher(config, APPLICATION).await?;
+    let source = read_catalog_version(&publisher).await;
+    let target = read_catalog_version(subscriber).await;
+    Ok(ComparisonInput {
+        catalog_versions: [source.or_stop("publisher")?, target.or_stop("subscriber")?],
+        reports,
+    })
+}

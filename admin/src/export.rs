@@ -1,0 +1,73 @@
+//! The export's tables, state and errors, for the commands that cover it.
+
+use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, MARK_HINT, check_topic_names};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::Config;
+use crate::subscriber::out_of_sync;
+
+/// The export of a command that cannot do without one.
+pub fn require_export(config: &Config) -> Result<&ExportConfig, Stop> {
+    config.export.as_ref().ok_or_else(|| {
+        Stop::new(StopKind::Usage, "the configuration has no export")
+            .hint("Add an [export] section with \"topic_prefix\", also for the producer.")
+    })
+}
+
+/// The export's state, which `setup` or the first exporter creates.
+pub async fn require_state(export: &ExportConfig) -> Result<ExportWatch, Stop> {
+    ExportWatch::open(export).await?.ok_or_else(|| {
+        let message = format!("export \"{}\" is not set up", export.events.topic_prefix);
+        Stop::new(StopKind::NotSetUp, message)
+            .detail(format!(
+                "Topic \"{}\" does not exist.",
+                export.state_topic()
+            ))
+            .hint("Run \"walbraid setup\", or start the exporter.")
+    })
+}
+
+/// The id under which an export without a subscriber is in the list of subscribers.
+pub(crate) fn roster_id(export: &ExportConfig) -> String {
+    format!("export {}", export.events.topic_prefix)
+}
+
+/// The published tables that the export selects. Fails if their topics' names collide.
+pub(crate) async fn list_tables(
+    config: &Config,
+    export: &ExportConfig,
+) -> Result<Vec<TableName>, Stop> {
+    let inventory = out_of_sync::inventory(config).await?;
+    let published = inventory
+        .members
+        .iter()
+        .filter(|one| !one.routes.is_empty());
+    let mut tables = Vec::from_iter(published.map(|member| member.target().clone()));
+    tables.retain(|table| export.includes(table));
+    tables.sort();
+    tables.dedup();
+    check_topic_names(export, &tables)?;
+    Ok(tables)
+}
+
+/// One error for each marked table.
+pub(crate) fn describe_marks(status: &ExportStatus) -> impl Iterator<Item = (&TableName, Stop)> {
+    status.tables.iter().filter_map(|table| {
+        let (name, mark) = (&table.name, table.mark.as_ref()?);
+        let message = format!("the events of table {name} may be incomplete: {mark}");
+        Some((
+            name,
+            Stop::new(StopKind::PipelineStopped, message).hint(MARK_HINT),
+        ))
+    })
+}
+
+/// The error with which the exporter stopped or retries.
+pub(crate) fn describe_stop(status: &ExportStatus) -> Option<Stop> {
+    let recorded = status.stop.as_ref()?;
+    let kind = StopKind::from_name(&recorded.kind).unwrap_or(StopKind::PipelineStopped);
+    let mut stop = Stop::new(kind, &recorded.message);
+    (stop.detail, stop.hint) = (recorded.detail.clone(), recorded.hint.clone());
+    Some(stop)
+}

@@ -1,0 +1,49 @@
+//! Finds the partitions and child tables of the tables that patterns select.
+
+use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::quote;
+
+use crate::config::Config;
+use crate::session;
+use crate::startup::refusal::PATIENCE;
+
+const APPLICATION: &str = "walbraid tail";
+
+/// Each table that has descendants, with each of them.
+const DESCENDANTS: &str = "
+WITH RECURSIVE tree (ancestor, child) AS (
+    SELECT inhparent, inhrelid FROM pg_inherits
+    UNION SELECT ancestor, inhrelid FROM tree JOIN pg_inherits ON inhparent = child)
+SELECT an.nspname::text, a.relname::text, cn.nspname::text, c.relname::text FROM tree
+JOIN pg_class a ON a.oid = ancestor JOIN pg_namespace an ON an.oid = a.relnamespace
+JOIN pg_class c ON c.oid = child JOIN pg_namespace cn ON cn.oid = c.relnamespace
+WHERE c.relkind IN ('r', 'p')";
+
+/// One pattern for each descendant on either server: a delayed subscriber still has what the
+/// publisher has dropped. Returns `None` if neither server answers.
+pub async fn find_descendants(config: &Config, tables: &[Pattern]) -> Option<Vec<Pattern>> {
+    let read = async |is_publisher: bool| {
+        let sql = match is_publisher {
+            true if config.sides.publisher => session::publisher(config, APPLICATION).await,
+            false if config.sides.subscriber => session::subscriber(config, APPLICATION).await,
+            _ => return None,
+        };
+        sql.ok()?.query(DESCENDANTS, &[]).await.ok()
+    };
+    let limit = async |side| tokio::time::timeout(PATIENCE, read(side)).await.ok()?;
+    let rows = match tokio::join!(limit(true), limit(false)) {
+        (None, None) => return None,
+        (one, other) => one.into_iter().chain(other).flatten(),
+    };
+    let selected = rows.filter(|row| {
+        tables
+            .iter()
+            .any(|one| one.matches_table(row.get(0), row.get(1)))
+    });
+    let names = selected.map(|row| quote::qualified(row.get(2), row.get(3)));
+    Some(
+        names
+            .filter_map(|name| Pattern::of_tables(&name).ok())
+            .collect(),
+    )
+}

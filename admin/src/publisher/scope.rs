@@ -1,0 +1,61 @@
+//! The part of the publisher's database that a stream stands for.
+
+use walbraid_schemas::Stop;
+use walbraid_schemas::ddl::CAPTURE_SCHEMA;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::names::OWN_SCHEMA;
+
+use crate::config::Config;
+use crate::copies::copy_targets;
+use crate::session::{OrStop, Session};
+
+/// Holds the functions that prepare a subscriber as the publisher of a reverse stream.
+pub(crate) const REVERSE_SCHEMA: &str = "walbraid_reverse";
+
+const HAS_ALL_TABLES: &str = "
+SELECT coalesce(bool_or(puballtables), false), to_regclass('pg_publication_namespace') IS NOT NULL
+FROM pg_publication WHERE pubname = ANY ($1)";
+
+const SCHEMAS: &str = "
+SELECT DISTINCT n.nspname::text
+FROM pg_publication p JOIN pg_publication_namespace s ON s.pnpubid = p.oid
+JOIN pg_namespace n ON n.oid = s.pnnspid WHERE p.pubname = ANY ($1)";
+
+/// The replicated tables, and the schemas that are published as a whole.
+pub(crate) struct PublishedScope {
+    /// Sorted, and without the excluded tables.
+    pub(crate) tables: Vec<TableName>,
+    pub(crate) has_all_tables: bool,
+    pub(crate) schemas: Vec<String>,
+}
+
+impl PublishedScope {
+    pub(crate) async fn read(config: &Config, publisher: &Session) -> Result<Self, Stop> {
+        let publications = &config.producer.publisher.publications;
+        let row = publisher.query_one(HAS_ALL_TABLES, &[publications]).await;
+        let row = row.or_stop("publisher")?;
+        let mut schemas = Vec::new();
+        if row.get(1) {
+            let rows = publisher.query(SCHEMAS, &[publications]).await;
+            schemas.extend(rows.or_stop("publisher")?.iter().map(|row| row.get(0)));
+        }
+        Ok(Self {
+            tables: copy_targets::replicated(config, publisher).await?,
+            has_all_tables: row.get(0),
+            schemas,
+        })
+    }
+
+    /// Whether FOR ALL TABLES or TABLES IN SCHEMA publishes the schema.
+    pub(crate) fn covers_schema(&self, schema: &str) -> bool {
+        let is_system = schema.starts_with("pg_")
+            || [
+                "information_schema",
+                OWN_SCHEMA,
+                CAPTURE_SCHEMA,
+                REVERSE_SCHEMA,
+            ]
+            .contains(&schema);
+        !is_system && (self.has_all_tables || self.schemas.iter().any(|name| name == schema))
+    }
+}

@@ -1,0 +1,285 @@
+//! Decides which recovery a stream needs, without changing it.
+//!
+//! An unreachable server is an error, never a reason to recreate anything.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use walbraid_kafka::topic::UnreadableBatch;
+use walbraid_producer::claim::slot_position;
+use walbraid_producer::log::reader::{self, Found};
+use walbraid_producer::log::topic;
+use walbraid_producer::source::slot::{self, Slot};
+use walbraid_producer::source::{facts, publication};
+use walbraid_producer::{inspect, join};
+use walbraid_schemas::notice::Remedy;
+use walbraid_schemas::stop_text::read_remedy;
+use walbraid_schemas::{Body, Stop, StopKind, headers};
+use walbraid_subscriber::database::holder;
+use walbraid_subscriber::store::lanes::status;
+use walbraid_subscriber::store::streams::Stream;
+
+use super::{APPLICATION, RecoveryAction, RestartPoint};
+use crate::config::Config;
+use crate::session::{self, OrStop, Session};
+use crate::startup::{resume, same_database};
+use crate::subscriber::fan_out;
+
+/// How long a running producer may take to write a heartbeat, or to fail at it.
+const PRODUCER_PATIENCE: Duration = Duration::from_secs(60);
+const CATCH_UP: Duration = Duration::from_secs(10);
+const PRODUCER_POLL: Duration = Duration::from_millis(500);
+
+/// The recovery that the stream needs. `None` if requesting the copies is enough, which it never
+/// is if the subscriber `must_restart`.
+pub(crate) async fn diagnose(
+    config: &Config,
+    subscriber: &Session,
+    stream: &Stream,
+    must_restart: bool,
+) -> Result<Option<RecoveryAction>, Stop> {
+    if !config.sides.publisher {
+        return refuse_if_broken(subscriber, stream).await.map(|()| None);
+    }
+    let settings = &config.producer.publisher;
+    let configured = Stream {
+        slot: settings.slot.clone(),
+        topic: config.producer.kafka.topic.clone(),
+        ..stream.clone()
+    };
+    if let Some(stop) = stream.other_than(&configured) {
+        return Err(stop);
+    }
+    let publisher = session::primary(config, APPLICATION).await?;
+    same_database::refuse(&publisher, subscriber).await?;
+    let facts = facts::facts(&publisher).await.or_stop("publisher")?;
+    let found = publication::existing(&publisher, &facts, &settings.publications).await;
+    let unpublished =
+        publication::unpublished(&settings.publications, &found.or_stop("publisher")?);
+    if let Some(stop) = facts::unfit(&facts).or(unpublished) {
+        return Err(stop);
+    }
+    let system_identifier = session::identify(config).await?.system_identifier;
+    let examination = StreamExamination {
+        config,
+        subscriber,
+        stream,
+        system_identifier,
+        must_restart,
+    };
+    let (wal_end, _) = inspect::wal_position(&publisher)
+        .await
+        .or_stop("publisher")?;
+    let began = Instant::now();
+    loop {
+        let slot = slot::inspect(&publisher, &stream.slot)
+            .await
+            .or_stop("publisher")?;
+        let recovery = match examination.run(slot.as_ref()).await {
+            Err(stop) if find_batch(stop.kind, &stop.message).is_some() => {
+                Some(RecoveryAction::EmptyTopic {
+                    cause: stop.message,
+                })
+            }
+            examined => examined?,
+        };
+        let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
+        let may_improve = match &recovery {
+            Some(RecoveryAction::Recreate { .. }) => true,
+            // The slot trails the topic, so it may not have passed a recent break yet.
+            Some(RecoveryAction::Rejoin(start)) => {
+                start.lsn < wal_end && began.elapsed() < CATCH_UP
+            }
+            Some(RecoveryAction::EmptyTopic { .. }) | None => false,
+        };
+        if !(is_held && may_improve) {
+            return Ok(recovery);
+        }
+        if began.elapsed() > PRODUCER_PATIENCE {
+            let holder = slot::holder(&publisher, &stream.slot).await;
+            return Err(slot::in_use(
+                &stream.slot,
+                holder.or_stop("publisher")?.as_ref(),
+            ));
+        }
+        // New WAL makes an idle producer write. It then either refills the topic or exits.
+        publisher
+            .batch_execute("SELECT pg_current_xact_id()")
+            .await
+            .or_stop("publisher")?;
+        tokio::time::sleep(PRODUCER_POLL).await;
+    }
+}
+
+struct StreamExamination<'a> {
+    config: &'a Config,
+    subscriber: &'a Session,
+    stream: &'a Stream,
+    system_identifier: String,
+    must_restart: bool,
+}
+
+impl StreamExamination<'_> {
+    async fn run(&self, slot: Option<&Slot>) -> Result<Option<RecoveryAction>, Stop> {
+        let mut producer = fan_out::producer_config(self.config).await;
+        let kafka = &self.config.producer.kafka;
+        let found = topic::find(kafka).await?;
+        let newest = match found {
+            Some(_) => reader::inspect(kafka).await?.newest,
+            None => None,
+        };
+        let key = newest.as_ref().and_then(|newest| newest.key.as_deref());
+        match key.and_then(|key| headers::parse_key(key.as_bytes())) {
+            Some((name, incarnation)) if incarnation == self.stream.incarnation => {
+                name.clone_into(&mut producer.stream);
+            }
+            Some((name, _)) if name != producer.stream => {
+                let message = format!("topic \"{}\" belongs to stream \"{name}\"", kafka.topic);
+                return Err(Stop::new(StopKind::TopicMismatch, message)
+                    .hint("Check the \"kafka\" settings."));
+            }
+            _ => {}
+        }
+        let recreate = |cause| {
+            Some(RecoveryAction::Recreate {
+                cause,
+                producer_stream: producer.stream.clone(),
+            })
+        };
+        let database = producer.publisher.connect.database();
+        let of_slot = slot::unfit(slot, &self.stream.slot, database)
+            .map(loss)
+            .transpose()?;
+        let of_topic = topic::unfit(found.as_ref(), kafka, &producer.limits)
+            .map(loss)
+            .transpose()?;
+        if let Some(cause) = of_slot.or(of_topic) {
+            return Ok(recreate(cause));
+        }
+        if let Some(newest) = &newest
+            && let Some(cause) = self.loss_in_log(newest).await?
+        {
+            return Ok(recreate(cause));
+        }
+        if let Some(cause) = self.unreadable_batch().await? {
+            return Ok(Some(RecoveryAction::EmptyTopic { cause }));
+        }
+        let options = resume::producer_options(self.config);
+        if let Some(stop) = slot_position::look_with_options(&producer, &options).await? {
+            return loss(stop).map(recreate);
+        }
+        let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
+        let Some(incarnation) = newest.map(|newest| newest.envelope.incarnation) else {
+            // The check above has shown that a stopped producer can resume from this subscriber.
+            return Ok(recreate(format!("topic \"{}\" is empty", kafka.topic)).filter(|_| is_held));
+        };
+        if incarnation == self.stream.incarnation && !self.must_restart && self.is_applied().await?
+        {
+            return Ok(None);
+        }
+        let Some(confirmed) = slot.and_then(|slot| slot.confirmed_flush_lsn) else {
+            return Err(slot::in_use(&self.stream.slot, None));
+        };
+        match join::start_positions(kafka, incarnation, Some(confirmed)).await {
+            Ok((lsn, positions)) => Ok(Some(RecoveryAction::Rejoin(RestartPoint {
+                incarnation,
+                lsn,
+                positions,
+            }))),
+            Err(stop) => loss(stop).map(recreate),
+        }
+    }
+
+    /// The error of a consumer that stopped at an unreadable batch, if the topic still holds it.
+    async fn unreadable_batch(&self) -> Result<Option<String>, Stop> {
+        let lanes = status::read(self.subscriber, &self.stream.name).await?;
+        let stops = lanes
+            .into_iter()
+            .filter_map(|lane| Some((StopKind::from_name(&lane.stop_kind?)?, lane.reason?)));
+        for (kind, reason) in stops {
+            let Some(batch) = find_batch(kind, &reason.message) else {
+                continue;
+            };
+            let mut kafka = self.config.producer.kafka.clone();
+            kafka.lane = batch.partition;
+            if reader::inspect(&kafka)
+                .await?
+                .offsets
+                .contains(&batch.offset)
+            {
+                return Ok(Some(reason.message));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A replaced publisher, or WAL that the producer has reported it cannot get past.
+    async fn loss_in_log(&self, newest: &Found) -> Result<Option<String>, Stop> {
+        let envelope = &newest.envelope;
+        if envelope.incarnation == self.stream.incarnation
+            && self.system_identifier != self.stream.publisher_system_identifier
+        {
+            let cause = "the publisher is a different server, or it was upgraded";
+            return Ok(Some(cause.to_owned()));
+        }
+        let Body::Notice(notice) = &envelope.body else {
+            return Ok(None);
+        };
+        let kafka = &self.config.producer.kafka;
+        let remedy = inspect::read_remedy(kafka, newest.offset, notice.clone()).await?;
+        Ok((remedy == Remedy::RecreateStream).then(|| notice.message.clone()))
+    }
+
+    /// Whether a consumer is applying every lane. If not, its backlog need not be readable, since
+    /// the copies replace it.
+    async fn is_applied(&self) -> Result<bool, Stop> {
+        let name = &self.stream.name;
+        let lanes = status::read(self.subscriber, name).await?;
+        let holders = holder::holders(self.subscriber, name).await?;
+        Ok(lanes.iter().all(|lane| {
+            lane.stop_kind.is_none() && holders.iter().any(|one| one.lane == lane.lane)
+        }))
+    }
+}
+
+/// The batch that a stop reports as unreadable. The message of another kind of stop can quote a
+/// user's text, which must not empty the topic.
+fn find_batch(kind: StopKind, message: &str) -> Option<UnreadableBatch> {
+    UnreadableBatch::named_in(message).filter(|_| kind == StopKind::Undecodable)
+}
+
+/// The message of an error that a new incarnation fixes. Any other error is returned as it is.
+fn loss(stop: Stop) -> Result<String, Stop> {
+    if stop.kind.is_loss_of_stream() {
+        Ok(stop.message)
+    } else {
+        Err(stop)
+    }
+}
+
+/// Without the publisher, only the errors that the consumer has recorded are known.
+async fn refuse_if_broken(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
+    let lanes = status::read(subscriber, &stream.name).await?;
+    let mut reasons = lanes.into_iter().filter_map(|lane| lane.reason);
+    match reasons.find(|reason| read_remedy(reason.hint.as_deref()) == Remedy::RecreateStream) {
+        Some(reason) => Err(Stop::new(StopKind::Usage, "\"publisher.url\" is not set")
+            .detail(format!("The stream cannot continue: {}.", reason.message))
+            .hint("Like setup, a recovery needs access to both databases.")),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::stop_text::describe_batch;
+
+    use super::*;
+
+    #[test]
+    fn only_a_stop_at_a_batch_names_one() {
+        let message = describe_batch("t", 2, 7, "it is corrupt");
+        let batch = find_batch(StopKind::Undecodable, &message).unwrap();
+        assert_eq!((batch.partition, batch.offset), (2, 7));
+        assert_eq!(find_batch(StopKind::RowRefused, &message), None);
+    }
+}

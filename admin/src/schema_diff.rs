@@ -1,0 +1,377 @@
+//! Compares the schemas of both servers, for `schema`, `setup` and `cutover`.
+
+mod executor;
+mod owners;
+mod reader;
+mod refused;
+mod shared;
+mod uncompared;
+pub(crate) mod value_types;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio_postgres::SimpleQueryMessage;
+use tokio_postgres::error::SqlState;
+use walbraid_catalog::{
+    CatalogSchema, MigrationPlan, ObjectId, ObjectKind, OwnerSubstitutions, ReplicatedTable,
+    SchemaDifference, SchemaScope, StepTiming, compare, find_respellings,
+};
+use walbraid_producer::source::facts::facts;
+use walbraid_producer::source::publication;
+use walbraid_reader::config::is_skipped_work_table;
+use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
+use walbraid_schemas::{Stop, StopKind};
+
+pub use self::executor::{CopyPolicy, StepExecutor};
+pub(crate) use self::owners::OwnerPolicy;
+pub(crate) use self::refused::RefusedObjects;
+pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
+use crate::config::Config;
+use crate::copies::copy_targets::list;
+use crate::publisher::scope::PublishedScope;
+use crate::session::{self, OrStop, Session};
+
+/// With these settings, both servers print and read a definition alike.
+const SETTINGS: &str = "
+SET jit = off; SET max_parallel_workers_per_gather = 0; SET IntervalStyle = postgres;
+SET extra_float_digits = 3; SET bytea_output = hex; SET lc_monetary = 'C'; SET xmloption = content;
+SET standard_conforming_strings = on; SET check_function_bodies = off; SET row_security = off;
+SET client_min_messages = error";
+
+/// The published tables with a row filter or column list. PostgreSQL 14 has neither, so the view is
+/// read as JSON. A generated column counts as published.
+const PARTIAL_TABLES: &str = "
+SELECT schemaname::text, tablename::text, is_filtered, ARRAY(
+    SELECT attname::text FROM pg_attribute
+    WHERE attrelid = relid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
+      AND NOT listed ? attname::text)
+FROM (SELECT schemaname, tablename, relid,
+             bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS is_filtered,
+             max(to_jsonb(t) ->> 'attnames')::jsonb AS listed
+      FROM %s t WHERE relid = target GROUP BY 1, 2, 3) published";
+
+/// The tables that a publication excepts, from PostgreSQL 19, with their partitions.
+const EXCEPTED_TABLES: &str = "
+WITH RECURSIVE tree (oid) AS (
+    SELECT prrelid FROM pg_publication_rel r JOIN pg_publication p ON p.oid = prpubid
+    WHERE pubname = ANY ($1) AND to_jsonb(r) ->> 'prexcept' = 'true'
+    UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
+SELECT nspname::text, relname::text
+FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace";
+
+/// The session's role, and the roles that may apply streams.
+const WRITERS: &str = "
+SELECT quote_ident(current_user)
+UNION
+SELECT quote_ident(pg_get_userbyid(a.grantee))
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, aclexplode(c.relacl) a
+WHERE n.nspname = 'walbraid' AND c.relname = 'lanes' AND a.privilege_type = 'UPDATE'";
+
+/// The errors that say nothing about whether the subscriber can create a probe's object.
+const INTERRUPTIONS: [SqlState; 3] = [
+    SqlState::LOCK_NOT_AVAILABLE,
+    SqlState::QUERY_CANCELED,
+    SqlState::T_R_DEADLOCK_DETECTED,
+];
+
+/// Sessions on both servers, and the publisher's description.
+pub struct SchemaComparer {
+    pub publisher: Session,
+    pub subscriber: Session,
+    pub(crate) published: PublishedScope,
+    /// The publisher's description as it was first read.
+    source: Option<CatalogSchema>,
+    pub(crate) scope: SchemaScope,
+    pub(crate) owner_policy: OwnerPolicy,
+    /// The subscriber's tables that also hold another writer's rows.
+    shared: BTreeSet<TableName>,
+}
+
+/// Both descriptions, reduced to what is compared.
+pub struct SchemaComparison {
+    pub source: CatalogSchema,
+    pub target: CatalogSchema,
+    pub(crate) owners: OwnerSubstitutions,
+}
+
+impl SchemaComparison {
+    pub fn differences(&self) -> Vec<SchemaDifference> {
+        compare(&self.source, &self.target)
+    }
+
+    /// Once no statement is left to run, the plan names every difference that remains.
+    pub fn plan(&self, allows_drop: bool) -> MigrationPlan {
+        let mut plan = MigrationPlan::new(&self.source, &self.target, allows_drop);
+        for id in self.owners.unresolved.keys() {
+            // Otherwise the plan has a statement for the owner.
+            if (self.source.get(id)).is_some_and(|one| one.fact("owner").is_none()) {
+                let remedy = self.find_owner_remedy(id);
+                plan.left.extend(remedy.map(|text| (id.clone(), text)));
+            }
+        }
+        if (plan.steps.iter()).all(|step| step.timing == StepTiming::Cutover) {
+            let stepped = plan.steps.iter().map(|step| &step.object);
+            let named = BTreeSet::from_iter(stepped.chain(plan.left.iter().map(|(id, _)| id)));
+            let mut remaining = self.differences();
+            remaining.retain(|one| !named.contains(&one.object));
+            let remedy = "Change it on the subscriber yourself; `walbraid schema diff` shows how.";
+            let remaining = remaining.into_iter();
+            plan.left
+                .extend(remaining.map(|one| (one.object, remedy.to_owned())));
+        }
+        plan
+    }
+}
+
+impl SchemaComparer {
+    pub async fn open(config: &Config, application: &str) -> Result<Self, Stop> {
+        let publisher = session::publisher(config, application).await?;
+        let subscriber = session::writing_subscriber(config, application).await?;
+        // Each version has its own keywords, which a name must be quoted for.
+        let quotes_all = publisher.server_version().major != subscriber.server_version().major;
+        let settings = format!("{SETTINGS}; SET quote_all_identifiers = {quotes_all}");
+        publisher
+            .batch_execute(&settings)
+            .await
+            .or_stop("publisher")?;
+        subscriber
+            .batch_execute(&settings)
+            .await
+            .or_stop("subscriber")?;
+        require_publications(config, &publisher).await?;
+        let (published, scope) = read_scope(config, &publisher, &subscriber).await?;
+        Ok(Self {
+            publisher,
+            subscriber,
+            source: None,
+            published,
+            scope,
+            owner_policy: OwnerPolicy::Accept,
+            shared: BTreeSet::new(),
+        })
+    }
+
+    /// Forgets the publisher's description, and reads again what is published.
+    pub(crate) async fn refresh(&mut self, config: &Config) -> Result<(), Stop> {
+        self.source = None;
+        (self.published, self.scope) =
+            read_scope(config, &self.publisher, &self.subscriber).await?;
+        Ok(())
+    }
+
+    /// Describes the subscriber as it is now, and the publisher as it was at the first call.
+    pub async fn compare(&mut self, config: &Config) -> Result<SchemaComparison, Stop> {
+        let (source, target) = self.describe().await?;
+        self.source = Some(source.clone());
+        self.reduce(config, source, target).await
+    }
+
+    /// Like [`Self::compare`], but keeps no copy of the publisher's description for a later call.
+    pub async fn compare_once(&mut self, config: &Config) -> Result<SchemaComparison, Stop> {
+        let (source, target) = self.describe().await?;
+        self.reduce(config, source, target).await
+    }
+
+    fn majors(&self) -> [i32; 2] {
+        [&self.publisher, &self.subscriber].map(|one| one.server_version().major.cast_signed())
+    }
+
+    pub async fn describe(&mut self) -> Result<(CatalogSchema, CatalogSchema), Stop> {
+        let (kept, [first, second]) = (self.source.take(), self.majors());
+        let lowest = first.min(second);
+        let source = async {
+            match kept {
+                Some(source) => Ok(source),
+                None => reader::describe(&self.publisher, lowest).await,
+            }
+        };
+        let (source, target) = tokio::join!(source, reader::describe(&self.subscriber, lowest));
+        Ok((source.or_stop("publisher")?, target.or_stop("subscriber")?))
+    }
+
+    async fn reduce(
+        &mut self,
+        config: &Config,
+        mut source: CatalogSchema,
+        mut target: CatalogSchema,
+    ) -> Result<SchemaComparison, Stop> {
+        for schema in [&source, &target] {
+            let names = schema
+                .of_kind(ObjectKind::Schema)
+                .map(|one| one.schema.as_str());
+            let whole = names
+                .chain([""])
+                .filter(|name| self.published.covers_schema(name));
+            self.scope.whole_schemas.extend(whole.map(str::to_owned));
+            let tables = schema
+                .of_kind(ObjectKind::Table)
+                .filter_map(|one| one.table_name());
+            self.scope
+                .excluded
+                .extend(tables.filter(|TableName { schema, name, .. }| {
+                    config.consumer_options.excludes(schema, name)
+                        || is_skipped_work_table(&config.consumer_options, schema, name)
+                }));
+        }
+        self.omit_foreign(config, &source, &target).await?;
+        self.scope.restrict(&mut source, &mut target);
+        let [first, second] = self.majors();
+        if (first < 15) != (second < 15) {
+            ignore_public_defaults(&mut source, &mut target);
+        }
+        self.unify_spelling(&source, &mut target).await?;
+        let owners = self
+            .substitute_owners(config, &mut source, &mut target)
+            .await?;
+        Ok(SchemaComparison {
+            source,
+            target,
+            owners,
+        })
+    }
+
+    /// Gives the target the source's spelling of each fact that the subscriber reads as the same.
+    async fn unify_spelling(
+        &self,
+        source: &CatalogSchema,
+        target: &mut CatalogSchema,
+    ) -> Result<(), Stop> {
+        for probe in find_respellings(source, target) {
+            let [first, second] = &probe.statements;
+            let Some(printed) = self.print(first).await? else {
+                continue;
+            };
+            let value = source
+                .get(&probe.object)
+                .and_then(|one| one.fact(probe.fact));
+            if self.print(second).await? == Some(printed)
+                && let Some((object, value)) = target.objects.get_mut(&probe.object).zip(value)
+            {
+                object.facts.insert(probe.fact.to_owned(), value.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// The text that a probe selects, or `None` if the subscriber cannot create its object.
+    async fn print(&self, probe: &str) -> Result<Option<String>, Stop> {
+        let batch = format!("BEGIN; {probe}; ROLLBACK");
+        let messages = match self.subscriber.simple_query(&batch).await {
+            Err(error) if error.as_db_error().is_some() => {
+                let rolled_back = self.subscriber.batch_execute("ROLLBACK").await;
+                rolled_back.or_stop("subscriber")?;
+                if error.code().is_some_and(|one| INTERRUPTIONS.contains(one)) {
+                    return Err(error).or_stop("subscriber");
+                }
+                return Ok(None);
+            }
+            messages => messages.or_stop("subscriber")?,
+        };
+        Ok(messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+            _ => None,
+        }))
+    }
+
+    /// Fails if the subscriber lacks one of these quoted roles.
+    pub(crate) async fn require_roles(&self, roles: &BTreeSet<String>) -> Result<(), Stop> {
+        let select = "SELECT role FROM unnest($1::text[]) role WHERE to_regrole(role) IS NULL";
+        let rows = self
+            .subscriber
+            .query(select, &[&Vec::from_iter(roles)])
+            .await;
+        let missing: Vec<String> = rows
+            .or_stop("subscriber")?
+            .iter()
+            .map(|row| row.get(0))
+            .collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let create = Vec::from_iter(missing.iter().map(|role| format!("CREATE ROLE {role};")));
+        let message = format!(
+            "the subscriber lacks roles: {}; nothing was changed",
+            list(&missing)
+        );
+        Err(Stop::new(StopKind::SubscriberShape, message)
+            .detail("They own objects or hold privileges on the publisher.")
+            .hint(format!(
+                "If init wrote the SQL, name them with --owner or --role, and run the output of \
+                 init --print-sql on each server. Otherwise create them with their attributes, \
+                 and repeat the command: {}",
+                create.join(" ")
+            )))
+    }
+}
+
+/// Without its publications the scope would be empty, and the schemas would seem equal.
+async fn require_publications(config: &Config, publisher: &Session) -> Result<(), Stop> {
+    let names = &config.producer.publisher.publications;
+    let facts = facts(publisher).await.or_stop("publisher")?;
+    let found = publication::existing(publisher, &facts, names).await;
+    publication::unpublished(names, &found.or_stop("publisher")?).map_or(Ok(()), Err)
+}
+
+async fn read_scope(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<(PublishedScope, SchemaScope), Stop> {
+    let published = PublishedScope::read(config, publisher).await?;
+    let mut scope = SchemaScope::default();
+    scope.tables = read_tables(config, publisher, &published.tables).await?;
+    let publications = &config.producer.publisher.publications;
+    let excepted = publisher.query(EXCEPTED_TABLES, &[publications]).await;
+    for row in excepted.or_stop("publisher")? {
+        let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+        scope.excluded.insert(name);
+    }
+    let reader = publisher
+        .query_one("SELECT quote_ident(current_user)", &[])
+        .await;
+    scope.reader = reader.or_stop("publisher")?.get(0);
+    let writers = subscriber.query(WRITERS, &[]).await.or_stop("subscriber")?;
+    scope.writers = writers.iter().map(|row| row.get(0)).collect();
+    Ok((published, scope))
+}
+
+async fn read_tables(
+    config: &Config,
+    publisher: &Session,
+    replicated: &[TableName],
+) -> Result<BTreeMap<TableName, ReplicatedTable>, Stop> {
+    let select = PARTIAL_TABLES.replace("%s", PUBLICATION_TABLES);
+    let rows = publisher
+        .query(&select, &[&config.producer.publisher.publications])
+        .await;
+    let mut tables = BTreeMap::new();
+    for row in rows.or_stop("publisher")? {
+        let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+        if replicated.binary_search(&name).is_ok() {
+            let mut table = ReplicatedTable::default();
+            (table.is_filtered, table.unpublished_columns) = (row.get(2), row.get(3));
+            tables.insert(name, table);
+        }
+    }
+    Ok(tables)
+}
+
+/// PostgreSQL 15 changed the owner of schema `public`, and took CREATE on it from PUBLIC.
+fn ignore_public_defaults(source: &mut CatalogSchema, target: &mut CatalogSchema) {
+    let id = ObjectId::new(ObjectKind::Schema, "\"public\"");
+    let Some((source, target)) = source.objects.get_mut(&id).zip(target.objects.get_mut(&id))
+    else {
+        return;
+    };
+    let has_initial_owner = [&source, &target]
+        .iter()
+        .all(|one| one.note("initial owner") == "true");
+    for schema in [source, target] {
+        schema
+            .grants
+            .retain(|grant| (&*grant.grantee, &*grant.privilege) != ("PUBLIC", "CREATE"));
+        if has_initial_owner {
+            schema.facts.remove("owner");
+        }
+    }
+}

@@ -1,0 +1,465 @@
+//! Runs planned statements on the subscriber, together with the copy requests that they need.
+
+use std::collections::BTreeSet;
+
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Type;
+use walbraid_catalog::{
+    CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepAction, StepTiming,
+};
+use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_reader::error::Failure;
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::quote::literal;
+use walbraid_wire::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
+
+use super::value_types::{has_reused_label, list_holders};
+use super::{RefusedObjects, SchemaComparer};
+use crate::config::Config;
+use crate::session::OrStop;
+
+/// Statements after which a transaction ends. Far more would overflow the server's lock table.
+const BATCH_STEPS: usize = 1000;
+
+/// The lanes queue behind a statement that waits for a lock, so it gives up and is tried again.
+const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '5s'; SET LOCAL synchronous_commit = on";
+const LOCK_ATTEMPTS: u32 = 6;
+
+/// The privilege on schema `$1` that role `$2` lacks, if the session needs and may grant it.
+const LACKING_CREATE: &str = "
+SELECT format('CREATE ON SCHEMA %I', nspname) FROM pg_namespace
+WHERE nspname = $1 AND pg_has_role(nspowner, 'USAGE') AND current_setting('is_superuser') = 'off'
+  AND NOT has_schema_privilege(to_regrole($2)::oid, oid, 'CREATE')";
+
+const PARTITION_FACTS: &[&str] = &["partition of", "partition bound"];
+
+/// A step, and the subscriber's error.
+type StepFailure<'s> = (&'s MigrationStep, tokio_postgres::Error);
+
+/// Which of the copies that steps call for are requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyPolicy {
+    /// None: there is no stream, or the user copies the rows.
+    Never,
+    /// The first copy of each new table.
+    First,
+    /// All, but of a new table only if it has rows.
+    IfRows,
+    /// All. Changes that are on their way may have an earlier shape of a new table.
+    Always,
+}
+
+/// Runs steps for one stream.
+pub struct StepExecutor<'a> {
+    pub config: &'a Config,
+    pub servers: &'a SchemaComparer,
+    pub source: &'a CatalogSchema,
+    pub policy: CopyPolicy,
+    /// Whether a replicated table may be emptied because its values cannot be cast.
+    pub may_empty: bool,
+}
+
+impl StepExecutor<'_> {
+    /// Runs the steps in order, and returns the tables that it requested a copy of. Early steps
+    /// share a transaction. A late step can take long, so each object has its own.
+    pub async fn run(&self, steps: &[MigrationStep]) -> Result<BTreeSet<TableName>, Stop> {
+        let mut copied = BTreeSet::new();
+        for batch in split_batches(steps) {
+            let outcome = self.run_batch(&Vec::from_iter(batch)).await?;
+            copied.extend(outcome.map_err(|(step, error)| self.describe_failure(step, error))?);
+        }
+        Ok(copied)
+    }
+
+    /// Like [`Self::run`], but repeats a batch without an object that the subscriber refuses. No
+    /// step of that object remains, so a view is not dropped if it cannot be created again.
+    pub(crate) async fn run_permitted(
+        &self,
+        steps: &[MigrationStep],
+        target: &CatalogSchema,
+        refused: &mut RefusedObjects,
+    ) -> Result<BTreeSet<TableName>, Stop> {
+        let mut copied = BTreeSet::new();
+        for batch in split_batches(steps) {
+            let mut batch = Vec::from_iter(batch);
+            loop {
+                batch.retain(|step| !refused.blocks(&step.object));
+                match self.run_batch(&batch).await? {
+                    Ok(tables) => break copied.extend(tables),
+                    Err((step, error)) if concerns_one_object(&error) => {
+                        let stop = self.describe_failure(step, error);
+                        refused.add(&step.object, stop, self.source, target);
+                    }
+                    Err((step, error)) => return Err(self.describe_failure(step, error)),
+                }
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Commits the steps together with their copy requests, or rolls back at the step that fails.
+    async fn run_batch<'s>(
+        &self,
+        batch: &[&'s MigrationStep],
+    ) -> Result<Result<BTreeSet<TableName>, StepFailure<'s>>, Stop> {
+        let subscriber = &self.servers.subscriber;
+        let mut copied = BTreeSet::new();
+        for step in batch {
+            copied.extend(self.tables_to_copy(step).await?);
+        }
+        for attempt in 1.. {
+            subscriber
+                .batch_execute(BEGIN)
+                .await
+                .or_stop("subscriber")?;
+            let (step, error) = match self.try_batch(batch).await {
+                Ok(emptied) => {
+                    copied.extend(emptied);
+                    break;
+                }
+                Err(failure) => failure,
+            };
+            let is_lock = [
+                SqlState::LOCK_NOT_AVAILABLE,
+                SqlState::T_R_DEADLOCK_DETECTED,
+            ];
+            let is_lock = error.code().is_some_and(|code| is_lock.contains(code));
+            let is_lost = subscriber.batch_execute("ROLLBACK").await.is_err();
+            if is_lost || !is_lock || attempt == LOCK_ATTEMPTS {
+                return Ok(Err((step, error)));
+            }
+        }
+        self.request(&copied).await?;
+        subscriber
+            .batch_execute("COMMIT")
+            .await
+            .or_stop("subscriber")?;
+        Ok(Ok(copied))
+    }
+
+    /// Returns the partitions that it had to empty.
+    async fn try_batch<'s>(
+        &self,
+        batch: &[&'s MigrationStep],
+    ) -> Result<Vec<TableName>, StepFailure<'s>> {
+        let (subscriber, mut emptied) = (&self.servers.subscriber, Vec::new());
+        for &step in batch {
+            let failed = |error| (step, error);
+            if self.create_as_owner(step).await.map_err(failed)?
+                || self.assign_without_create(step).await.map_err(failed)?
+            {
+                continue;
+            }
+            let partitions = self.list_resized_partitions(step);
+            let fallbacks = [
+                self.restart_sequence(step).await,
+                self.on_empty_table(step),
+                self.empty_tables(&partitions, &step.sql),
+            ];
+            let mut result = if fallbacks.iter().all(Option::is_none) {
+                subscriber.batch_execute(&step.sql).await
+            } else {
+                let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
+                subscriber.batch_execute(&guarded).await
+            };
+            for fallback in fallbacks.iter().flatten() {
+                if result.as_ref().is_err_and(is_value_error) {
+                    result = subscriber.batch_execute(fallback).await;
+                    emptied.extend(partitions.iter().flat_map(|table| self.replicated(table)));
+                }
+            }
+            result.map_err(|error| (step, error))?;
+        }
+        Ok(emptied)
+    }
+
+    /// No statement changes an extension's owner, so that role creates it if it may. Returns
+    /// whether it did.
+    async fn create_as_owner(&self, step: &MigrationStep) -> Result<bool, tokio_postgres::Error> {
+        if step.object.kind != ObjectKind::Extension || step.action != StepAction::Create {
+            return Ok(false);
+        }
+        let select = "SELECT quote_ident(rolname) FROM pg_extension e
+                      JOIN pg_roles r ON r.oid = extowner
+                      WHERE quote_ident(extname) = $1 AND NOT rolsuper";
+        let (publisher, subscriber) = (&self.servers.publisher, &self.servers.subscriber);
+        let Some(row) = publisher.query_opt(select, &[&step.object.name]).await? else {
+            return Ok(false);
+        };
+        let (owner, sql): (&str, _) = (row.try_get(0)?, &step.sql);
+        let as_owner =
+            format!("SAVEPOINT as_owner; SET LOCAL ROLE {owner}; {sql}; SET LOCAL role TO DEFAULT");
+        if subscriber.batch_execute(&as_owner).await.is_ok() {
+            return Ok(true);
+        }
+        subscriber.batch_execute("ROLLBACK TO as_owner").await?;
+        Ok(false)
+    }
+
+    /// A new owner needs CREATE on the schema, unless a superuser assigns it. If it lacks that, it
+    /// gets the privilege within the transaction only. Returns whether the step was run so.
+    async fn assign_without_create(
+        &self,
+        step: &MigrationStep,
+    ) -> Result<bool, tokio_postgres::Error> {
+        let is_assignment = alters(step, &["owner"]) && step.object.kind != ObjectKind::Schema;
+        let object = self.source.get(&step.object).filter(|_| is_assignment);
+        let Some((schema, owner)) = object.and_then(|one| Some((&one.schema, one.fact("owner")?)))
+        else {
+            return Ok(false);
+        };
+        let subscriber = &self.servers.subscriber;
+        let rows = subscriber
+            .query_typed(
+                LACKING_CREATE,
+                &[(schema, Type::TEXT), (&owner, Type::TEXT)],
+            )
+            .await?;
+        let Some(row) = rows.first() else {
+            return Ok(false);
+        };
+        let (privilege, sql): (&str, _) = (row.try_get(0)?, &step.sql);
+        let batch = format!("GRANT {privilege} TO {owner}; {sql}; REVOKE {privilege} FROM {owner}");
+        subscriber.batch_execute(&batch).await.map(|()| true)
+    }
+
+    /// The SQL that empties the step's table and changes the type.
+    fn on_empty_table(&self, step: &MigrationStep) -> Option<String> {
+        let (Some(sql), Some(CopyNeed::UnknownValues(table))) = (&step.on_empty_table, &step.copy)
+        else {
+            return None;
+        };
+        self.empty_tables(&[table], sql)
+    }
+
+    /// If the step attaches a partition: that one and the default partition. Either can hold rows
+    /// that the publisher has moved to the other.
+    fn list_resized_partitions(&self, step: &MigrationStep) -> Vec<&ObjectId> {
+        let table = self
+            .source
+            .get(&step.object)
+            .filter(|_| alters(step, PARTITION_FACTS));
+        let Some(parent) = table.and_then(|table| table.fact("partition of")) else {
+            return Vec::new();
+        };
+        let tables = self.source.of_kind(ObjectKind::Table);
+        let siblings = tables.filter(|one| one.fact("partition of") == Some(parent));
+        siblings
+            .filter(|one| one.id == step.object || one.fact("partition bound") == Some("DEFAULT"))
+            .map(|one| &one.id)
+            .collect()
+    }
+
+    /// The SQL that empties the tables and runs `sql`, if a copy may refill all of them. In replica
+    /// mode, no foreign key or trigger acts on the DELETE.
+    fn empty_tables(&self, tables: &[&ObjectId], sql: &str) -> Option<String> {
+        let is_copied = self.policy != CopyPolicy::Never
+            && tables.iter().all(|table| {
+                let names = self.replicated(table);
+                !names.is_empty() && !names.iter().any(|name| self.servers.is_shared(name))
+            });
+        (self.may_empty && is_copied && !tables.is_empty()).then(|| {
+            let deletes = tables
+                .iter()
+                .map(|table| format!("DELETE FROM {};", table.name));
+            format!(
+                "ROLLBACK TO cast_values; {ENTER_REPLICA_MODE}; {} {LEAVE_REPLICA_MODE}; {sql}",
+                Vec::from_iter(deletes).join(" ")
+            )
+        })
+    }
+
+    /// The SQL that gives a sequence bounds which exclude its present value. It continues from the
+    /// publisher's value, if the role can read that, and otherwise from its start.
+    async fn restart_sequence(&self, step: &MigrationStep) -> Option<String> {
+        let StepAction::Alter(fact) = &step.action else {
+            return None;
+        };
+        let identity = ObjectId::new(ObjectKind::Identity, &step.object.name);
+        let name = match (step.object.kind, fact.as_str()) {
+            (ObjectKind::Sequence, "definition") => step.object.name.as_str(),
+            // An identity's sequence takes the type of its column.
+            (ObjectKind::Identity, "definition") | (ObjectKind::Column, "type") => {
+                self.source.get(&identity)?.fact("sequence")?
+            }
+            _ => return None,
+        };
+        let sql = if step.object.kind == ObjectKind::Column {
+            format!("ALTER SEQUENCE IF EXISTS {name} RESTART; {}", step.sql)
+        } else {
+            format!("{} RESTART", step.sql)
+        };
+        let select = format!("SELECT last_value, is_called FROM {name}");
+        let state = self.servers.publisher.query_one(&select, &[]).await;
+        let advance = state.map_or(String::new(), |row| {
+            let (value, is_called): (i64, bool) = (row.get(0), row.get(1));
+            format!("SELECT setval({}, '{value}', {is_called})", literal(name))
+        });
+        Some(format!("ROLLBACK TO cast_values; {sql}; {advance}"))
+    }
+
+    fn describe_failure(&self, step: &MigrationStep, error: tokio_postgres::Error) -> Stop {
+        let is_value = is_value_error(&error);
+        let code = error
+            .code()
+            .map(|code| code.code().to_owned())
+            .unwrap_or_default();
+        let mut stop = crate::session::stop("subscriber", &error.into());
+        let hint = match code.as_str() {
+            _ if is_value && step.on_empty_table.is_some() && !self.may_empty => {
+                "Add --allow-drop to empty the table and copy it again, or change the column \
+                 yourself."
+            }
+            _ if is_value && alters(step, PARTITION_FACTS) && !self.may_empty => {
+                "Add --allow-drop to empty the partition and the default partition, and copy them \
+                 again. Or move the rows yourself."
+            }
+            _ if is_value => {
+                "Run `walbraid resync` for the table, or make the change yourself. Then repeat \
+                 the command."
+            }
+            "42501" if step.object.kind == ObjectKind::Extension => {
+                "Have an administrator run the statement on the subscriber, and repeat the command."
+            }
+            "42501" => {
+                "Run the statement as the object's owner, and repeat the command. For an \
+                 application's role, `walbraid init --owner` prints the grants that avoid this."
+            }
+            _ => "Fix the cause or make the change yourself, and repeat the command.",
+        };
+        // The server's text can quote a row's value.
+        let cause = match is_value {
+            true => format!("the subscriber's rows do not allow it (SQLSTATE {code})"),
+            false => std::mem::take(&mut stop.message),
+        };
+        let detail = stop.detail.take().filter(|_| !is_value);
+        let detail = detail
+            .map(|detail| format!("{detail} "))
+            .unwrap_or_default();
+        Stop::new(stop.kind, format!("cannot change {}: {cause}", step.object))
+            .detail(format!("{detail}Statement: {};", step.sql))
+            .hint(hint)
+    }
+
+    /// The replicated tables that hold the rows of `table`.
+    pub(crate) fn replicated(&self, table: &ObjectId) -> Vec<TableName> {
+        let is_replicated =
+            |name: &TableName| self.servers.published.tables.binary_search(name).is_ok();
+        let mut above = self
+            .source
+            .ancestors(table)
+            .filter_map(|one| one.table_name());
+        if let Some(name) = above.find(is_replicated) {
+            return vec![name];
+        }
+        let tables = self.source.of_kind(ObjectKind::Table);
+        let below = tables.filter(|one| self.source.ancestors(&one.id).any(|up| up.id == *table));
+        below
+            .filter_map(|one| one.table_name())
+            .filter(is_replicated)
+            .collect()
+    }
+
+    /// The replicated tables that hold values of the type.
+    pub(crate) fn list_replicated_holders(&self, of: &ObjectId) -> Vec<TableName> {
+        let holders = list_holders(self.source, of);
+        holders
+            .iter()
+            .flat_map(|table| self.replicated(table))
+            .collect()
+    }
+
+    /// The tables that must be copied because of the step.
+    pub async fn tables_to_copy(&self, step: &MigrationStep) -> Result<Vec<TableName>, Stop> {
+        let (table, condition) = match (&step.copy, self.policy) {
+            (Some(CopyNeed::NewTable(table)), CopyPolicy::First | CopyPolicy::Always) => {
+                // The rows of a new partition arrive through its replicated parent.
+                let name = self.source.get(table).and_then(|one| one.table_name());
+                let replicated = self.replicated(table).into_iter();
+                return Ok(replicated
+                    .filter(|one| Some(one) == name.as_ref())
+                    .collect());
+            }
+            (_, CopyPolicy::Never | CopyPolicy::First) => return Ok(Vec::new()),
+            (None, _) if step.object.kind == ObjectKind::Enum && alters(step, &["labels"]) => {
+                let sessions = (&self.servers.publisher, &self.servers.subscriber);
+                let is_reused = has_reused_label(sessions, &step.object).await;
+                if !is_reused.or_stop("publisher")? {
+                    return Ok(Vec::new());
+                }
+                return Ok(self.list_replicated_holders(&step.object));
+            }
+            (Some(CopyNeed::NewTable(table)), _) => (table, "true".to_owned()),
+            (Some(CopyNeed::UnlessNull(table, column)), _) => {
+                (table, format!("{column} IS DISTINCT FROM NULL"))
+            }
+            (Some(CopyNeed::UnknownValues(table)), _) => return Ok(self.replicated(table)),
+            _ => return Ok(Vec::new()),
+        };
+        let tables = self.replicated(table);
+        if tables.is_empty() {
+            return Ok(tables);
+        }
+        let select = format!("SELECT FROM {} WHERE {condition} LIMIT 1", table.name);
+        match self.servers.publisher.query(&select, &[]).await {
+            // The check of the copy's privileges names the remedy.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(tables),
+            rows => Ok(if rows.or_stop("publisher")?.is_empty() {
+                Vec::new()
+            } else {
+                tables
+            }),
+        }
+    }
+
+    /// A table that was dropped and is created again has had its first copy.
+    async fn request(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
+        let known = table_sync::read(subscriber, stream).await?;
+        let known: BTreeSet<TableName> = known.into_iter().map(|one| one.table).collect();
+        let is_first =
+            |table: &TableName| self.policy == CopyPolicy::First && !known.contains(table);
+        let (first, again): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(is_first);
+        table_sync::request(subscriber, stream, &again, Reason::Resync).await?;
+        table_sync::request(subscriber, stream, &first, Reason::Initial).await
+    }
+}
+
+fn alters(step: &MigrationStep, facts: &[&str]) -> bool {
+    matches!(&step.action, StepAction::Alter(fact) if facts.contains(&fact.as_str()))
+}
+
+fn split_batches(mut steps: &[MigrationStep]) -> impl Iterator<Item = &[MigrationStep]> {
+    std::iter::from_fn(move || {
+        let timing = steps.first()?.timing;
+        let ends_batch = |(place, pair): (usize, &[MigrationStep])| {
+            let is_full = place >= BATCH_STEPS || timing == StepTiming::Late;
+            pair[1].timing != timing || is_full && pair[0].object != pair[1].object
+        };
+        let length = steps.windows(2).enumerate().position(ends_batch);
+        steps.split_off(..length.map_or(steps.len(), |place| place + 1))
+    })
+}
+
+/// Whether the role, or this server, cannot make the change at all. An object that could not be
+/// dropped for such a reason also prevents changes to what it uses.
+fn concerns_one_object(error: &tokio_postgres::Error) -> bool {
+    let codes = [
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        SqlState::FEATURE_NOT_SUPPORTED,
+        SqlState::UNDEFINED_FILE,
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+    ];
+    error.code().is_some_and(|code| codes.contains(code))
+}
+
+/// Whether a statement failed on a value or a constraint.
+fn is_value_error(error: &tokio_postgres::Error) -> bool {
+    error
+        .code()
+        .is_some_and(|code| matches!(&code.code()[..2], "22" | "23"))
+}

@@ -1,0 +1,123 @@
+//! Reads which owners the subscriber's role can assign, and words what follows for the others.
+
+use std::collections::HashMap;
+
+use walbraid_catalog::{
+    CatalogSchema, ObjectId, ObjectKind, OwnerRules, OwnerSubstitutions, UnassignableRole,
+};
+use walbraid_schemas::Stop;
+
+use super::{SchemaComparer, SchemaComparison};
+use crate::config::Config;
+use crate::config::draft::is_reverse_name;
+use crate::copies::copy_targets::list;
+use crate::session::{OrStop, Session};
+
+/// From PostgreSQL 16, only a membership with the SET option lets a role give objects away.
+const ROLES: &str = "
+SELECT quote_ident(rolname) AS name, rolname = current_user AS is_own, rolsuper AS is_superuser,
+       rolsuper OR rolcreaterole OR oid < 16384 AS is_administrator,
+       pg_has_role(oid, CASE WHEN current_setting('server_version_num')::int >= 160000
+                             THEN 'SET' ELSE 'MEMBER' END) AS is_assignable
+FROM pg_roles";
+
+const DEFINERS: &str =
+    "SELECT oid::regprocedure::text FROM pg_proc WHERE prosecdef AND oid >= 16384";
+
+/// How a comparison treats the owners that the subscriber's role cannot assign.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OwnerPolicy {
+    /// Like any other owner.
+    Exact,
+    /// An object that the subscriber's role owns instead is no difference, if that is harmless.
+    Accept,
+    /// The same, and the plan assigns none of them, so that the subscriber's role can run it.
+    Substitute,
+}
+
+impl SchemaComparer {
+    /// Removes the differences of owners that are harmless from both descriptions.
+    pub(super) async fn substitute_owners(
+        &self,
+        config: &Config,
+        source: &mut CatalogSchema,
+        target: &mut CatalogSchema,
+    ) -> Result<OwnerSubstitutions, Stop> {
+        if self.owner_policy == OwnerPolicy::Exact {
+            return Ok(OwnerSubstitutions::default());
+        }
+        let publisher = (&self.publisher, "publisher");
+        let subscriber = (&self.subscriber, "subscriber");
+        // The publisher of a reverse stream has the owners that the first stream substituted.
+        let mut earlier = OwnerSubstitutions::default();
+        if is_reverse_name(&config.stream) {
+            let mut rules = read_rules(subscriber, publisher).await?;
+            rules.writers.insert(rules.own_role.clone());
+            earlier = rules.substitute(target, source);
+        }
+        let mut rules = read_rules(publisher, subscriber).await?;
+        rules.writers.clone_from(&self.scope.writers);
+        rules.runs_statements = self.owner_policy == OwnerPolicy::Substitute;
+        let mut found = rules.substitute(source, target);
+        for (owner, objects) in earlier.accepted {
+            found.accepted.entry(owner).or_default().extend(objects);
+        }
+        Ok(found)
+    }
+}
+
+/// The rules for the objects that are created on the second server as they are on the first.
+async fn read_rules(
+    (origin, origin_name): (&Session, &str),
+    (copy, copy_name): (&Session, &str),
+) -> Result<OwnerRules, Stop> {
+    let mut rules = OwnerRules::default();
+    let (mut assignable, mut is_superuser) = (HashMap::new(), false);
+    for row in copy.query(ROLES, &[]).await.or_stop(copy_name)? {
+        let (name, is_assignable): (String, bool) = (row.get("name"), row.get("is_assignable"));
+        if row.get("is_own") {
+            (rules.own_role, is_superuser) = (name.clone(), row.get("is_superuser"));
+        }
+        if is_assignable || row.get("is_administrator") {
+            rules.schema_keepers.insert(name.clone());
+        }
+        assignable.insert(name, is_assignable);
+    }
+    for row in origin.query(ROLES, &[]).await.or_stop(origin_name)? {
+        let name: String = row.get("name");
+        let role = UnassignableRole {
+            is_superuser: row.get("is_superuser"),
+            is_administrator: row.get("is_administrator"),
+            is_missing: !assignable.contains_key(&name),
+        };
+        // A superuser must not own an ordinary role's code. It can create the role instead.
+        if assignable.get(&name) != Some(&true) && (role.is_superuser || !is_superuser) {
+            rules.unassignable.insert(name, role);
+        }
+    }
+    for row in origin.query(DEFINERS, &[]).await.or_stop(origin_name)? {
+        let id = ObjectId::new(ObjectKind::Routine, row.get::<_, String>(0));
+        rules.definers.insert(id);
+    }
+    Ok(rules)
+}
+
+impl SchemaComparison {
+    /// One phrase for each owner whose objects may have another one on the subscriber.
+    pub(crate) fn describe_accepted_owners(&self) -> impl Iterator<Item = String> {
+        self.owners.accepted.iter().map(|(owner, objects)| {
+            let objects = list(objects);
+            format!("the owner {owner}, which the subscriber's role cannot assign, of {objects}")
+        })
+    }
+
+    /// The remedy for an object that needs an owner which cannot be assigned.
+    pub(crate) fn find_owner_remedy(&self, object: &ObjectId) -> Option<String> {
+        self.owners.unresolved.get(object).map(|sql| {
+            format!(
+                "To give it the owner that it needs, have an administrator run `{sql}` on the \
+                 subscriber, and then run `walbraid schema apply`."
+            )
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! Reads the description of one database from its catalog.
+//!
+//! PostgreSQL keeps the locks that it takes to print a query. Each view is therefore printed by
+//! itself, and a rollback to a savepoint releases its tables before the next.
+
+use std::collections::{BTreeMap, HashMap};
+
+use tokio_postgres::{Error, Row, SimpleQueryMessage};
+use walbraid_catalog::{
+    CatalogAddress, CatalogObject, CatalogSchema, ObjectKind, PrivilegeGrant, SchemaBuilder,
+    objects_without_queries, pair_values,
+};
+
+use crate::session::Session;
+
+const RELEASE_LOCKS: &str = "ROLLBACK TO SAVEPOINT printing";
+
+const VIEWS_PER_REQUEST: usize = 500;
+
+const COMMENTS: &str = "
+SELECT classoid, objoid, objsubid, description FROM pg_description
+WHERE objoid >= 16384 OR classoid = 'pg_namespace'::regclass";
+
+const DEPENDENCIES: &str = "
+SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype FROM pg_depend
+WHERE objid >= 16384 AND refobjid >= 16384";
+
+/// The privileges of each object that does not have the initial ones, and those that its owner
+/// has given up. MAINTAIN is new in 17.
+const GRANTS: &str = "
+SELECT o.class, o.oid, o.number, coalesce(g.grantees, '{}'), coalesce(g.privileges, '{}'),
+       coalesce(g.options, '{}'), (
+    SELECT string_agg(privilege_type, ', ' ORDER BY privilege_type)
+    FROM aclexplode(acldefault(o.type::\"char\", o.owner))
+    WHERE grantee = o.owner AND (privilege_type <> 'MAINTAIN' OR $1 >= 17) AND privilege_type NOT IN
+        (SELECT privilege_type FROM aclexplode(CASE WHEN cardinality(o.acl) > 0 THEN o.acl END)
+         WHERE grantee = o.owner))
+FROM (SELECT tableoid, oid, 0, relacl, relowner, CASE relkind WHEN 'S' THEN 's' ELSE 'r' END
+      FROM pg_class
+      UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, attacl, NULL, NULL FROM pg_attribute
+      UNION ALL SELECT tableoid, oid, 0, nspacl, nspowner, 'n' FROM pg_namespace
+      UNION ALL SELECT tableoid, oid, 0, proacl, proowner, 'f' FROM pg_proc
+      UNION ALL SELECT tableoid, oid, 0, typacl, typowner, 'T' FROM pg_type
+      UNION ALL SELECT tableoid, oid, 0, srvacl, srvowner, 'S' FROM pg_foreign_server
+      UNION ALL SELECT tableoid, oid, 0, fdwacl, fdwowner, 'F' FROM pg_foreign_data_wrapper
+      UNION ALL SELECT tableoid, oid, 0, defaclacl, NULL, NULL FROM pg_default_acl
+     ) o (class, oid, number, acl, owner, type), LATERAL (
+    SELECT array_agg(CASE grantee WHEN 0 THEN 'PUBLIC'
+                     ELSE quote_ident(pg_get_userbyid(grantee)) END),
+           array_agg(privilege_type), array_agg(is_grantable)
+    FROM aclexplode(CASE WHEN cardinality(o.acl) > 0 THEN o.acl END)
+    WHERE privilege_type <> 'MAINTAIN' OR $1 >= 17) g (grantees, privileges, options)
+WHERE o.acl IS NOT NULL AND (o.oid >= 16384 OR o.class = 'pg_namespace'::regclass)";
+
+/// Describes the database at one moment. `lowest_major` is the lower version of both servers.
+pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<CatalogSchema, Error> {
+    session
+        .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SAVEPOINT printing")
+        .await?;
+    let mut builder = SchemaBuilder::default();
+    let select = objects_without_queries();
+    let rows = session.query(&select, &[&lowest_major]).await?;
+    session.batch_execute(RELEASE_LOCKS).await?;
+    let mut views = Vec::new();
+    for row in &rows {
+        let kind = ObjectKind::named(row.try_get(0)?);
+        if matches!(kind, Some(ObjectKind::View | ObjectKind::MaterializedView)) {
+            views.push(address(row, 1)?);
+        }
+    }
+    views.sort_unstable();
+    let mut queries = print_views(session, &views).await?;
+    for row in rows {
+        let names = (row.try_get(0)?, row.try_get(4)?, row.try_get(5)?);
+        let mut facts = pairs(&row, 9)?;
+        let query = queries.remove(&address(&row, 1)?);
+        facts.extend(query.map(|query| ("query".to_owned(), query)));
+        let Some(object) = CatalogObject::from_row(names, facts, pairs(&row, 10)?) else {
+            continue;
+        };
+        let has_parent = row.try_get::<_, Option<u32>>(6)?.is_some();
+        let parent = has_parent.then(|| address(&row, 6)).transpose()?;
+        builder.add_object(address(&row, 1)?, parent, object);
+    }
+    for row in session.query(COMMENTS, &[]).await? {
+        builder.set_comment(address(&row, 0)?, row.try_get(3)?);
+    }
+    for row in session.query(GRANTS, &[&lowest_major]).await? {
+        let (grantees, privileges): (Vec<&str>, Vec<&str>) = (row.try_get(3)?, row.try_get(4)?);
+        let options: Vec<bool> = row.try_get(5)?;
+        let grants = grantees.into_iter().zip(privileges).zip(options);
+        let grants =
+            grants.map(|((role, privilege), option)| PrivilegeGrant::new(role, privilege, option));
+        builder.set_grants(address(&row, 0)?, grants);
+        if let Some(privileges) = row.try_get(6)? {
+            builder.set_owner_revocations(address(&row, 0)?, privileges);
+        }
+    }
+    for row in session.query(DEPENDENCIES, &[]).await? {
+        let kind = row.try_get::<_, i8>(6)?.cast_unsigned();
+        builder.add_dependency(address(&row, 0)?, address(&row, 3)?, kind);
+    }
+    session.batch_execute("COMMIT").await?;
+    Ok(builder.finish())
+}
+
+/// The query of each view that still exists.
+async fn print_views(
+    session: &Session,
+    views: &[CatalogAddress],
+) -> Result<HashMap<CatalogAddress, String>, Error> {
+    let mut queries = HashMap::new();
+    for batch in views.chunks(VIEWS_PER_REQUEST) {
+        let statements = String::from_iter(batch.iter().map(|(_, oid, _)| {
+            format!("SELECT rtrim(pg_get_viewdef({oid}::oid), ';'); {RELEASE_LOCKS};")
+        }));
+        let messages = session.simple_query(&statements).await?;
+        let printed = messages.iter().filter_map(|message| match message {
+            SimpleQueryMessage::Row(row) => Some(row.get(0)),
+            _ => None,
+        });
+        for (view, query) in batch.iter().zip(printed) {
+            queries.extend(query.map(|query| (*view, query.to_owned())));
+        }
+    }
+    Ok(queries)
+}
+
+fn address(row: &Row, at: usize) -> Result<CatalogAddress, Error> {
+    Ok((row.try_get(at)?, row.try_get(at + 1)?, row.try_get(at + 2)?))
+}
+
+fn pairs(row: &Row, at: usize) -> Result<BTreeMap<String, String>, Error> {
+    let values: Vec<Option<&str>> = row.try_get(at)?;
+    Ok(pair_values(&values))
+}

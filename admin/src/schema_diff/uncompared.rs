@@ -1,0 +1,101 @@
+//! Lists what the comparison leaves out, so that no verdict passes over it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use walbraid_catalog::ObjectKind;
+use walbraid_schemas::Stop;
+
+use super::{SchemaComparer, SchemaComparison};
+use crate::session::{OrStop, Session};
+
+/// The verdict of a comparison that found no difference, but left objects out.
+pub const PARTLY_EQUAL: &str = "The compared objects are equal, but those above were not compared.";
+
+/// The name and schema of each object whose catalog or kind the description lacks, including kinds
+/// of future versions. Publications, subscriptions and the parts of other objects do not count.
+const UNKNOWN_OBJECTS: &str = "
+SELECT DISTINCT concat(prefix, i.type, ' ', replace(i.identity, '\"', '')),
+       (parse_ident(i.schema))[1]
+FROM (SELECT classid, objid, 0, '' FROM pg_depend
+      WHERE objid >= 16384 AND classid::regclass::text !~ '^\"?pg_(publication|subscription)'
+        AND classid <> ALL ('{pg_am, pg_amop, pg_amproc, pg_attrdef, pg_cast, pg_class,
+            pg_collation, pg_constraint, pg_conversion, pg_default_acl, pg_extension,
+            pg_foreign_data_wrapper, pg_foreign_server, pg_namespace, pg_opclass, pg_operator,
+            pg_opfamily, pg_policy, pg_proc, pg_rewrite, pg_statistic_ext, pg_trigger, pg_ts_config,
+            pg_ts_dict, pg_ts_parser, pg_ts_template, pg_type}'::regclass[])
+      UNION ALL SELECT tableoid, oid, 0, '' FROM pg_language WHERE oid >= 16384
+      UNION ALL SELECT tableoid, oid, 0, '' FROM pg_class WHERE relkind::text !~ '[rpvmSfciIt]'
+      UNION ALL SELECT tableoid, oid, 0, '' FROM pg_type
+      WHERE oid >= 16384 AND typtype::text !~ '[bcderm]'
+      UNION ALL SELECT tableoid, oid, 0, '' FROM pg_constraint WHERE contype::text !~ '[cfnptux]'
+      UNION ALL SELECT classoid, objoid, objsubid, 'security label on ' FROM pg_seclabel
+     ) o (class, oid, number, prefix), pg_identify_object(o.class, o.oid, o.number) i
+WHERE NOT EXISTS (SELECT FROM pg_depend
+                  WHERE (classid, objid) = (o.class, o.oid) AND deptype IN ('e', 'i'))
+  AND NOT (i.type = 'event trigger' AND i.identity ~ '^\"?walbraid_')";
+
+/// Something in the scope of the comparison that it does not cover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UncomparedObject {
+    /// Its kind and name, for people.
+    pub name: String,
+    /// Whether only the publisher has an object of this name.
+    pub is_missing: bool,
+}
+
+impl fmt::Display for UncomparedObject {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "not compared: {}", self.name)?;
+        if self.is_missing {
+            write!(formatter, ", which the subscriber lacks")?;
+        }
+        Ok(())
+    }
+}
+
+impl SchemaComparer {
+    /// The objects of either server that `comparison` leaves out.
+    pub async fn list_uncompared(
+        &self,
+        comparison: &SchemaComparison,
+    ) -> Result<Vec<UncomparedObject>, Stop> {
+        let mut found = BTreeMap::new();
+        for name in (self.read_unknown(&self.publisher, "publisher", comparison)).await? {
+            found.insert(name, true);
+        }
+        for name in (self.read_unknown(&self.subscriber, "subscriber", comparison)).await? {
+            found.insert(name, false);
+        }
+        for table in comparison.source.list_reordered_tables(&comparison.target) {
+            found.insert(format!("the different column order of {table}"), false);
+        }
+        found.extend(
+            comparison
+                .describe_accepted_owners()
+                .map(|one| (one, false)),
+        );
+        let describe = |(name, is_missing)| UncomparedObject { name, is_missing };
+        Ok(found.into_iter().map(describe).collect())
+    }
+
+    /// An object without a schema counts if any schema is published whole.
+    async fn read_unknown(
+        &self,
+        session: &Session,
+        server: &'static str,
+        comparison: &SchemaComparison,
+    ) -> Result<Vec<String>, Stop> {
+        let whole = &self.scope.whole_schemas;
+        let is_in_scope = |schema: Option<&str>| match schema {
+            None => !whole.is_empty(),
+            Some(schema) => {
+                let mut tables = comparison.source.of_kind(ObjectKind::Table);
+                whole.contains(schema) || tables.any(|table| table.schema == schema)
+            }
+        };
+        let rows = session.query(UNKNOWN_OBJECTS, &[]).await.or_stop(server)?;
+        let rows = rows.iter().filter(|row| is_in_scope(row.get(1)));
+        Ok(rows.map(|row| row.get(0)).collect())
+    }
+}

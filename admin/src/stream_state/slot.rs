@@ -1,0 +1,119 @@
+//! The stream's slot: whether a producer reads it, and what it still holds.
+
+use std::time::Duration;
+
+use tokio_postgres::types::PgLsn;
+use walbraid_producer::inspect;
+use walbraid_producer::source::slot::{self, Slot};
+use walbraid_schemas::{Lsn, Stop};
+
+use super::{BacklogFinding, poll_within};
+use crate::config::Config;
+use crate::publisher::capture::slot_has_schema_changes;
+use crate::session::{OrStop, Session};
+use crate::startup::refusal::PATIENCE;
+
+pub(super) const POLL: Duration = Duration::from_millis(50);
+
+/// A slot as the publisher lists it.
+pub struct SlotState {
+    pub name: String,
+    /// `None` if the slot does not exist.
+    pub row: Option<Slot>,
+    /// A producer reads it through SQL instead of a walsender. Set by [`Self::read_with_mode`].
+    pub(crate) is_catching_up: bool,
+    /// Why no producer can use it.
+    pub(crate) unfit: Option<Stop>,
+}
+
+impl SlotState {
+    pub async fn read(config: &Config, publisher: &Session, name: &str) -> Result<Self, Stop> {
+        let row = slot::inspect(publisher, name).await.or_stop("publisher")?;
+        let database = config.producer.publisher.connect.database();
+        Ok(Self {
+            name: name.to_owned(),
+            unfit: slot::unfit(row.as_ref(), name, database),
+            row,
+            is_catching_up: false,
+        })
+    }
+
+    /// Also reads how the producer reads the slot. That scans `pg_locks`, so it is not for polls.
+    pub(crate) async fn read_with_mode(
+        config: &Config,
+        publisher: &Session,
+        name: &str,
+    ) -> Result<Self, Stop> {
+        let mut state = Self::read(config, publisher, name).await?;
+        state.is_catching_up = state.is_read()
+            && slot::is_reserved(publisher, name)
+                .await
+                .or_stop("publisher")?;
+        Ok(state)
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        (self.row.as_ref()).is_some_and(|row| row.active_pid.is_some())
+    }
+
+    /// The position up to which the producer has written everything to the topic.
+    pub(crate) fn confirmed_lsn(&self) -> Option<Lsn> {
+        self.row.as_ref()?.confirmed_flush_lsn
+    }
+
+    /// Looks for a committed transaction that ends after `after`, without advancing the slot.
+    /// Decoding may take `limit`, or any time if that is zero.
+    pub(crate) async fn peek(
+        &self,
+        config: &Config,
+        publisher: &Session,
+        after: Lsn,
+        limit: Duration,
+    ) -> Result<Option<BacklogFinding>, Stop> {
+        let unread = |why: &str| Some(BacklogFinding::SlotUnread(why.to_owned()));
+        if let Some(lost) = &self.unfit {
+            return Ok(Some(BacklogFinding::Lost(lost.clone())));
+        } else if self.is_read() {
+            return Ok(unread("a producer reads it"));
+        }
+        let mut settings = config.producer.publisher.clone();
+        settings.slot.clone_from(&self.name);
+        let decode = async {
+            if !await_flush(publisher).await? {
+                return Ok(unread("the publisher has not flushed its WAL"));
+            }
+            let has_rows = inspect::slot_has_changes(publisher, &settings, after).await;
+            match has_rows.or_stop("publisher")? {
+                Some(true) => Ok(Some(BacklogFinding::RowsInSlot)),
+                None => Ok(unread("its backlog is too long to inspect")),
+                Some(false) if config.producer_options.replicates_ddl => {
+                    let has_ddl = slot_has_schema_changes(publisher, &settings, after).await;
+                    let has_ddl = has_ddl.or_stop("publisher")?;
+                    Ok(has_ddl.then_some(BacklogFinding::SchemaChangesInSlot))
+                }
+                Some(false) => Ok(None),
+            }
+        };
+        let set_limit = async |limit: Duration| {
+            let set = format!("SET statement_timeout = {}", limit.as_millis());
+            publisher.batch_execute(&set).await.or_stop("publisher")
+        };
+        set_limit(limit).await?;
+        let found = (decode.await).unwrap_or_else(|stop: Stop| unread(&stop.message));
+        set_limit(Duration::ZERO).await?;
+        let now = Self::read(config, publisher, &self.name).await?;
+        let has_moved = now.confirmed_lsn() != self.confirmed_lsn();
+        Ok(found.or(unread("a producer has read it meanwhile").filter(|_| has_moved)))
+    }
+}
+
+/// Waits until everything that is committed can be decoded. Returns false if that takes too long.
+async fn await_flush(publisher: &Session) -> Result<bool, Stop> {
+    let end = inspect::committed_lsn(publisher).await;
+    let end = PgLsn::from(end.or_stop("publisher")?.0);
+    let flushed = poll_within(PATIENCE, POLL, async || {
+        let select = "SELECT WHERE pg_current_wal_flush_lsn() >= $1";
+        (publisher.query_opt(select, &[&end]).await).or_stop("publisher")
+    });
+    Ok(flushed.await?.is_some())
+}

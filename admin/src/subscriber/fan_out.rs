@@ -1,0 +1,224 @@
+//! Subscribers that share one slot and one topic.
+//!
+//! The subscriber whose setup created the slot needs no registration, so it can be older than this
+//! feature. The first one to join registers it as [`FIRST`].
+//!
+//! Kafka gives a user without privileges the same error for a hidden roster as for a missing one.
+//! So joining also creates a subject in the schema registry, which every teardown can read.
+
+use walbraid_kafka::snapshot::{Roster, Subscriber};
+use walbraid_producer::join;
+use walbraid_producer::source::slot::{self, Slot};
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind, names};
+use walbraid_subscriber::store::fan_out::subscriber_id;
+
+use crate::config::Config;
+use crate::session::{self, OrStop, Session};
+use crate::subscriber::unknown_stream;
+
+/// The id of the subscriber whose setup created the slot.
+pub(crate) const FIRST: &str = "first";
+
+/// The schema and name under which the registry records that a stream is shared. No table of this
+/// schema is replicated.
+pub(crate) const SHARED: (&str, &str) = (names::OWN_SCHEMA, "subscribers");
+const SHARED_AVRO: &str = r#"{"type":"record","name":"subscribers","fields":[]}"#;
+
+/// Prepared transactions that hold a lock which only DDL takes.
+const PREPARED_DDL: &str = "
+SELECT p.gid FROM pg_prepared_xacts p
+JOIN pg_locks own ON own.transactionid = p.transaction AND own.pid IS NULL
+JOIN pg_locks l ON l.virtualtransaction = own.virtualtransaction AND l.pid IS NULL
+WHERE p.database = current_database() AND l.locktype IN ('relation', 'object')
+  AND l.mode IN ('AccessExclusiveLock', 'ShareUpdateExclusiveLock') LIMIT 1";
+
+/// An existing stream that this subscriber can join.
+pub(crate) struct JoinableStream {
+    pub(crate) producer_stream: String,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) start_lsn: Lsn,
+    pub(crate) positions: Vec<Position>,
+}
+
+pub(crate) fn roster(config: &Config) -> Roster {
+    let kafka = &config.producer.kafka;
+    Roster::new(&kafka.topic, &kafka.properties)
+}
+
+/// This subscriber's id, if it joined an existing stream.
+pub(crate) async fn joined_as(
+    config: &Config,
+    subscriber: &Session,
+) -> Result<Option<String>, Stop> {
+    Ok(subscriber_id(subscriber, &config.stream).await?)
+}
+
+/// The producer's configuration, with the stream name that the topic's records carry. A subscriber
+/// that joined may use another name.
+pub(crate) async fn producer_config(config: &Config) -> walbraid_producer::Config {
+    let mut producer = config.producer.clone();
+    let name = async {
+        let subscriber = session::subscriber(config, "walbraid").await.ok()?;
+        joined_as(config, &subscriber).await.ok()??;
+        Some(roster(config).read().await.ok()?.pop()?.producer_stream)
+    };
+    if let Some(name) = name.await {
+        producer.stream = name;
+    }
+    producer
+}
+
+/// Checks that a subscriber which does not own `slot` can join its stream. Changes nothing.
+///
+/// A wrong `stream` or `subscriber.url` also leads here. It is told from a join by a matching
+/// stream on this subscriber, or by a consumer group that is already taken.
+pub(crate) async fn joinable(
+    config: &Config,
+    subscriber: &Session,
+    slot: &Slot,
+    own_id: Option<&str>,
+) -> Result<JoinableStream, Stop> {
+    let producer = &config.producer;
+    let foreign = unknown_stream::foreign_slot(config, subscriber, slot).await;
+    let unfit = slot::unfit(
+        Some(slot),
+        &producer.publisher.slot,
+        producer.publisher.connect.database(),
+    );
+    let mistyped = unknown_stream::suggestion(config, subscriber).await;
+    let (None, None, Some(confirmed)) = (unfit, mistyped, slot.confirmed_flush_lsn) else {
+        return Err(foreign);
+    };
+    let identifier = session::identify(config).await?.system_identifier;
+    let Some((producer_stream, incarnation)) =
+        join::topic_owner(producer, &identifier, confirmed).await?
+    else {
+        return Err(foreign);
+    };
+    if is_group_taken(config, &producer_stream, own_id).await? {
+        return Err(foreign.hint(format!(
+            "Check \"stream\" and \"subscriber.url\": another subscriber reads this slot's topic \
+             with consumer group \"{}\". To add this database as a further subscriber, give it its \
+             own \"kafka.group.id\". For a new stream, choose another \"publisher.slot\" and \
+             \"kafka.topic\".",
+            config.consumer.group_id()
+        )));
+    }
+    let from = config
+        .consumer_options
+        .snapshot
+        .initial
+        .then_some(confirmed);
+    let (start_lsn, positions) = join::start_positions(&producer.kafka, incarnation, from).await?;
+    Ok(JoinableStream {
+        producer_stream,
+        incarnation,
+        start_lsn,
+        positions,
+    })
+}
+
+async fn is_group_taken(
+    config: &Config,
+    producer_stream: &str,
+    own_id: Option<&str>,
+) -> Result<bool, Stop> {
+    let (roster, group) = (roster(config), config.consumer.group_id());
+    let subscribers = roster.read().await?;
+    let users: Vec<&Subscriber> = subscribers
+        .iter()
+        .filter(|one| one.group.as_ref() == Some(&group))
+        .collect();
+    match users.is_empty() {
+        // The first subscriber's group is registered only when it leaves.
+        true => {
+            let is_first = |one: &Subscriber| one.id == FIRST && one.group.is_some();
+            Ok(
+                group == format!("walbraid.{producer_stream}") && !subscribers.iter().any(is_first)
+                    || roster.is_group_used(&group).await?,
+            )
+        }
+        false => Ok(users
+            .iter()
+            .any(|one| !one.has_left && own_id != Some(one.id.as_str()))),
+    }
+}
+
+/// Adds this subscriber to the roster.
+pub(crate) async fn register(config: &Config, id: &str, producer_stream: &str) -> Result<(), Stop> {
+    let mut entry = Subscriber::default();
+    (entry.id, entry.group) = (id.to_owned(), Some(config.consumer.group_id()));
+    producer_stream.clone_into(&mut entry.producer_stream);
+    register_entry(config, entry).await
+}
+
+/// Adds the export that creates the stream. No subscriber is then the first one.
+pub(crate) async fn register_founder(config: &Config, entry: Subscriber) -> Result<(), Stop> {
+    let mut first = entry.clone();
+    (first.id, first.has_left) = (FIRST.to_owned(), true);
+    roster(config).write(&[first]).await?;
+    register_entry(config, entry).await
+}
+
+/// Adds a subscriber or an export to the roster, after the first subscriber.
+pub(crate) async fn register_entry(config: &Config, entry: Subscriber) -> Result<(), Stop> {
+    let (roster, mut first) = (roster(config), Subscriber::default());
+    (first.id, first.producer_stream) = (FIRST.to_owned(), entry.producer_stream.clone());
+    let mut entries = Vec::from_iter(roster.read().await?.is_empty().then_some(first));
+    entries.push(entry);
+    roster.write(&entries).await?;
+    let topic = &config.producer.kafka.topic;
+    let subject = names::table_subject(topic, SHARED.0, SHARED.1);
+    if let Err(error) = config
+        .registry(topic)?
+        .register(&subject, SHARED_AVRO)
+        .await
+    {
+        tracing::warn!(
+            event = "shared_slot_not_recorded",
+            "could not record in the schema registry that the slot is shared ({}); a teardown \
+             that may not read topic \"{}\" will drop the slot",
+            error.stop.message,
+            roster.name()
+        );
+    }
+    Ok(())
+}
+
+/// The stream's subscribers; none if it was never shared. Fails if that cannot be established.
+pub(crate) async fn subscribers(config: &Config) -> Result<Vec<Subscriber>, Stop> {
+    let (roster, topic) = (roster(config), &config.producer.kafka.topic);
+    let subscribers = roster.read().await?;
+    if !subscribers.is_empty() {
+        return Ok(subscribers);
+    }
+    let subject = names::table_subject(topic, SHARED.0, SHARED.1);
+    let found = config.registry(topic)?.schemas_of(&subject).await;
+    if found.as_ref().is_ok_and(Vec::is_empty) {
+        return Ok(subscribers);
+    }
+    let (kind, problem) = match (found, roster.is_hidden().await?) {
+        (Err(_), false) => return Ok(subscribers),
+        (Err(error), true) => return Err(error.stop),
+        (Ok(_), true) => (StopKind::KafkaAuthorization, "needs READ and WRITE"),
+        (Ok(_), false) => (StopKind::TopicMissing, "is missing or empty"),
+    };
+    let name = roster.name();
+    let message = format!("the slot is shared, but the list of subscribers, \"{name}\", {problem}");
+    Err(Stop::new(kind, message))
+}
+
+/// Fails if a prepared transaction may have created or published a table. A subscriber that starts
+/// after the PREPARE would neither copy that table nor receive the transaction's rows.
+///
+/// Call it after the start is chosen, and before the tables are listed.
+pub(crate) async fn refuse_prepared_ddl(publisher: &Session) -> Result<(), Stop> {
+    let found = publisher.query_opt(PREPARED_DDL, &[]).await;
+    let Some(row) = found.or_stop("publisher")? else {
+        return Ok(());
+    };
+    let gid: &str = row.get(0);
+    let message = format!("prepared transaction \"{gid}\" may change the published tables");
+    Err(Stop::new(StopKind::Usage, message).hint("Commit it or roll it back, then try again."))
+}
