@@ -1,12 +1,20 @@
 //! The tables of the subscriber's `walbraid` schema. Each module owns one table: its row type, its
 //! enums and its SQL.
 
+pub mod copy_chunks;
+pub mod ddl_state;
+pub mod deferred;
 pub mod fan_out;
 pub mod former_labels;
 pub mod lanes;
+pub mod marks;
+pub mod parked;
 pub mod promotions;
 pub mod queries;
 pub mod renamed;
+pub mod reports;
 pub mod schema;
 pub mod streams;
+pub mod table_sync;
+pub mod tracking;
 pub mod watermarks;
