@@ -21,6 +21,8 @@ pub mod inventory;
 pub mod lanes;
 pub mod login;
 pub mod lsn;
+#[doc(hidden)]
+pub mod mark_cause;
 pub mod merge;
 pub mod names;
 pub mod notice;
