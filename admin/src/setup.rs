@@ -44,7 +44,6 @@ use walbraid_producer::source::{facts, publication, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
-use walbraid_subscriber::store::former_labels;
 use walbraid_subscriber::store::schema::{self, Installed};
 use walbraid_subscriber::store::streams::{self, Announced, Stream};
 use walbraid_wire::replication::SystemIdentity;
@@ -223,9 +222,6 @@ impl SetupRun<'_> {
 
     async fn install(&self, made: &mut SetupProgress) -> Result<(), Stop> {
         let installed = schema::install(self.subscriber).await?;
-        if self.config.consumer_options.replicates_ddl {
-            former_labels::install(self.subscriber).await?;
-        }
         made.say(
             installed != Installed::Found,
             match installed {

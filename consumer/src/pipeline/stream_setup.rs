@@ -64,10 +64,7 @@ async fn look(config: &Config) -> Result<StreamSetup, Failure> {
 pub(super) async fn read(config: &Config) -> Result<StreamSetup, Failure> {
     let name = format!("walbraid {} start", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
-    if schema::version(&sql).await? != Some(schema::VERSION) {
-        schema::require(&sql).await?;
-        schema::try_upgrade(&sql).await?;
-    }
+    schema::upgrade(&sql).await?;
     let (generation, stream, layout, database_oid) = join4(
         StreamGeneration::read(&sql, &config.stream),
         streams::require(&sql, &config.stream),

@@ -2,6 +2,7 @@
 
 mod privileges;
 mod tombstones;
+mod upgrade;
 
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema::{self, Installed, STEPS, VERSION};

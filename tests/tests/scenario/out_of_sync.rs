@@ -355,7 +355,7 @@ async fn a_consumer_upgrades_a_schema_that_it_owns() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_cannot_upgrade_the_schema_runs_and_stores_its_marks_later() {
+async fn a_consumer_that_cannot_upgrade_the_schema_exits_until_its_owner_has() {
     let bed = Bed::new().await;
     let mut config = invoices(&bed).await;
     let owner = bed.set_up(&config).await;
@@ -376,21 +376,16 @@ async fn a_consumer_that_cannot_upgrade_the_schema_runs_and_stores_its_marks_lat
         &format!("postgresql://{role}:test@{server}"),
     );
     pipeline.config = bed.write(&config, "unprivileged");
-    add_after_upgrade(&bed, &mut pipeline).await;
-    let words = "cannot store out-of-sync marks";
-    pipeline
-        .consumer()
-        .expect_in_log(event("schema_not_upgraded"));
-    bed.publisher()
-        .await
-        .run("INSERT INTO customer VALUES (1)")
-        .await;
-    pipeline.catch_up().await;
-    assert_eq!(subscriber.value("SELECT count(*) FROM customer").await, "1");
-    let report = pipeline.run(&["check"]).await.stdout;
-    assert!(report.contains(words), "{report}");
+    let said = pipeline.run(&["consume"]).await.expect(37).stderr;
+    assert!(said.contains("could not upgrade schema"), "{said}");
+    assert!(said.contains("as the owner of schema"), "{said}");
+    let report = pipeline.run(&["check"]).await;
+    assert_ne!(report.code, 0);
+    let report = report.stdout;
+    assert!(report.contains("the consumer cannot start"), "{report}");
 
     owner.run(&["setup"]).await.expect(0);
+    add_after_upgrade(&bed, &mut pipeline).await;
     until_marks(&pipeline, &["public.invoice:added"]).await;
     pipeline.terminate().await;
 

@@ -6,5 +6,6 @@ mod events;
 mod kafka;
 mod messages;
 mod selection;
+mod store;
 mod text;
 mod walls;

@@ -6,7 +6,6 @@ use walbraid_reader::config::{Config, OnMissing, Options};
 use walbraid_reader::error::Failure;
 
 use crate::database::catalog::Session;
-use crate::store::schema::{self, SchemaFeature};
 
 /// Whether all unique indexes are immediate, and whether there is an ON UPDATE rule.
 /// pg_partition_tree would lock every partition.
@@ -40,9 +39,7 @@ pub async fn set_handling(
     let rules = settings.rules_for(&relation.schema, &relation.name);
     let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
     let handling = Handling::new(&config.stream, rules, on_missing, skew_ms, uniqueness);
-    let checks_shape =
-        options.is_two_way() && schema::supports(session, SchemaFeature::TrackingGaps).await?;
-    let handling = handling.with_shape_check(checks_shape);
+    let handling = handling.with_shape_check(options.is_two_way());
     mapped.set_handling(handling.with_update_rule(obstacles.try_get(1)?));
     Ok(())
 }

@@ -11,12 +11,11 @@ use walbraid_wire::Sql;
 
 use super::feedback::FeedbackExchange;
 use super::inbox::ConflictInbox;
+use super::records;
 use super::skip::SkipRequest;
 use super::tombstones::{self, TombstonePruner};
 use super::triggers::TriggerWatcher;
-use super::{records, require_schema};
 use crate::store::lanes::state::LaneState;
-use crate::store::schema::{self, SchemaFeature};
 
 /// Ticks between two prunings of the conflict records.
 const PRUNE_TICKS: u32 = 10;
@@ -27,8 +26,6 @@ pub struct ConflictRecorder {
     options: Arc<Options>,
     lane: u32,
     metrics: LaneMetrics,
-    /// False if the subscriber's schema is too old to hold conflicts.
-    pub is_available: bool,
     pub inbox: ConflictInbox,
     exchange: FeedbackExchange,
     ticks_until_prune: u32,
@@ -47,25 +44,16 @@ impl ConflictRecorder {
         metrics: &LaneMetrics,
     ) -> Result<Self, Failure> {
         let settings = &options.conflicts;
-        let chooses = |rules: &Rules| {
-            ConflictType::ALL
-                .iter()
-                .any(|one| rules.chosen(*one).is_some())
-        };
-        if settings.reads_origins() || settings.any(chooses) {
-            require_schema(sql).await?;
-        }
         if settings.reads_origins() {
             tombstones::require_commit_times(sql, "subscriber").await?;
         }
-        let is_available = schema::supports_installed(sql, SchemaFeature::Conflicts).await?;
         let mut pruner = JoinSet::new();
         if lane == 0 && settings.any(Rules::tracks_deletes) {
             let triggers = TriggerWatcher::start(sql, &config.stream, options).await?;
             let (config, options) = (Arc::clone(config), Arc::clone(options));
             let gauge = metrics.tombstones();
             pruner.spawn(TombstonePruner::new(config, options, gauge, triggers).run());
-        } else if lane == 0 && is_available {
+        } else if lane == 0 {
             tombstones::stop_tracking(sql, &config.stream).await?;
         }
         // Counters that start at zero let rate() see the first conflict.
@@ -77,7 +65,6 @@ impl ConflictRecorder {
             options: Arc::clone(options),
             lane,
             metrics: metrics.clone(),
-            is_available,
             inbox: ConflictInbox::default(),
             exchange: FeedbackExchange::default(),
             ticks_until_prune: PRUNE_TICKS,
@@ -97,9 +84,6 @@ impl ConflictRecorder {
 
     /// The work of each second.
     pub async fn tick(&mut self, sql: &Sql) -> Result<(), Failure> {
-        if !self.is_available {
-            return Ok(());
-        }
         let exchanged = self
             .exchange
             .step(sql, &self.config.stream, &self.inbox)
@@ -127,7 +111,7 @@ impl ConflictRecorder {
         let LaneState::Stopped(stop) = state else {
             return Ok(());
         };
-        let Some((xid, commit_lsn)) = skippable(stop).filter(|_| self.is_available) else {
+        let Some((xid, commit_lsn)) = skippable(stop) else {
             return Ok(());
         };
         let skip = SkipRequest { xid, commit_lsn };

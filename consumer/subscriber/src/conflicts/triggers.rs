@@ -113,9 +113,7 @@ impl TriggerWatcher {
         self.rests_until = Some(started + REST_MAX.min(started.elapsed() * REST_FACTOR));
         if self.settled.take().is_none_or(|one| one.1 != version) {
             self.repair(sql, stream, options, &[]).await?;
-            if schema::supports(sql, SchemaFeature::TrackingGaps).await? {
-                sql.batch_execute(FOLLOW_NAMES).await?;
-            }
+            sql.batch_execute(FOLLOW_NAMES).await?;
         }
         self.settled = Some((snapshot, version));
         Ok(())
@@ -260,8 +258,6 @@ async fn register(sql: &Sql, stream: &str, options: &Options) -> Result<(), Fail
         sql.execute(update, &[&stream, &scope]).await?;
         sql.batch_execute("SELECT walbraid.watch_commands()")
             .await?;
-        sql.batch_execute(include_str!("watch_as_owner.sql"))
-            .await?;
     }
     Ok(())
 }
@@ -318,9 +314,7 @@ pub async fn track_before_use(sql: &Sql, options: &Options, table: &Table) -> Re
 
 /// Does what the event trigger would for a transaction that has applied schema changes.
 pub async fn track_changed_tables(sql: &Sql, options: &Options) -> Result<(), Failure> {
-    if options.conflicts.any(Rules::tracks_deletes)
-        && schema::supports(sql, SchemaFeature::TrackingGaps).await?
-    {
+    if options.conflicts.any(Rules::tracks_deletes) {
         let track = "
             SELECT walbraid.track_changed_tables(ARRAY(
                 SELECT oid FROM pg_class WHERE age(xmin) <= 0

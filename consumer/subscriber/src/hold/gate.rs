@@ -8,7 +8,6 @@ use tokio_postgres::{Client, Error};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part};
 
 use super::{Answer, Phase, Request, json};
-use crate::store::schema::{self, SchemaFeature};
 
 /// Admitted transactions that are remembered. One that waits for a synchronous standby is in the
 /// stream before the publisher's snapshots see it.
@@ -30,7 +29,6 @@ RETURNING request::text";
 #[derive(Default)]
 pub struct HoldGate {
     stream: String,
-    is_available: bool,
     request: Option<Request>,
     requested_at: Option<Instant>,
     answer: Answer,
@@ -64,11 +62,6 @@ impl HoldGate {
 
     /// Stores the answer and returns the current request, for [`HoldGate::follow`].
     pub async fn poll(&mut self, sql: &Client) -> Result<Option<Request>, Error> {
-        self.is_available =
-            self.is_available || schema::supports_installed(sql, SchemaFeature::Holds).await?;
-        if !self.is_available {
-            return Ok(None);
-        }
         let answer = json(&self.answer);
         let rows = sql
             .query_typed(

@@ -7,6 +7,7 @@ use tokio_postgres::{Client, Error};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
 
 use super::published::Published;
 use crate::store::schema::{self, UPGRADE_HINT, VERSION};
@@ -164,16 +165,25 @@ pub async fn check_publisher(
     Ok(owners.iter().map(finding).collect())
 }
 
-/// Warns of a `walbraid` schema of version 4, through which other roles can gain privileges.
+/// Reports a `walbraid` schema of an older version. That is an error if this role cannot upgrade
+/// it, because its consumer would not start.
 pub async fn check_schema(subscriber: &Client) -> Result<Option<Finding>, Failure> {
-    let Some(version @ 4..VERSION) = schema::version(subscriber).await? else {
+    let Some(version @ ..VERSION) = schema::version(subscriber).await? else {
         return Ok(None);
     };
-    let message = format!(
-        "{}: schema \"walbraid\" has version {version}, not {VERSION}",
-        schema::shortcomings(version)
-    );
-    let mut finding = Finding::warning("subscriber: schema version", message, UPGRADE_HINT);
+    let subject = "subscriber: schema version";
+    let message = format!("schema \"walbraid\" has version {version}, not {VERSION}");
+    let is_owner = "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class
+                    WHERE oid = 'walbraid.lanes'::regclass";
+    let mut finding = if subscriber.query_one(is_owner, &[]).await?.try_get(0)? {
+        Finding::warning(subject, message, UPGRADE_HINT)
+    } else {
+        let message = format!("the consumer cannot start: {message}");
+        Finding::error(
+            subject,
+            Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT),
+        )
+    };
     for row in subscriber.query(FOREIGN_FUNCTIONS, &[]).await? {
         finding = finding.sql(row.try_get::<_, String>(0)?);
     }

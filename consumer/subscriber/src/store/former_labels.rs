@@ -1,13 +1,10 @@
-//! Creates and writes `walbraid.former_labels`, the enum labels that replicated DDL has renamed.
+//! The table `walbraid.former_labels`: the enum labels that replicated DDL has renamed.
 
 use tokio_postgres::Client;
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 
-use crate::database::catalog::former_labels::{KEPT_DAYS, has_table};
-
-/// Creates the table. It must run in a transaction.
-pub const CREATE_SQL: &str = include_str!("former_labels.sql");
+use crate::database::catalog::former_labels::KEPT_DAYS;
 
 /// How long after a rename a transaction from before it is expected.
 const OPEN_HOURS_MAX: i32 = 24;
@@ -26,30 +23,6 @@ WITH released AS (
     RETURNING *)
 SELECT DISTINCT enumtypid FROM released JOIN pg_enum e ON e.oid = enum_value
 WHERE enumlabel::text <> label AND renamed_at > now() - make_interval(hours => $2)";
-
-/// Whether the table exists, and this role may use the schema.
-pub async fn is_available(client: &Client) -> Result<bool, Failure> {
-    has_table(client).await
-}
-
-/// Creates the table for a consumer whose role may not. This role may not either, if it does not
-/// own the schema, and another setup may be creating it.
-pub async fn install(client: &Client) -> Result<(), Failure> {
-    if is_available(client).await? {
-        return Ok(());
-    }
-    match client
-        .batch_execute(CREATE_SQL)
-        .await
-        .map_err(Failure::from)
-    {
-        Err(Failure::Definite(stop)) => {
-            tracing::debug!("could not create walbraid.former_labels: {}", stop.message);
-            Ok(())
-        }
-        other => other,
-    }
-}
 
 /// Records that the label `to` of the quoted enum was `from`.
 pub async fn record(client: &Client, name: &str, from: &str, to: &str) -> Result<(), Failure> {

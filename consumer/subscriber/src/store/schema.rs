@@ -4,8 +4,9 @@
 //! Released steps never change. Installing is idempotent and takes one transaction, under a lock
 //! that serializes concurrent setups. A schema of a newer version is refused.
 //!
-//! A consumer of the previous version may keep running during an upgrade. It stops when it is
-//! restarted.
+//! The consumer needs the newest version, and upgrades the schema when it starts. Commands that
+//! only read also accept older ones. A consumer of the previous release may keep running during an
+//! upgrade. It stops when it is restarted.
 
 use tokio_postgres::{Client, Error};
 use walbraid_reader::error::Failure;
@@ -13,9 +14,9 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::quote;
 
 /// The version that this process installs and understands.
-pub const VERSION: i32 = 5;
+pub const VERSION: i32 = 6;
 
-/// The oldest version on which a stream runs, without any [`SchemaFeature`].
+/// The oldest version that commands can read, without any [`SchemaFeature`].
 const OLDEST_USABLE: i32 = 3;
 
 /// A feature that needs a newer schema than [`OLDEST_USABLE`].
@@ -23,8 +24,9 @@ const OLDEST_USABLE: i32 = 3;
 pub enum SchemaFeature {
     Conflicts,
     Ddl,
+    /// The columns for kinds and causes, which earlier versions keep in text.
+    Facts,
     Holds,
-    Horizons,
     Lanes,
     OutOfSync,
     TableSync,
@@ -36,7 +38,8 @@ impl SchemaFeature {
     fn required_version(self) -> i32 {
         match self {
             Self::Conflicts | Self::Holds | Self::Lanes | Self::OutOfSync | Self::TableSync => 4,
-            Self::Ddl | Self::Horizons | Self::TrackingGaps => 5,
+            Self::Ddl | Self::TrackingGaps => 5,
+            Self::Facts => 6,
         }
     }
 }
@@ -80,6 +83,19 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_5/migrations.sql"),
         include_str!("schema/version_5/finish.sql"),
     ),
+    concat!(
+        include_str!("schema/version_6/start.sql"),
+        include_str!("schema/version_6/lanes.sql"),
+        include_str!("schema/version_6/stream_ends.sql"),
+        include_str!("schema/version_6/reports.sql"),
+        include_str!("schema/version_6/table_sync.sql"),
+        include_str!("schema/version_6/deferred.sql"),
+        include_str!("schema/version_6/former_labels.sql"),
+        include_str!("schema/version_6/watch.sql"),
+        // It gives the new objects the schema's owner.
+        include_str!("schema/version_5/finish.sql"),
+        include_str!("schema/version_6/finish.sql"),
+    ),
 ];
 
 /// Lists the key columns of the tables in `$1` that tombstones cannot match.
@@ -87,7 +103,7 @@ pub(crate) const UNMATCHED_KEYS: &str = include_str!("schema/version_5/unmatched
 
 /// What to do if the schema is too old for a feature.
 pub const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
-    upgrade it. The stream can keep running.";
+    upgrade it. A consumer of an earlier release can keep running.";
 
 /// Keeps two setups of one database apart ("walb", "inst").
 const INSTALL_LOCK: &str = "SELECT pg_catalog.pg_advisory_xact_lock(2002873442, 1768846196)";
@@ -144,12 +160,6 @@ pub async fn supports(client: &Client, feature: SchemaFeature) -> Result<bool, E
     Ok(read_version(client).await? >= Some(feature.required_version()))
 }
 
-/// Like [`supports`], in one round trip, for a caller that has found the schema already.
-#[doc(hidden)]
-pub async fn supports_installed(client: &Client, feature: SchemaFeature) -> Result<bool, Error> {
-    Ok(read_installed_version(client).await? >= Some(feature.required_version()))
-}
-
 async fn has_version_table(client: &Client) -> Result<bool, Error> {
     let exists = "SELECT pg_catalog.to_regclass('walbraid.version') IS NOT NULL";
     client.query_typed_one(exists, &[]).await?.try_get(0)
@@ -160,15 +170,11 @@ async fn read_version(client: &Client) -> Result<Option<i32>, Error> {
     if !has_version_table(client).await? {
         return Ok(None);
     }
-    read_installed_version(client).await
-}
-
-async fn read_installed_version(client: &Client) -> Result<Option<i32>, Error> {
     let select = "SELECT pg_catalog.max(version) FROM walbraid.version";
     client.query_typed_one(select, &[]).await?.try_get(0)
 }
 
-/// Fails unless a stream can run on the installed schema.
+/// Fails unless the installed schema can be read, and upgraded if it is older.
 pub async fn require(client: &Client) -> Result<(), Failure> {
     match version(client).await? {
         Some(OLDEST_USABLE..=VERSION) => Ok(()),
@@ -181,43 +187,34 @@ pub async fn require(client: &Client) -> Result<(), Failure> {
     }
 }
 
-/// Upgrades a usable schema when a consumer starts. The consumer also runs without the upgrade,
-/// because its role may not own the schema. The commit does not wait for synchronous standbys.
-pub async fn try_upgrade(client: &Client) -> Result<(), Failure> {
-    let Some(found @ OLDEST_USABLE..VERSION) = version(client).await? else {
+/// Brings an installed schema to [`VERSION`], for a caller that writes to it. Fails if the role may
+/// not. The commit does not wait for synchronous standbys.
+pub async fn upgrade(client: &Client) -> Result<(), Failure> {
+    if version(client).await? == Some(VERSION) {
         return Ok(());
-    };
+    }
+    require(client).await?;
     client.batch_execute("BEGIN").await?;
     match finish(client, install_in_transaction(client).await).await {
-        Ok(_) => tracing::info!(
-            event = "schema_upgraded",
-            "upgraded schema \"walbraid\" to version {VERSION}"
-        ),
-        Err(failure) => {
-            let stop = failure.into_stop();
-            tracing::warn!(
-                event = "schema_not_upgraded",
-                hint = UPGRADE_HINT,
-                "{}: schema \"walbraid\" could not be upgraded: {}",
-                shortcomings(found),
-                stop.message
+        Ok(Installed::Found) => Ok(()),
+        Ok(_) => {
+            tracing::info!(
+                event = "schema_upgraded",
+                "upgraded schema \"walbraid\" to version {VERSION}"
             );
+            Ok(())
         }
-    }
-    Ok(())
-}
-
-/// What walbraid cannot do on a usable schema of an older version.
-pub(crate) fn shortcomings(version: i32) -> &'static str {
-    match version {
-        ..=3 => {
-            "cannot store out-of-sync marks, verify, copy tables, handle conflicts or apply \
-             several lanes"
+        Err(Failure::Definite(cause)) => {
+            let message = format!(
+                "could not upgrade schema \"walbraid\" on the subscriber to version {VERSION}: {}",
+                cause.message
+            );
+            let hint = cause.hint.unwrap_or_else(|| UPGRADE_HINT.to_owned());
+            Err(Failure::Definite(
+                Stop::new(StopKind::NotSetUp, message).hint(hint),
+            ))
         }
-        _ => {
-            "cannot mark a table whose UPDATE finds no row, or keep other roles from gaining \
-             privileges and reading conflict records"
-        }
+        Err(other) => Err(other),
     }
 }
 

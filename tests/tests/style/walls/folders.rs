@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("consumer/reader/src", "config error < metrics < log"),
     (
         "consumer/subscriber/src",
-        "database < control < out_of_sync hold diagnostics prepared sequences < conflicts \
+        "database < store < out_of_sync hold diagnostics prepared sequences < conflicts \
          < inspect",
     ),
     (
@@ -43,7 +43,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "config signals text < options < operator < servers < writers \
+        "config signals text < options < operator < session < copies script startup subscriber \
+         < export publisher recovery writers < schema_diff stream_state < ddl < drift \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
     ),

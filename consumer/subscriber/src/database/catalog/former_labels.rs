@@ -25,7 +25,8 @@ WHERE f.renamed_at > pg_catalog.now() - pg_catalog.make_interval(days => $1) AND
 /// For each enum, the present label for each former one.
 pub(crate) type RenamedLabels = HashMap<Oid, HashMap<String, String>>;
 
-pub(crate) async fn has_table(client: &Client) -> Result<bool, Failure> {
+/// `check` also maps tables before the schema is installed or upgraded.
+async fn has_table(client: &Client) -> Result<bool, Failure> {
     Ok(!client.query_typed(HAS_TABLE, &[]).await?.is_empty())
 }
 

@@ -1,13 +1,17 @@
--- walbraid.watch_commands() creates its event trigger only for a superuser. Managed servers also let
--- their administrator's role do so, so the owner of the schema and of the function tries it.
-DO $$
+-- Version 6: managed servers let their administrator's role create event triggers, although it is no
+-- superuser. So the owner of the schema and of the trigger's function also tries it.
+
+CREATE OR REPLACE FUNCTION walbraid.watch_commands() RETURNS void LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
     IF walbraid.is_two_way()
         AND NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'walbraid_track_tables')
-        AND EXISTS (
-            SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-            WHERE p.oid = 'walbraid.track_after_command'::regproc
-                AND nspowner = proowner AND pg_get_userbyid(proowner) = current_user)
+        AND (
+            SELECT bool_and(rolsuper) OR count(*) = 1 FROM pg_roles
+            WHERE rolname = current_user OR oid IN (
+                SELECT nspowner FROM pg_namespace WHERE nspname = 'walbraid'
+                UNION SELECT proowner FROM pg_proc
+                WHERE oid = 'walbraid.track_after_command'::regproc))
     THEN
         CREATE EVENT TRIGGER walbraid_track_tables ON ddl_command_end
             WHEN tag IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'ALTER TABLE',

@@ -1,0 +1,1 @@
+UPDATE walbraid.version SET version = 6, installed = now();

@@ -1,0 +1,34 @@
+-- Version 6: the enum labels that replicated DDL has renamed. Release 0.3.0 created this table when
+-- it first needed it, so it may exist.
+
+CREATE TABLE IF NOT EXISTS walbraid.former_labels (
+    enum_value oid         NOT NULL,
+    label      text        NOT NULL,
+    renamed_at timestamptz NOT NULL DEFAULT now()
+);
+ALTER TABLE walbraid.former_labels REPLICA IDENTITY FULL;
+
+CREATE OR REPLACE VIEW walbraid.former_labels_writer AS SELECT * FROM walbraid.former_labels
+    WHERE has_table_privilege('walbraid.lanes'::regclass, 'UPDATE') WITH CHECK OPTION;
+GRANT SELECT, INSERT, DELETE ON walbraid.former_labels_writer TO PUBLIC;
+
+CREATE TRIGGER refuse_insert BEFORE INSERT ON walbraid.former_labels FOR EACH STATEMENT
+    WHEN (NOT has_table_privilege('walbraid.lanes'::regclass, 'UPDATE')
+        AND NOT has_table_privilege('walbraid.former_labels'::regclass, 'INSERT'))
+    EXECUTE FUNCTION walbraid.refuse_insert();
+ALTER TABLE walbraid.former_labels ENABLE ALWAYS TRIGGER refuse_insert;
+
+-- A role that backs up the other tables must be able to read this one.
+DO $$
+DECLARE
+    reader text;
+BEGIN
+    FOR reader IN
+        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
+        FROM pg_class c, aclexplode(c.relacl) a
+        WHERE c.oid = 'walbraid.lanes'::regclass AND a.privilege_type = 'SELECT'
+    LOOP
+        EXECUTE format('GRANT SELECT ON walbraid.former_labels TO %s', reader);
+    END LOOP;
+END
+$$;
