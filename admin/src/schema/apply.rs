@@ -10,8 +10,8 @@ use walbraid_consumer::ddl::{DdlReport, clear_reports};
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
-use walbraid_schemas::inventory::{ALTERED, TableName};
-use walbraid_subscriber::out_of_sync::NARROWED;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::store::promotions;
 use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{self, Stream};
@@ -182,14 +182,14 @@ impl ApplyCommand<'_> {
         });
         let retyped = Vec::from_iter(retyped);
         let mut found = out_of_sync::read(self.config, &self.migration.servers.subscriber).await?;
-        found.retain(|mark| match mark.cause.as_str() {
-            ALTERED => self
+        found.retain(|mark| match mark.kind() {
+            MarkCause::Altered => self
                 .migration
                 .servers
                 .published
                 .tables
                 .contains(&mark.table),
-            NARROWED => retyped
+            MarkCause::Narrowed => retyped
                 .iter()
                 .any(|(tables, column)| *column == mark.subject && tables.contains(&mark.table)),
             _ => false,

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::inventory::{ALTERED, Inventory};
+use walbraid_schemas::inventory::Inventory;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::out_of_sync::{self, Mark, REPAIR_HINT};
 use walbraid_subscriber::store::schema::UPGRADE_HINT;
 
@@ -136,7 +137,8 @@ pub(crate) async fn collect(
         pending.retain(|mark| {
             let mut same_table = stored.iter().filter(|known| known.table == mark.table);
             // `schema apply` acts on this cause, so no other mark stands in for it.
-            !same_table.any(|known| mark.cause != ALTERED || known.cause == ALTERED)
+            let is_altered = |one: &Mark| one.kind() == MarkCause::Altered;
+            !same_table.any(|known| !is_altered(mark) || is_altered(known))
         });
         if pending.is_empty() || Instant::now() >= deadline {
             return Ok(Some([stored, pending].concat()));

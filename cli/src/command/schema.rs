@@ -12,8 +12,8 @@ use walbraid_admin::schema_diff::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, Step
 use walbraid_admin::text::shell_word;
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
 use walbraid_consumer::ddl::DdlReport;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::store::marks;
 
 use crate::args::schema::{SchemaCommand, SchemaDiffArgs};
 use crate::report::hint::advice;
@@ -92,22 +92,6 @@ fn comment(text: &str) {
     advice(format_args!("-- {text}"));
 }
 
-/// Marks a table whose rows a statement cannot make equal, if the stream is set up by then.
-fn mark_sql(stream: &str, table: &TableName) -> String {
-    let [stream, schema, name] = [stream, &table.schema, &table.name].map(quote::literal);
-    let body = format!(
-        "BEGIN IF to_regclass('walbraid.out_of_sync') IS NOT NULL THEN \
-         INSERT INTO walbraid.out_of_sync_writer \
-         (stream, table_schema, table_name, cause, subject, reason) \
-         SELECT stream, walbraid.stored_name({schema}), walbraid.stored_name({name}), 'migrated', \
-         '', 'a schema change left values that only a copy can make equal' \
-         FROM walbraid.streams WHERE stream = {stream} \
-         ON CONFLICT (stream, table_schema, table_name, cause, subject) \
-         DO UPDATE SET repairing = false; END IF; END"
-    );
-    format!("DO {}", quote::literal(&body))
-}
-
 async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<(), Stop> {
     if plan
         .steps
@@ -137,7 +121,7 @@ async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<
             for table in executor.tables_to_copy(step).await? {
                 let name = shell_word(&quote::readable(&table.schema, &table.name));
                 comment(&format!("The existing rows need `walbraid resync {name}`."));
-                statement(&mark_sql(&executor.config.stream, &table));
+                statement(&marks::build_migrated_sql(&executor.config.stream, &table));
             }
         }
     }

@@ -10,10 +10,10 @@ use walbraid_catalog::{CommandPlan, former_name};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, RewriteChecksum};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::out_of_sync::Mark;
 
-use super::copies::MIGRATED;
 use super::describe::{find_table, has_rows, is_partition, quote_table, read_leaves};
 use super::enum_labels::USERS;
 use super::schema_change::ChangeApplier;
@@ -189,7 +189,11 @@ impl ChangeApplier<'_> {
         }
         writers.add([target.clone()], &writer);
         let reason = format!("the publisher has added a column, but {writer}");
-        (self.copies).mark(Mark::new(target.clone(), MIGRATED, reason));
+        (self.copies).mark(Mark::with_cause(
+            target.clone(),
+            MarkCause::Migrated,
+            reason,
+        ));
         Ok(())
     }
 

@@ -6,17 +6,14 @@
 mod baseline;
 mod known;
 mod local;
-mod mark;
 mod marker;
 pub mod narrowing;
 pub mod old_shape;
-mod snapshot;
-mod store;
 
 pub use baseline::{pending, published_tables, set_baseline};
 pub use known::{known_members, row_filters, written_tables};
-pub use mark::{Mark, NARROWED, REPAIR_HINT};
 pub use marker::MarkTracker;
-pub use snapshot::MarkSnapshot;
-pub use store::{clear, is_available, read};
-pub use store::{insert, withhold};
+
+pub use crate::store::marks::{
+    Mark, MarkSnapshot, NARROWED, REPAIR_HINT, clear, insert, is_available, read, withhold,
+};

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{Entry, Inventory, Member, Publication, Storage, TableName};
+use crate::mark_cause::MarkCause;
 
 /// A change on the publisher that may have left a subscriber's table out of sync.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,10 +67,12 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
                 comparison.stayed(was, now);
                 continue;
             }
-            Some(_) => ("removed", "was made unlogged"),
-            None if names.contains(&was.table) => ("replaced", "was replaced by another table"),
+            Some(_) => (&MarkCause::Removed, "was made unlogged"),
+            None if names.contains(&was.table) => {
+                (&MarkCause::Replaced, "was replaced by another table")
+            }
             None => (
-                "removed",
+                &MarkCause::Removed,
                 "was dropped, detached or removed from the publication",
             ),
         };
@@ -82,7 +85,7 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
             Some(was) if was.routes.is_empty() && !was_empty => {
                 comparison.add(
                     now,
-                    "added",
+                    &MarkCause::Added,
                     "may have had rows when it was made logged",
                     None,
                 );
@@ -107,13 +110,13 @@ impl<'a> InventoryComparison<'a> {
     fn add(
         &mut self,
         member: &'a Member,
-        cause: &'static str,
+        cause: &'static MarkCause,
         event: &str,
         remedy: Option<Remedy>,
     ) {
         self.found.push(Difference {
             member,
-            cause,
+            cause: cause.name(),
             event: event.to_owned(),
             remedy,
         });
@@ -133,7 +136,7 @@ impl<'a> InventoryComparison<'a> {
             Entry::ModifiedLater if was_read && is_new => return,
             _ => "may have had rows when it became published",
         };
-        self.add(now, "added", event, None);
+        self.add(now, &MarkCause::Added, event, None);
     }
 
     fn stayed(&mut self, was: &'a Member, now: &'a Member) {
@@ -143,7 +146,7 @@ impl<'a> InventoryComparison<'a> {
             has_moved && was.tree != 0 && was.tree == now.tree && was.table == now.table;
         let is_continuous = if has_switched {
             let event = format!("was previously published as {}", was.target());
-            self.add(now, "moved", &event, Some(Remedy::Adopt));
+            self.add(now, &MarkCause::Moved, &event, Some(Remedy::Adopt));
             self.is_continuous(&was.listings, &now.listings)
         } else if has_moved {
             self.moved(was, now);
@@ -153,20 +156,20 @@ impl<'a> InventoryComparison<'a> {
         };
         if was.definition != now.definition {
             let event = "got a different row filter, column list or publish option";
-            self.add(now, "redefined", event, None);
+            self.add(now, &MarkCause::Redefined, event, None);
         } else if !is_continuous {
             let event = "may have been unpublished, or published differently, for a time";
-            self.add(now, "interrupted", event, None);
+            self.add(now, &MarkCause::Interrupted, event, None);
         }
         match now.storage {
             _ if was.file == now.file => {}
-            Storage::Rewritten => self.add(now, "interrupted", REWRITTEN, None),
+            Storage::Rewritten => self.add(now, &MarkCause::Interrupted, REWRITTEN, None),
             Storage::Truncated | Storage::Refilled | Storage::Emptied
                 if now.root.is_some() && self.not_truncated.contains(now.target()) =>
             {
                 self.add(
                     now,
-                    "truncated",
+                    &MarkCause::Truncated,
                     "may have been truncated separately from its root",
                     None,
                 );
@@ -179,11 +182,11 @@ impl<'a> InventoryComparison<'a> {
         let is_attached = was.root.is_none() && now.root.is_some();
         if !is_attached || was.table != now.table {
             let event = format!("is now published as {}", now.target());
-            self.add(was, "removed", &event, Some(Remedy::Remove));
+            self.add(was, &MarkCause::Removed, &event, Some(Remedy::Remove));
         }
         if !(is_attached && matches!(now.entry, Entry::Empty | Entry::FilledLater)) {
             let event = format!("was previously published as {}", was.target());
-            self.add(now, "moved", &event, Some(Remedy::Adopt));
+            self.add(now, &MarkCause::Moved, &event, Some(Remedy::Adopt));
         }
     }
 

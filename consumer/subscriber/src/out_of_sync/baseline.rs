@@ -1,40 +1,20 @@
 //! The last inventory that a subscriber has seen, and the marks that the next one causes.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
-use tokio_postgres::types::Type;
 use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::inventory::{
-    self, ColumnHistory, Difference, Entry, Inventory, Member, Remedy, TableName,
-};
+use walbraid_schemas::inventory::{self, Difference, Entry, Inventory, Member, Remedy, TableName};
+use walbraid_schemas::mark_cause::MarkCause;
 
 use super::local::{self, LocalTables};
-use super::mark::{ClearCondition, Mark};
-use super::store;
+use crate::store::inventories::Baseline;
+use crate::store::marks::{self, ClearCondition, Mark};
 
 /// How many formerly published tables are remembered.
 const RETIRED_MAX: usize = 10_000;
-
-/// The content of a row of `walbraid.inventories`.
-#[derive(Default, Deserialize, Serialize)]
-pub(super) struct Baseline {
-    pub(super) inventory: Inventory,
-    /// For each member's OID, the subscriber's relation that holds its rows.
-    pub(super) copies: BTreeMap<u32, u32>,
-    /// Formerly published tables, oldest first. A restarted producer may report them as displaced
-    /// again, which must not bring back a cleared mark.
-    retired: Vec<u32>,
-    #[serde(default)]
-    columns: ColumnHistory,
-    /// The members that the consumer skips.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) excluded: BTreeSet<u32>,
-}
 
 /// Records the tables that a new stream starts with.
 pub async fn set_baseline(
@@ -52,7 +32,7 @@ pub async fn published_tables(
     client: &Client,
     stream: &str,
 ) -> Result<Option<Vec<TableName>>, Failure> {
-    if !store::is_available(client).await? {
+    if !marks::is_available(client).await? {
         return Ok(None);
     }
     Ok(Baseline::load(client, stream).await?.map(|baseline| {
@@ -72,7 +52,7 @@ pub async fn pending(
     inventory: &Inventory,
     options: &Options,
 ) -> Result<Vec<Mark>, Failure> {
-    if store::is_available(client).await?
+    if marks::is_available(client).await?
         && let Some(mut baseline) = Baseline::load(client, stream).await?
         && baseline.inventory.taken < inventory.taken
     {
@@ -82,42 +62,7 @@ pub async fn pending(
     Ok(Vec::new())
 }
 
-/// Reads the fields of the stream's baseline that `T` has.
-pub(super) async fn load_fields<T: DeserializeOwned>(
-    client: &Client,
-    stream: &str,
-) -> Result<Option<T>, Failure> {
-    let select = "SELECT baseline FROM walbraid.inventories WHERE stream = $1";
-    let Some(row) = client
-        .query_typed_opt(select, &[(&stream, Type::TEXT)])
-        .await?
-    else {
-        return Ok(None);
-    };
-    let fields = serde_json::from_slice(row.try_get(0)?).inspect_err(|error| {
-        tracing::warn!(
-            event = "inventory_damaged", stream, %error,
-            "ignoring a damaged row of walbraid.inventories"
-        );
-    });
-    Ok(fields.ok())
-}
-
 impl Baseline {
-    pub(super) async fn load(client: &Client, stream: &str) -> Result<Option<Self>, Failure> {
-        load_fields(client, stream).await
-    }
-
-    pub(super) async fn save(&self, client: &Client, stream: &str) -> Result<(), Failure> {
-        let upsert = "INSERT INTO walbraid.inventories_writer (stream, baseline) VALUES ($1, $2)
-                      ON CONFLICT (stream) DO UPDATE SET baseline = excluded.baseline";
-        let json = serde_json::to_vec(self).expect("all map keys are integers");
-        client
-            .query_typed(upsert, &[(&stream, Type::TEXT), (&json, Type::BYTEA)])
-            .await?;
-        Ok(())
-    }
-
     /// The marks for what changed between this baseline and `next`.
     pub(super) fn marks(
         &self,
@@ -127,11 +72,11 @@ impl Baseline {
     ) -> Vec<Mark> {
         let mut differences = inventory::differences(&self.inventory, next);
         differences.extend(self.columns.differences(&self.inventory, next));
-        // Applying the schema changes repeats the others, or marks their tables.
         let is_carried =
             |oid| options.replicates_ddl && self.inventory.is_table_captured_until(next, oid);
         differences.retain(|one| {
-            !is_carried(one.member.oid) || matches!(one.cause, "redefined" | "truncated")
+            !is_carried(one.member.oid)
+                || MarkCause::from_name(one.cause).is_missed_by_ddl_replication()
         });
         if options.replicates_ddl {
             differences.extend(self.inventory.find_unseen_columns(next));
@@ -151,7 +96,7 @@ impl Baseline {
             .filter(|(oid, table)| !known.contains(oid) && !is_swap_carried(*oid, table))
         {
             let reason = "on the publisher, it was replaced by another table";
-            marks.push(Mark::new(table.clone(), "replaced", reason));
+            marks.push(Mark::with_cause(table.clone(), MarkCause::Replaced, reason));
         }
         if options.is_two_way() {
             for member in next
@@ -160,7 +105,11 @@ impl Baseline {
                 .filter(|one| self.was_emptied(one, &known))
             {
                 let reason = "on the publisher, it may have been truncated before it was published";
-                marks.push(Mark::new(member.target().clone(), "added", reason));
+                marks.push(Mark::with_cause(
+                    member.target().clone(),
+                    MarkCause::Added,
+                    reason,
+                ));
             }
         }
         marks.retain(|mark| {

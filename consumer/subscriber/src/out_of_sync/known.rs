@@ -6,12 +6,12 @@ use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Member, TableName};
 
-use super::baseline::{Baseline, load_fields};
-use super::store;
+use crate::store::inventories::{Baseline, load_fields};
+use crate::store::marks;
 
 /// The members of the last inventory, each with the subscriber's relation that holds its rows.
 pub async fn known_members(client: &Client, stream: &str) -> Result<Vec<(Member, Oid)>, Failure> {
-    if !store::is_available(client).await? {
+    if !marks::is_available(client).await? {
         return Ok(Vec::new());
     }
     let baseline = Baseline::load(client, stream).await?.unwrap_or_default();
@@ -29,7 +29,7 @@ pub async fn written_tables(
     client: &Client,
     stream: &str,
 ) -> Result<Option<(Vec<TableName>, Vec<Oid>)>, Failure> {
-    if !store::is_available(client).await? {
+    if !marks::is_available(client).await? {
         return Ok(None);
     }
     Ok(Baseline::load(client, stream).await?.map(|baseline| {

@@ -7,7 +7,7 @@ use tokio_postgres::Client;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{COLUMN_KIND, TableName};
 
-use super::mark::Mark;
+use crate::store::marks::Mark;
 
 const TABLES: &str = "
 SELECT c.oid, n.nspname, c.relname, i.inhparent

@@ -3,8 +3,6 @@
 //! Changes are queued, and written by [`MarkTracker::save`]. The caller saves before it passes on
 //! later records, so no progress is committed past a mark that a crash could lose. Marks are
 //! written before the baseline, and each write can be repeated, so a save may be interrupted.
-//!
-//! While the schema is too old to store marks, they stay queued in memory.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -14,14 +12,13 @@ use prometheus_client::metrics::gauge::Gauge;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Inventory, Member, Reassembler, TableName};
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Incarnation, Lsn};
 use walbraid_wire::Sql;
 
-use super::baseline::Baseline;
 use super::local::LocalTables;
-use super::mark::{Mark, NARROWED, REPAIR_HINT};
-use super::store;
-use crate::store::schema::{self, SchemaFeature};
+use crate::store::inventories::Baseline;
+use crate::store::marks::{self, Mark, REPAIR_HINT};
 use crate::store::streams::Stream;
 
 /// How often the subscriber's tables are listed.
@@ -38,7 +35,7 @@ pub struct MarkTracker {
     tables_marked: Gauge,
     /// Inventories are in lane 0, so only its marker maintains the baseline and reports marks.
     pub is_leader: bool,
-    /// Whether the schema can store marks and the stored baseline has been loaded.
+    /// Whether the stored baseline has been loaded.
     is_loaded: bool,
     baseline: Option<Baseline>,
     baseline_changed: bool,
@@ -83,7 +80,7 @@ impl MarkTracker {
 
     /// Queues a mark for a column that changed a value.
     pub fn mark_narrowed(&mut self, table: TableName, column: &str, reason: String) {
-        self.repeat_mark(Mark::new(table, NARROWED, reason).about(column));
+        self.repeat_mark(Mark::with_cause(table, MarkCause::Narrowed, reason).about(column));
     }
 
     pub fn is_two_way(&self) -> bool {
@@ -104,7 +101,7 @@ impl MarkTracker {
         let reason = "a transaction that changed it was skipped";
         self.mark(Mark {
             seen_lsn: commit_lsn,
-            ..Mark::new(table, "skipped", reason)
+            ..Mark::with_cause(table, MarkCause::Skipped, reason)
         });
     }
 
@@ -140,10 +137,10 @@ impl MarkTracker {
 
     /// Writes what is queued, and notices marks that were cleared. Cancel-safe.
     pub async fn save(&mut self, sql: &Sql) -> Result<(), Failure> {
-        if !self.is_loaded && schema::supports_installed(sql, SchemaFeature::OutOfSync).await? {
+        if !self.is_loaded {
             let (baseline, marks) = try_join(
                 Baseline::load(sql, &self.stream),
-                store::select(sql, &self.stream),
+                marks::select(sql, &self.stream),
             )
             .await?;
             self.baseline = baseline.or(self.baseline.take());
@@ -157,7 +154,7 @@ impl MarkTracker {
                 ..
             } in marks
             {
-                if cause == NARROWED
+                if MarkCause::from_name(&cause) == MarkCause::Narrowed
                     && self
                         .options
                         .allows_narrowing(&table.schema, &table.name, &subject)
@@ -173,30 +170,21 @@ impl MarkTracker {
         };
         if self.is_leader && (!self.inventories.is_empty() || self.listed_at.elapsed() >= interval)
         {
-            let (marks, local) = try_join(self.current(sql), LocalTables::read(sql)).await?;
+            let stored = marks::select(sql, &self.stream);
+            let (marks, local) = try_join(stored, LocalTables::read(sql)).await?;
             if let Some(baseline) = &mut self.baseline {
                 self.baseline_changed |= baseline.forget_columns(sql).await?;
             }
             self.compare(marks, &local);
         }
-        match self.is_loaded {
-            true => self.write(sql).await?,
-            false => self.to_remove.clear(),
-        }
-        let marks = self.current(sql).await?;
+        self.write(sql).await?;
+        let marks = marks::select(sql, &self.stream).await?;
         match self.is_leader {
             true => self.report(marks),
             false => self.reported = marks,
         }
         self.needs_save = false;
         Ok(())
-    }
-
-    async fn current(&self, sql: &Sql) -> Result<Vec<Mark>, Failure> {
-        match self.is_loaded {
-            true => store::select(sql, &self.stream).await,
-            false => Ok(self.to_add.clone()),
-        }
     }
 
     /// Queues the consequences of DDL on the subscriber and of the received inventories.
@@ -289,11 +277,11 @@ impl MarkTracker {
 
     async fn write(&mut self, sql: &Sql) -> Result<(), Failure> {
         while let Some(mark) = self.to_add.last() {
-            store::insert(sql, &self.stream, mark).await?;
+            marks::insert(sql, &self.stream, mark).await?;
             self.to_add.pop();
         }
         while let Some(mark) = self.to_remove.last() {
-            store::clear(sql, &self.stream, mark).await?;
+            marks::clear(sql, &self.stream, mark).await?;
             self.to_remove.pop();
         }
         if self.baseline_changed

@@ -11,10 +11,11 @@ use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::quote;
 use walbraid_wire::Sql;
 
-use super::mark::Mark;
+use crate::store::marks::Mark;
 
 /// The columns of table `$1` that are not among `$2`, and that this node added over `$3` s ago.
 const ADDED_COLUMNS: &str = "
@@ -87,9 +88,9 @@ fn build_mark(mapped: &Mapped, column: &str) -> Mark {
     let (table, name) = (mapped.table(), quote::identifier(column));
     let reason =
         format!("the publisher wrote rows before it had column {name}, so its values may differ");
-    Mark::new(
+    Mark::with_cause(
         TableName::new(&table.schema, &table.name),
-        "old_shape",
+        MarkCause::OldShape,
         reason,
     )
     .about(column)

@@ -4,7 +4,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
-use super::store::is_available;
+use super::is_available;
 use crate::database::encoding::escaped;
 
 /// The marks of a stream at one moment. A mark whose cause recurs is written again, which gives its

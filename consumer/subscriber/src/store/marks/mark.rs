@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 
 /// What to do about a marked table.
 pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the table again, or \
@@ -32,7 +33,7 @@ pub struct Mark {
     #[doc(hidden)]
     pub until: Option<ClearCondition>,
     /// For a new mark, a publisher LSN at which its cause had occurred.
-    pub(super) seen_lsn: Option<Lsn>,
+    pub(crate) seen_lsn: Option<Lsn>,
 }
 
 /// The state of the subscriber's catalog that clears a mark.
@@ -41,7 +42,7 @@ pub struct ClearCondition {
     /// An OID on the subscriber.
     pub relation: u32,
     /// Whether that relation must be, or must not be, the marked table or one of its partitions.
-    pub(super) belongs: bool,
+    pub(crate) belongs: bool,
 }
 
 impl Mark {
@@ -57,6 +58,18 @@ impl Mark {
             until: None,
             seen_lsn: None,
         }
+    }
+
+    /// Like [`Self::new`], with a typed cause.
+    #[doc(hidden)]
+    pub fn with_cause(table: TableName, cause: MarkCause, reason: impl Into<String>) -> Self {
+        Self::new(table, cause.name(), reason)
+    }
+
+    /// The typed form of [`Self::cause`].
+    #[doc(hidden)]
+    pub fn kind(&self) -> MarkCause {
+        MarkCause::from_name(&self.cause)
     }
 
     /// The same mark for one column or partition.

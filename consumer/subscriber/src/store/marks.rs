@@ -1,14 +1,21 @@
 //! Reads and writes `walbraid.out_of_sync`.
 
+pub mod copies;
+mod mark;
+mod snapshot;
+
 use std::borrow::Cow;
 
 use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::quote;
 use walbraid_wire::Sql;
 
-use super::mark::{ClearCondition, Mark};
+pub use self::mark::{ClearCondition, Mark, NARROWED, REPAIR_HINT};
+pub use self::snapshot::MarkSnapshot;
 use crate::database::encoding::{escaped, legible, unescaped};
 use crate::store::schema::{self, SchemaFeature};
 
@@ -25,7 +32,8 @@ pub async fn read(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure> {
     }
 }
 
-pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure> {
+/// Like [`read`], for a schema that is known to store marks.
+pub(crate) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure> {
     let query = "SELECT table_schema, table_name, cause, subject, reason, since, relation, belongs,
                         withheld
                  FROM walbraid.out_of_sync WHERE stream = $1 ORDER BY 1, 2, 3, 4";
@@ -54,7 +62,7 @@ pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
 }
 
 /// Adds a mark. If it exists with a different condition, only a manual repair can clear it.
-/// An existing row is always written, so that a [`super::MarkSnapshot`] notices the recurrence.
+/// An existing row is always written, so that a [`MarkSnapshot`] notices the recurrence.
 pub async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
     let insert = "
         INSERT INTO walbraid.out_of_sync_writer AS m
@@ -100,6 +108,23 @@ pub async fn clear(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> 
     Ok(())
 }
 
+/// The statement for a script that marks a table as migrated, if the stream is set up by then.
+pub fn build_migrated_sql(stream: &str, table: &TableName) -> String {
+    let [stream, schema, name] = [stream, &table.schema, &table.name].map(quote::literal);
+    let cause = quote::literal(MarkCause::Migrated.name());
+    let body = format!(
+        "BEGIN IF to_regclass('walbraid.out_of_sync') IS NOT NULL THEN \
+         INSERT INTO walbraid.out_of_sync_writer \
+         (stream, table_schema, table_name, cause, subject, reason) \
+         SELECT stream, walbraid.stored_name({schema}), walbraid.stored_name({name}), {cause}, \
+         '', 'a schema change left values that only a copy can make equal' \
+         FROM walbraid.streams WHERE stream = {stream} \
+         ON CONFLICT (stream, table_schema, table_name, cause, subject) \
+         DO UPDATE SET repairing = false; END IF; END"
+    );
+    format!("DO {}", quote::literal(&body))
+}
+
 fn key<'a>(sql: &Sql, mark: &'a Mark) -> [Cow<'a, str>; 4] {
     [
         &mark.table.schema,
@@ -108,4 +133,39 @@ fn key<'a>(sql: &Sql, mark: &'a Mark) -> [Cow<'a, str>; 4] {
         &mark.subject,
     ]
     .map(|name| escaped(sql.server_encoding(), name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The word that follows each occurrence of `lead` in the released steps of the schema.
+    fn list_words_after(lead: &str) -> Vec<&'static str> {
+        let steps = schema::STEPS.into_iter().take(5);
+        let rests = steps.flat_map(|step| step.split(lead).skip(1));
+        let is_end = |letter: char| !letter.is_ascii_lowercase() && letter != '_';
+        let words = rests.filter_map(|rest| rest.split(is_end).next());
+        words.filter(|word| !word.is_empty()).collect()
+    }
+
+    #[test]
+    fn the_released_sql_writes_only_known_causes() {
+        use MarkCause::{OldShape, Recreated, UntrackedDeletes, UpdateMissing};
+        for (lead, expected) in [
+            ("mark_table(tracked, '", vec![UntrackedDeletes, Recreated]),
+            ("coalesce(noted[2], '", vec![UpdateMissing]),
+            ("noted[2] = '", vec![OldShape]),
+            ("relation, ' ", vec![UntrackedDeletes, OldShape]),
+        ] {
+            let mut words = list_words_after(lead);
+            words.dedup();
+            let found = Vec::from_iter(words.into_iter().map(MarkCause::from_name));
+            assert_eq!(found, expected, "{lead}");
+        }
+    }
+
+    #[test]
+    fn the_released_constant_names_its_cause() {
+        assert_eq!(MarkCause::from_name(NARROWED), MarkCause::Narrowed);
+    }
 }
