@@ -13,7 +13,6 @@ mod enum_labels;
 mod foreign_keys;
 mod index_builder;
 mod index_builds;
-mod reports;
 mod row_mapper;
 mod row_worker;
 mod schema_change;
@@ -22,10 +21,13 @@ mod skipped_tables;
 mod steps;
 mod transaction;
 
+pub(crate) use walbraid_subscriber::store::ddl_state::last_applied;
+use walbraid_subscriber::store::reports;
+pub(crate) use walbraid_subscriber::store::reports::report_skipped;
+pub use walbraid_subscriber::store::reports::{DdlReport, clear_reports, read_reports};
+
 pub(crate) use self::context::{DdlContext, DdlSession};
 pub(crate) use self::index_builder::IndexBuilder;
-pub use self::reports::{DdlReport, clear_reports, read_reports};
-pub(crate) use self::reports::{last_applied, report_skipped};
 pub(crate) use self::row_worker::DdlFailure;
 pub(crate) use self::transaction::{DdlTransaction, LinkEnd};
 

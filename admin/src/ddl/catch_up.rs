@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::table_sync::index_builds::read_pending_indexes;
 use walbraid_schemas::Stop;
+use walbraid_subscriber::store::ddl_state;
 
 use crate::config::Config;
 use crate::schema_diff::{SchemaComparer, SchemaComparison};
@@ -27,9 +28,8 @@ pub(crate) async fn read_last_change(
     config: &Config,
     subscriber: &Session,
 ) -> Result<Option<PgLsn>, Stop> {
-    let select = "SELECT commit_lsn FROM walbraid.ddl_state WHERE stream = $1";
-    let row = subscriber.query_opt(select, &[&config.stream]).await;
-    Ok(row.or_stop("subscriber")?.map(|row| row.get(0)))
+    let found = ddl_state::read(subscriber, &config.stream).await;
+    found.or_stop("subscriber")
 }
 
 /// A comparison, and the state of the stream that it was made in.

@@ -7,14 +7,13 @@ use walbraid_reader::config::{Config, Options, application_name};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_reader::metrics::ddl::DdlMetrics;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::quote;
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
 use walbraid_subscriber::database::origin::create_sql;
 use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 use walbraid_subscriber::database::side_session;
-use walbraid_subscriber::store::schema::{self, SchemaFeature, UPGRADE_HINT};
 
 use super::SESSION_PURPOSE;
 use super::row_worker::RowWorker;
@@ -62,11 +61,6 @@ impl DdlSession {
             let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
             let session = Session::new(sql).await?;
             fence(&session, lanes).await?;
-            if !schema::supports(&session, SchemaFeature::Ddl).await? {
-                let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
-                let stop = Stop::new(StopKind::SubscriberShape, message).hint(UPGRADE_HINT);
-                return Err(Failure::Definite(stop));
-            }
             if let Some(origin) = &context.origin {
                 session.batch_execute(&create_sql(origin)).await?;
                 let origin = quote::literal(origin);

@@ -11,12 +11,13 @@ use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
 use walbraid_schemas::envelope::{LinkKind, decode_change};
 use walbraid_schemas::{Change, Part, StopKind, Table};
 use walbraid_subscriber::prepared::store;
+use walbraid_subscriber::store::ddl_state::set_last_applied;
 use walbraid_subscriber::{conflicts, sequences};
 
 use super::context::{DdlContext, DdlSession};
 use super::copies::CopyLedger;
 use super::index_builds::{defer_attachment, defer_comments, find_awaited};
-use super::reports::{DdlReport, set_last_applied};
+use super::reports::DdlReport;
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;

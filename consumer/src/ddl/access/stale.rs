@@ -8,14 +8,11 @@ use std::sync::LazyLock;
 use walbraid_catalog::{AccessPlanner, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::ChangeSubject;
+use walbraid_subscriber::store::reports::{self, DdlReport};
 
 use super::refuse_restriction;
-use crate::ddl::reports::DdlReport;
 use crate::ddl::schema_change::ChangeApplier;
 use crate::ddl::steps::attempt;
-
-/// The command of a stale object's report. The report's object ends with the version.
-const STALE: &str = "DEFINITION";
 
 /// The views and routines. A version survives a rename, but no new definition.
 const CODE: &str = "
@@ -79,9 +76,13 @@ impl ChangeApplier<'_> {
         for (label, oid) in stale {
             let row = self.session.query_one(VERSION.as_str(), &[&oid]).await?;
             let version: &str = row.try_get(0)?;
-            let object = format!("{label}, version {version}");
             let reason = "the subscriber's differs, so views and policies that use it are closed";
-            (self.reports).push(DdlReport::new(STALE, &object, reason, self.commit_lsn));
+            (self.reports).push(DdlReport::of_stale(
+                &label,
+                version,
+                reason,
+                self.commit_lsn,
+            ));
         }
         Ok(())
     }
@@ -115,17 +116,10 @@ impl ChangeApplier<'_> {
     }
 
     async fn read_stale_versions(&self) -> Result<Vec<String>, Failure> {
-        let select = "SELECT object FROM walbraid.ddl_reports_writer
-                      WHERE stream = $1 AND command = $2";
         let stream = &self.context.config.stream;
-        let rows = self.session.query(select, &[stream, &STALE]).await?;
-        let mut objects: Vec<&str> = Vec::new();
-        for row in &rows {
-            objects.push(row.try_get(0)?);
-        }
-        let pending = self.reports.iter().filter(|one| one.command == STALE);
-        objects.extend(pending.map(|one| one.object.as_str()));
-        let versions = objects.iter().filter_map(|one| one.rsplit(' ').next());
-        Ok(versions.map(str::to_owned).collect())
+        let mut versions = reports::read_stale_versions(self.session, stream).await?;
+        let pending = self.reports.iter().filter_map(DdlReport::stale_version);
+        versions.extend(pending.map(str::to_owned));
+        Ok(versions)
     }
 }

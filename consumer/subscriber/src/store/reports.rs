@@ -1,0 +1,329 @@
+//! Reads and writes `walbraid.ddl_reports`.
+//!
+//! Every decision depends on a report's kind. A row that has none was written before
+//! version 6 of the schema, or by an earlier release, and gets the kind of its command here.
+
+mod kind;
+
+use std::fmt;
+use std::time::SystemTime;
+
+use tokio_postgres::Row;
+use tokio_postgres::types::PgLsn;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::Lsn;
+use walbraid_wire::Sql;
+
+use self::kind::ReportKind;
+use crate::database::encoding::legible;
+use crate::store::schema::{self, SchemaFeature};
+
+/// The object's name is part of an index key, so it is cut to this many characters.
+const OBJECT_CHARS_MAX: usize = 500;
+
+/// A command of the publisher, or a part of one, that was not carried to the subscriber; or drift.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DdlReport {
+    /// The command tag, such as `CREATE POLICY`.
+    pub command: String,
+    /// The object.
+    pub object: String,
+    /// Why it was not carried.
+    pub reason: String,
+    /// Whether `walbraid schema diff` shows the effect. If so, equal schemas settle the report.
+    pub is_compared: bool,
+    /// The publisher's last transaction that had this command for this object.
+    pub commit_lsn: Lsn,
+    /// When that transaction was applied.
+    pub reported_at: SystemTime,
+    kind: ReportKind,
+    /// The version of the subscriber's view or routine, if the report says that it is stale.
+    stale_version: Option<String>,
+}
+
+#[doc(hidden)]
+impl DdlReport {
+    /// A report of the command that has this tag in the topic.
+    pub fn new(command: &str, object: &str, reason: &str, commit_lsn: Lsn) -> Self {
+        Self {
+            command: command.to_owned(),
+            object: object.chars().take(OBJECT_CHARS_MAX).collect(),
+            reason: reason.to_owned(),
+            is_compared: true,
+            commit_lsn,
+            reported_at: SystemTime::now(),
+            kind: ReportKind::from_command(command),
+            stale_version: None,
+        }
+    }
+
+    /// A report that no command of the publisher stands behind.
+    fn of_kind(kind: ReportKind, object: &str, reason: &str, commit_lsn: Lsn) -> Self {
+        let command = kind.fixed_command().unwrap_or_default();
+        Self {
+            kind,
+            ..Self::new(command, object, reason, commit_lsn)
+        }
+    }
+
+    /// The report of a view or routine that is not the publisher's, in this version.
+    pub fn of_stale(label: &str, version: &str, reason: &str, commit_lsn: Lsn) -> Self {
+        let object = format!("{label}, version {version}");
+        Self {
+            stale_version: Some(version.to_owned()),
+            ..Self::of_kind(ReportKind::Stale, &object, reason, commit_lsn)
+        }
+    }
+
+    /// The version that [`Self::of_stale`] was given.
+    pub fn stale_version(&self) -> Option<&str> {
+        self.stale_version.as_deref()
+    }
+
+    /// Adds the report, or replaces an earlier one. The schema must be of version 6 or later.
+    pub async fn store(&self, sql: &Sql, stream: &str) -> Result<(), Failure> {
+        let insert = "
+            INSERT INTO walbraid.ddl_reports_writer
+                (stream, command, object, reason, is_compared, commit_lsn, kind, stale_version)
+            VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
+            ON CONFLICT (stream, command, object) DO UPDATE
+            SET reason = $4, is_compared = $5, commit_lsn = $6, kind = $7, stale_version = $8,
+                reported_at = clock_timestamp()";
+        let (kind, version) = (self.kind.name(), self.stale_version());
+        let [object, reason] =
+            [&self.object, &self.reason].map(|one| legible(sql.server_encoding(), one.clone()));
+        let (command, lsn) = (&self.command, PgLsn::from(self.commit_lsn.0));
+        sql.execute(
+            insert,
+            &[
+                &stream,
+                command,
+                &object,
+                &reason,
+                &self.is_compared,
+                &lsn,
+                &kind,
+                &version,
+            ],
+        )
+        .await?;
+        Ok(())
+    }
+}
+
+/// Drift: a difference between the schemas that replicated DDL does not explain.
+#[doc(hidden)]
+impl DdlReport {
+    /// `reason` is the predicate of a sentence about the object.
+    pub fn of_drift(object: &str, reason: &str) -> Self {
+        Self::of_kind(ReportKind::Drift, object, reason, Lsn::INVALID)
+    }
+
+    /// A finding of a comparison that is no drift. `reason` is a predicate too.
+    pub fn of_note(object: &str, reason: &str) -> Self {
+        Self::of_kind(ReportKind::Note, object, reason, Lsn::INVALID)
+    }
+
+    /// The notes of the last comparison, which [`read_reports`] omits.
+    pub async fn read_notes(sql: &Sql, stream: &str) -> Result<Vec<Self>, Failure> {
+        let mut rows = read_rows(sql, stream).await?;
+        rows.retain(|row| row.kind == ReportKind::Note);
+        Ok(rows)
+    }
+
+    /// Whether a comparison of the schemas found it.
+    pub fn is_found_drift(&self) -> bool {
+        self.kind == ReportKind::Drift
+    }
+
+    /// Whether it is about a change that fired no event trigger.
+    pub fn is_unseen(&self) -> bool {
+        self.kind == ReportKind::Unseen
+    }
+
+    /// Whether it is either kind of drift.
+    pub fn is_drift(&self) -> bool {
+        self.kind.is_drift()
+    }
+
+    /// Whether the command is a REFRESH MATERIALIZED VIEW.
+    pub fn is_refresh(&self) -> bool {
+        self.kind == ReportKind::Refresh
+    }
+
+    /// Whether a known command has left its object different.
+    pub fn explains_difference(&self) -> bool {
+        self.kind.explains_difference()
+    }
+
+    /// The ordinary report for an unseen change that has left only acceptable differences.
+    #[must_use]
+    pub fn without_drift(&self) -> Self {
+        Self::of_kind(
+            ReportKind::UnknownCommand,
+            &self.object,
+            &self.reason,
+            self.commit_lsn,
+        )
+    }
+
+    /// Stores why the consumer cannot compare the schemas, or that it can.
+    pub async fn store_drift_failure(
+        sql: &Sql,
+        stream: &str,
+        reason: Option<&str>,
+    ) -> Result<(), Failure> {
+        let kind = ReportKind::FailedComparison;
+        if let Some(reason) = reason {
+            let row = Self::of_kind(kind, "all objects", reason, Lsn::INVALID);
+            return row.store(sql, stream).await;
+        }
+        let delete = "DELETE FROM walbraid.ddl_reports_writer
+                      WHERE stream = $1 AND coalesce(kind = $2, command = $3)";
+        sql.execute(delete, &[&stream, &kind.name(), &kind.fixed_command()])
+            .await?;
+        Ok(())
+    }
+
+    /// Why the consumer cannot compare the schemas, if it has stored that.
+    pub async fn read_drift_failure(sql: &Sql, stream: &str) -> Result<Option<String>, Failure> {
+        if !schema::supports(sql, SchemaFeature::Ddl).await? {
+            return Ok(None);
+        }
+        let select = "SELECT reason FROM walbraid.ddl_reports r
+                      WHERE stream = $1 AND coalesce(to_jsonb(r) ->> 'kind' = $2, command = $3)
+                      ORDER BY reported_at DESC LIMIT 1";
+        let kind = ReportKind::FailedComparison;
+        let (name, command) = (kind.name(), kind.fixed_command());
+        let row = sql.query_opt(select, &[&stream, &name, &command]).await?;
+        Ok(row.map(|row| row.try_get(0)).transpose()?)
+    }
+}
+
+impl fmt::Display for DdlReport {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (command, object, reason) = (&self.command, &self.object, &self.reason);
+        if self.is_found_drift() {
+            return write!(formatter, "drift: {object} {reason}");
+        } else if self.kind == ReportKind::Note {
+            return write!(formatter, "note: {object} {reason}");
+        }
+        write!(
+            formatter,
+            "{command} ({object}) was not replicated: {reason}"
+        )
+    }
+}
+
+/// The stream's reports, oldest first.
+pub async fn read_reports(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Failure> {
+    let mut rows = read_rows(sql, stream).await?;
+    rows.retain(|row| row.kind.is_listed());
+    Ok(rows)
+}
+
+async fn read_rows(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Failure> {
+    if !schema::supports(sql, SchemaFeature::Ddl).await? {
+        return Ok(Vec::new());
+    }
+    // Version 5 of the schema lacks the last two columns.
+    let select = "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
+                         to_jsonb(r) ->> 'kind', to_jsonb(r) ->> 'stale_version'
+                  FROM walbraid.ddl_reports r WHERE stream = $1 ORDER BY commit_lsn, reported_at";
+    let rows = sql.query(select, &[&stream]).await?;
+    rows.iter().map(decode_row).collect()
+}
+
+/// The versions of the views and routines that are reported as stale.
+pub async fn read_stale_versions(sql: &Sql, stream: &str) -> Result<Vec<String>, Failure> {
+    let select = "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
+                         kind, stale_version
+                  FROM walbraid.ddl_reports_writer
+                  WHERE stream = $1 AND coalesce(kind = $2, command = $3)";
+    let kind = ReportKind::Stale;
+    let (name, command) = (kind.name(), kind.fixed_command());
+    let mut versions = Vec::new();
+    for row in sql.query(select, &[&stream, &name, &command]).await? {
+        versions.extend(decode_row(&row)?.stale_version);
+    }
+    Ok(versions)
+}
+
+fn decode_row(row: &Row) -> Result<DdlReport, Failure> {
+    let (command, object): (String, String) = (row.try_get(0)?, row.try_get(1)?);
+    let stored_kind: Option<&str> = row.try_get(6)?;
+    let (kind, stale_version) = match stored_kind.and_then(ReportKind::from_name) {
+        Some(kind) => (kind, row.try_get(7)?),
+        None => convert_old_row(&command, &object),
+    };
+    Ok(DdlReport {
+        command,
+        object,
+        reason: row.try_get(2)?,
+        is_compared: row.try_get(3)?,
+        commit_lsn: Lsn(row.try_get::<_, PgLsn>(4)?.into()),
+        reported_at: row.try_get(5)?,
+        kind,
+        stale_version,
+    })
+}
+
+/// The kind and the stale version of a row that has neither, as `version_6/reports.sql` finds them.
+fn convert_old_row(command: &str, object: &str) -> (ReportKind, Option<String>) {
+    let kind = ReportKind::from_command(command);
+    let last_word = object.rsplit(' ').next();
+    let version = last_word.filter(|_| kind == ReportKind::Stale);
+    (kind, version.map(str::to_owned))
+}
+
+/// Deletes reports that [`read_reports`] returned, except those that have recurred since.
+pub async fn clear_reports(sql: &Sql, stream: &str, reports: &[DdlReport]) -> Result<(), Failure> {
+    let delete = "DELETE FROM walbraid.ddl_reports_writer
+                  WHERE (stream, command, object, commit_lsn) = ($1, $2, $3, $4)";
+    for report in reports {
+        let lsn = PgLsn::from(report.commit_lsn.0);
+        sql.execute(delete, &[&stream, &report.command, &report.object, &lsn])
+            .await?;
+    }
+    Ok(())
+}
+
+/// Reports the schema changes of a transaction that `walbraid skip` passes over.
+pub async fn report_skipped(
+    sql: &Sql,
+    stream: &str,
+    xid: u32,
+    commit_lsn: Lsn,
+) -> Result<(), Failure> {
+    let object = format!("transaction {xid}");
+    let report = DdlReport::of_kind(
+        ReportKind::UnknownCommand,
+        &object,
+        "it was skipped on request",
+        commit_lsn,
+    );
+    report.store(sql, stream).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_release_reads_each_new_row_as_the_same_kind() {
+        let stale = DdlReport::of_stale("view public.v", "1f", "differs", Lsn(1));
+        let unseen = DdlReport::new("UNSEEN DDL", "table public.t", "changed", Lsn(1));
+        for (report, kind) in [
+            (DdlReport::of_drift("a b", "differs"), ReportKind::Drift),
+            (DdlReport::of_note("a b", "is skipped"), ReportKind::Note),
+            (unseen.without_drift(), ReportKind::UnknownCommand),
+            (unseen, ReportKind::Unseen),
+            (stale, ReportKind::Stale),
+        ] {
+            assert_eq!(report.kind, kind);
+            let converted = convert_old_row(&report.command, &report.object);
+            assert_eq!(converted, (kind, report.stale_version));
+        }
+    }
+}
