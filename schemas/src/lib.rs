@@ -24,6 +24,7 @@ pub mod lsn;
 #[doc(hidden)]
 pub mod mark_cause;
 pub mod merge;
+mod metric_set;
 pub mod names;
 pub mod notice;
 pub mod pattern;
