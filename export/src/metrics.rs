@@ -5,26 +5,34 @@ use std::sync::atomic::AtomicU64;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use walbraid_schemas::metric_set;
 
-/// The metrics of one exporter.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ExportMetrics {
-    pub(crate) active: Gauge,
-    pub(crate) stopped: Gauge,
-    pub(crate) quiet_seconds: Gauge,
-    pub(crate) events: Counter,
-    pub(crate) transactions: Counter,
-    pub(crate) existing_rows: Counter,
-    pub(crate) commits: Counter,
-    pub(crate) splits: Counter,
-    pub(crate) retries: Counter,
-    pub(crate) fallback_events: Counter,
-    pub(crate) skipped_updates: Counter,
-    pub(crate) skipped_messages: Counter,
-    pub(crate) exported_lsn: Gauge,
-    pub(crate) lag_seconds: Gauge<f64, AtomicU64>,
-    pub(crate) tables_pending: Gauge,
-    pub(crate) tables_marked: Gauge,
+metric_set! {
+    /// The metrics of one exporter.
+    pub(crate) struct ExportMetrics {
+        pub(crate) active: Gauge => "active", "1 while this process exports, otherwise 0";
+        pub(crate) stopped: Gauge => "stopped",
+            "1 while this process's export is stopped at an error, otherwise 0";
+        pub(crate) quiet_seconds: Gauge => "quiet_seconds",
+            "Time since this exporter last made progress; 0 on standby";
+        pub(crate) events: Counter => "events", "Committed records in the table topics";
+        pub(crate) transactions: Counter => "transactions", "Exported publisher transactions";
+        pub(crate) existing_rows: Counter => "existing_rows", "Exported rows of table copies";
+        pub(crate) commits: Counter => "commits", "Committed Kafka transactions";
+        pub(crate) splits: Counter => "splits", "Commits inside a publisher transaction";
+        pub(crate) retries: Counter => "retries", "Restarts after a temporary failure";
+        pub(crate) fallback_events: Counter => "fallback_events",
+            "Outbox records that went to the fallback topic";
+        pub(crate) skipped_updates: Counter => "skipped_updates",
+            "Updates of outbox rows, which give no record";
+        pub(crate) skipped_messages: Counter => "skipped_messages",
+            "Non-transactional messages with an exported prefix, which are left out";
+        pub(crate) exported_lsn: Gauge => "exported_lsn", "The LSN up to which all is exported";
+        pub(crate) lag_seconds: Gauge<f64, AtomicU64> => "lag_seconds",
+            "Age of the last exported transaction at its Kafka commit; 0 when idle";
+        pub(crate) tables_pending: Gauge => "tables_pending", "Tables whose rows are due";
+        pub(crate) tables_marked: Gauge => "tables_marked", "Tables whose events may be incomplete";
+    }
 }
 
 impl ExportMetrics {
@@ -34,83 +42,8 @@ impl ExportMetrics {
         let registry = registry
             .sub_registry_with_prefix("walbraid_export")
             .sub_registry_with_label(("stream".into(), stream.to_owned().into()));
-        for (name, help, counter) in [
-            (
-                "events",
-                "Committed records in the table topics",
-                &metrics.events,
-            ),
-            (
-                "transactions",
-                "Exported publisher transactions",
-                &metrics.transactions,
-            ),
-            (
-                "existing_rows",
-                "Exported rows of table copies",
-                &metrics.existing_rows,
-            ),
-            ("commits", "Committed Kafka transactions", &metrics.commits),
-            (
-                "splits",
-                "Commits inside a publisher transaction",
-                &metrics.splits,
-            ),
-            (
-                "retries",
-                "Restarts after a temporary failure",
-                &metrics.retries,
-            ),
-        ] {
-            registry.register(name, help, counter.clone());
-        }
-        metrics.register_outbox(registry);
-        for (name, help, gauge) in [
-            (
-                "active",
-                "1 while this process exports, otherwise 0",
-                &metrics.active,
-            ),
-            (
-                "stopped",
-                "1 while this process's export is stopped at an error, otherwise 0",
-                &metrics.stopped,
-            ),
-            (
-                "quiet_seconds",
-                "Time since this exporter last made progress; 0 on standby",
-                &metrics.quiet_seconds,
-            ),
-            (
-                "exported_lsn",
-                "The LSN up to which all is exported",
-                &metrics.exported_lsn,
-            ),
-            (
-                "tables_pending",
-                "Tables whose rows are due",
-                &metrics.tables_pending,
-            ),
-            (
-                "tables_marked",
-                "Tables whose events may be incomplete",
-                &metrics.tables_marked,
-            ),
-        ] {
-            registry.register(name, help, gauge.clone());
-        }
-        let help = "Age of the last exported transaction at its Kafka commit; 0 when idle";
-        registry.register("lag_seconds", help, metrics.lag_seconds.clone());
+        metrics.register_in(registry);
         metrics
-    }
-
-    fn register_outbox(&self, registry: &mut Registry) {
-        let help = "Outbox records that went to the fallback topic";
-        registry.register("fallback_events", help, self.fallback_events.clone());
-        let help = "Updates of outbox rows, which give no record";
-        registry.register("skipped_updates", help, self.skipped_updates.clone());
-        let help = "Non-transactional messages with an exported prefix, which are left out";
-        registry.register("skipped_messages", help, self.skipped_messages.clone());
     }
 }
 

@@ -17,7 +17,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use walbraid_schemas::Lsn;
+use walbraid_schemas::{Lsn, metric_set};
 
 use crate::metrics::latency::LinkLatency;
 
@@ -80,43 +80,45 @@ struct CauseLabel {
 type LsnGauge = Gauge<u64, AtomicU64>;
 
 /// A histogram of seconds, from 1 ms to 65 s.
-#[derive(Debug, Clone)]
-struct SecondsHistogram(Histogram);
-
-impl Default for SecondsHistogram {
-    fn default() -> Self {
-        SecondsHistogram(Histogram::new(exponential_buckets(0.001, 2.0, 17)))
-    }
+fn seconds_histogram() -> Histogram {
+    Histogram::new(exponential_buckets(0.001, 2.0, 17))
 }
 
-/// The producer's metrics.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ProducerMetrics {
-    pub(crate) transactions: Counter,
-    pub(crate) rows: Counter,
-    pub(crate) bytes: Counter,
-    pub(crate) records: Counter,
-    pub(crate) heartbeats: Counter,
-    pub(crate) claims: Counter,
-    pub(crate) schemas: Counter,
-    pub(crate) pending_records: LsnGauge,
-    pub(crate) pending_bytes: LsnGauge,
-    pub(crate) streams_open: LsnGauge,
-    pub(crate) spool_memory_bytes: LsnGauge,
-    pub(crate) spool_disk_bytes: LsnGauge,
-    pub(crate) snapshot: snapshot::SnapshotMetrics,
-    pub(crate) catch_up: catch_up::CatchUpMetrics,
-    pub(crate) ddl: ddl::DdlMetrics,
-    pub(crate) sequences: sequences::SequenceMetrics,
-    pub(crate) lanes: lanes::ProducerLaneMetrics,
-    received_lsn: LsnGauge,
-    published_lsn: LsnGauge,
-    confirmed_lsn: LsnGauge,
-    lag_bytes: LsnGauge,
-    latency: SecondsHistogram,
-    acknowledgement: SecondsHistogram,
-    retries: Family<CauseLabel, Counter>,
-    state: Family<StateLabel, Gauge>,
+metric_set! {
+    /// The producer's metrics.
+    pub(crate) struct ProducerMetrics {
+        pub(crate) transactions: Counter => "transactions",
+            "Transactions and other chain links written to the topic";
+        pub(crate) rows: Counter => "rows", "Row changes written to the topic";
+        pub(crate) bytes: Counter => "bytes", "Bytes of records written to the topic";
+        pub(crate) records: Counter => "records", "Records written to the topic";
+        pub(crate) heartbeats: Counter => "heartbeats", "Heartbeats written to the topic";
+        pub(crate) claims: Counter => "claims", "Claims written to the topic";
+        pub(crate) schemas: Counter => "schemas", "Table schemas registered";
+        pub(crate) pending_records: LsnGauge => "pending_records", "Records not yet acknowledged";
+        pub(crate) pending_bytes: LsnGauge => "pending_bytes",
+            "Memory of records not yet acknowledged";
+        pub(crate) streams_open: LsnGauge => "streams_open", "Streamed transactions in progress";
+        pub(crate) spool_memory_bytes: LsnGauge => "spool_memory_bytes",
+            "Memory used by streamed transactions in progress";
+        pub(crate) spool_disk_bytes: LsnGauge => "spool_disk_bytes",
+            "Disk space used by streamed transactions in progress";
+        pub(crate) snapshot: snapshot::SnapshotMetrics;
+        pub(crate) catch_up: catch_up::CatchUpMetrics;
+        pub(crate) ddl: ddl::DdlMetrics;
+        pub(crate) sequences: sequences::SequenceMetrics;
+        pub(crate) lanes: lanes::ProducerLaneMetrics;
+        received_lsn: LsnGauge => "received_lsn", "WAL received from the publisher";
+        published_lsn: LsnGauge => "published_lsn", "WAL sent to Kafka";
+        confirmed_lsn: LsnGauge => "confirmed_lsn", "WAL confirmed to the publisher";
+        lag_bytes: LsnGauge => "lag_bytes", "WAL received and not yet confirmed";
+        latency: Histogram = seconds_histogram() => "latency_seconds",
+            "Time from commit on the publisher to acknowledgement by Kafka";
+        acknowledgement: Histogram = seconds_histogram() => "acknowledgement_seconds",
+            "Time from sending a transaction to its acknowledgement by Kafka";
+        retries: Family<CauseLabel, Counter> => "retries", "Retries after temporary failures";
+        state: Family<StateLabel, Gauge> => "state", "1 for the producer's current state";
+    }
 }
 
 impl ProducerMetrics {
@@ -127,90 +129,8 @@ impl ProducerMetrics {
         let registry = registry
             .sub_registry_with_prefix("walbraid_producer")
             .sub_registry_with_labels(labels.into_iter());
-        let counters = [
-            (
-                "transactions",
-                "Transactions and other chain links written to the topic",
-                &metrics.transactions,
-            ),
-            ("rows", "Row changes written to the topic", &metrics.rows),
-            (
-                "bytes",
-                "Bytes of records written to the topic",
-                &metrics.bytes,
-            ),
-            ("records", "Records written to the topic", &metrics.records),
-            (
-                "heartbeats",
-                "Heartbeats written to the topic",
-                &metrics.heartbeats,
-            ),
-            ("claims", "Claims written to the topic", &metrics.claims),
-            ("schemas", "Table schemas registered", &metrics.schemas),
-        ];
-        for (name, help, counter) in counters {
-            registry.register(name, help, counter.clone());
-        }
-        let gauges = [
-            (
-                "pending_records",
-                "Records not yet acknowledged",
-                &metrics.pending_records,
-            ),
-            (
-                "pending_bytes",
-                "Memory of records not yet acknowledged",
-                &metrics.pending_bytes,
-            ),
-            (
-                "streams_open",
-                "Streamed transactions in progress",
-                &metrics.streams_open,
-            ),
-            (
-                "spool_memory_bytes",
-                "Memory used by streamed transactions in progress",
-                &metrics.spool_memory_bytes,
-            ),
-            (
-                "spool_disk_bytes",
-                "Disk space used by streamed transactions in progress",
-                &metrics.spool_disk_bytes,
-            ),
-            (
-                "received_lsn",
-                "WAL received from the publisher",
-                &metrics.received_lsn,
-            ),
-            ("published_lsn", "WAL sent to Kafka", &metrics.published_lsn),
-            (
-                "confirmed_lsn",
-                "WAL confirmed to the publisher",
-                &metrics.confirmed_lsn,
-            ),
-            (
-                "lag_bytes",
-                "WAL received and not yet confirmed",
-                &metrics.lag_bytes,
-            ),
-        ];
-        for (name, help, gauge) in gauges {
-            registry.register(name, help, gauge.clone());
-        }
-        let help = "Time from commit on the publisher to acknowledgement by Kafka";
-        registry.register("latency_seconds", help, metrics.latency.0.clone());
-        let help = "Time from sending a transaction to its acknowledgement by Kafka";
-        let acknowledgement = metrics.acknowledgement.0.clone();
-        registry.register("acknowledgement_seconds", help, acknowledgement);
-        let retries = metrics.retries.clone();
-        registry.register("retries", "Retries after temporary failures", retries);
-        let state = metrics.state.clone();
-        registry.register("state", "1 for the producer's current state", state);
-        metrics.lanes.register(registry);
-        metrics.snapshot.register(registry);
-        metrics.catch_up.register(registry);
-        metrics.ddl.register(registry);
-        metrics.sequences.register(registry);
+        metrics.register_in(registry);
+        metrics.lanes.create_series();
         metrics.set_state(ProducerState::Connecting);
         metrics
     }
@@ -229,10 +149,10 @@ impl ProducerMetrics {
     /// Kafka has acknowledged a link.
     pub(crate) fn took(&self, took: &LinkLatency) {
         if let Some(since_commit) = took.since_commit {
-            self.latency.0.observe(since_commit.as_secs_f64());
+            self.latency.observe(since_commit.as_secs_f64());
         }
         let since_written = took.since_written.as_secs_f64();
-        self.acknowledgement.0.observe(since_written);
+        self.acknowledgement.observe(since_written);
     }
 
     pub(crate) fn set_received(&self, lsn: Lsn) {

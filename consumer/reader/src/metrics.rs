@@ -10,7 +10,8 @@ mod dependence;
 mod label;
 mod sequences;
 
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
@@ -21,6 +22,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use walbraid_apply::engine::Extent;
+use walbraid_schemas::metric_set;
 
 use self::conflicts::ConflictFamilies;
 use self::copies::CopyMetrics;
@@ -63,396 +65,179 @@ pub enum Operation {
     truncate,
 }
 
+/// Declares the metrics that have one series for each lane. Each becomes a family in
+/// `LaneFamilies`, and a field of [`LaneMetrics`] that is documented by its HELP text.
+macro_rules! lane_metrics {
+    ($(
+        $(#[$attribute:meta])*
+        $field:ident: $kind:ty $(= $family:expr)? => $name:literal, $help:literal;
+    )+) => {
+        metric_set! {
+            struct LaneFamilies {
+                $($field: Family<LaneLabels, $kind> $(= $family)? => $name, $help;)+
+            }
+        }
+
+        /// The metrics of one lane.
+        #[derive(Clone, Debug)]
+        pub struct LaneMetrics {
+            $(
+                #[doc = $help]
+                $(#[$attribute])*
+                pub $field: $kind,
+            )+
+            /// Rows inserted.
+            pub inserts: Counter,
+            /// Rows updated.
+            pub updates: Counter,
+            /// Rows deleted.
+            pub deletes: Counter,
+            /// TRUNCATEs.
+            pub truncates: Counter,
+            /// Rows to be updated that were not found.
+            pub missing_updates: Counter,
+            /// Rows to be deleted that were not found.
+            pub missing_deletes: Counter,
+            #[doc(hidden)]
+            pub copies: CopyMetrics,
+            delay_ms: Gauge,
+            families: Arc<MetricFamilies>,
+            labels: LaneLabels,
+        }
+
+        impl Metrics {
+            /// The metrics of a lane.
+            pub fn lane(&self, lane: u32) -> LaneMetrics {
+                let (families, stream) = (&self.families, self.stream.clone());
+                let labels = LaneLabels { stream, lane };
+                let counter = |family: &Family<OperationLabels, Counter>, operation| {
+                    let stream = self.stream.clone();
+                    family.get_or_create_owned(&OperationLabels { stream, lane, operation })
+                };
+                LaneMetrics {
+                    $($field: families.lanes.$field.get_or_create_owned(&labels),)+
+                    inserts: counter(&families.rows, Operation::insert),
+                    updates: counter(&families.rows, Operation::update),
+                    deletes: counter(&families.rows, Operation::delete),
+                    truncates: counter(&families.rows, Operation::truncate),
+                    missing_updates: counter(&families.missing, Operation::update),
+                    missing_deletes: counter(&families.missing, Operation::delete),
+                    copies: families.copies.clone(),
+                    delay_ms: self.gauges.delay_ms.clone(),
+                    families: Arc::clone(families),
+                    labels,
+                }
+            }
+        }
+    };
+}
+
+lane_metrics! {
+    transactions: Counter => "transactions", "Publisher transactions applied and committed";
+    units: Counter => "units", "Target transactions committed";
+    group_size: Histogram = histograms(|| Histogram::new(exponential_buckets(1.0, 2.0, 12)))
+        => "unit_transactions",
+        "Publisher transactions per target transaction";
+    latency: Histogram = histograms(|| Histogram::new(exponential_buckets(0.001, 2.0, 17)))
+        => "latency_seconds",
+        "Time from commit on the publisher to commit on the subscriber";
+    batched_rows: Counter => "batched_rows", "Rows written by multi-row statements";
+    lag_ms: Gauge => "lag_milliseconds",
+        "Age of the oldest transaction that was read and not yet applied";
+    lag_bytes: Gauge => "lag_bytes", "Publisher WAL read from the topic and not yet applied";
+    applied_lsn: Gauge<u64, AtomicU64> => "applied_lsn", "End LSN of the last applied transaction";
+    flushed_lsn: Gauge<u64, AtomicU64> => "flushed_lsn",
+        "End LSN of the last transaction flushed by the subscriber";
+    committed_offset: Gauge => "committed_offset", "Offset committed to the consumer group";
+    buffer_bytes: Gauge => "buffer_bytes", "Bytes of records read and not yet committed";
+    large_changes: Gauge => "large_transaction_changes",
+        "Changes sent so far for an incrementally applied transaction";
+    large_bytes: Gauge => "large_transaction_bytes",
+        "Bytes sent so far for an incrementally applied transaction";
+    old_values_reads: Counter => "old_values_reads",
+        "Queries for old values that the publisher did not send";
+    old_values_failed: Counter => "old_values_failed_reads", "Failed queries for old values";
+    old_values_rows: Counter => "old_values_rows", "Rows read for their old values";
+    old_values_time: Counter => "old_values_microseconds", "Time spent in queries for old values";
+    old_values_unknown: Counter => "old_values_unknown",
+        "Changes that made others wait because their old values were unknown";
+    prepared: Gauge => "prepared_transactions",
+        "Prepared transactions that are neither committed nor rolled back";
+    prepared_bytes: Gauge => "prepared_bytes", "Stored bytes of pending prepared transactions";
+    prepared_oldest: Gauge => "prepared_oldest_seconds",
+        "Age of the oldest pending prepared transaction";
+    tables_out_of_sync: Gauge => "tables_out_of_sync", "Tables that are marked out of sync";
+    running: Gauge => "running", "1 while this process applies the lane, 0 while it is a standby";
+    #[doc(hidden)]
+    stopped: Gauge => "stopped",
+        "1 while the lane is stopped at an error and this process waits for a repair";
+    #[doc(hidden)]
+    retrying: Gauge => "retrying", "1 while the lane retries a temporary error";
+    workers: Gauge => "workers", "Apply workers of the lane";
+}
+
+fn histograms(create: fn() -> Histogram) -> Family<LaneLabels, Histogram> {
+    Family::new_with_constructor(create)
+}
+
+metric_set! {
+    /// The metrics whose series have their own labels.
+    struct MetricFamilies {
+        lanes: LaneFamilies;
+        rows: Family<OperationLabels, Counter> => "rows", "Rows written, by operation";
+        missing: Family<OperationLabels, Counter> => "missing_rows",
+            "Rows to be updated or deleted that were not found";
+        retries: Family<CauseLabels, Counter> => "retries", "Retries, by cause";
+        conflicts: ConflictFamilies;
+        sequences: SequenceFamilies;
+        ddl: DdlFamilies;
+        copies: CopyMetrics;
+        dependence: DependenceFamilies;
+    }
+}
+
+metric_set! {
+    /// The metrics that the registry labels with the stream.
+    struct StreamGauges {
+        schema_drift: Gauge => "schema_drift",
+            "Objects whose schema has drifted from the publisher's";
+        delay_ms: Gauge => "delay_milliseconds",
+            "The configured delay, which the lag and the latency do not include";
+    }
+}
+
 /// All metrics of a consumer, by lane.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     stream: String,
-    schema_drift: Gauge,
-    delay_ms: Gauge,
-    transactions: Family<LaneLabels, Counter>,
-    units: Family<LaneLabels, Counter>,
-    group_size: Family<LaneLabels, Histogram, fn() -> Histogram>,
-    latency: Family<LaneLabels, Histogram, fn() -> Histogram>,
-    rows: Family<OperationLabels, Counter>,
-    missing: Family<OperationLabels, Counter>,
-    conflicts: ConflictFamilies,
-    sequences: SequenceFamilies,
-    ddl: DdlFamilies,
-    batched_rows: Family<LaneLabels, Counter>,
-    retries: Family<CauseLabels, Counter>,
-    lag_ms: Family<LaneLabels, Gauge>,
-    lag_bytes: Family<LaneLabels, Gauge>,
-    applied_lsn: Family<LaneLabels, Gauge<u64, AtomicU64>>,
-    flushed_lsn: Family<LaneLabels, Gauge<u64, AtomicU64>>,
-    committed_offset: Family<LaneLabels, Gauge>,
-    buffer_bytes: Family<LaneLabels, Gauge>,
-    large_changes: Family<LaneLabels, Gauge>,
-    large_bytes: Family<LaneLabels, Gauge>,
-    old_values_reads: Family<LaneLabels, Counter>,
-    old_values_failed: Family<LaneLabels, Counter>,
-    old_values_rows: Family<LaneLabels, Counter>,
-    old_values_time: Family<LaneLabels, Counter>,
-    old_values_unknown: Family<LaneLabels, Counter>,
-    prepared: Family<LaneLabels, Gauge>,
-    prepared_bytes: Family<LaneLabels, Gauge>,
-    prepared_oldest: Family<LaneLabels, Gauge>,
-    tables_out_of_sync: Family<LaneLabels, Gauge>,
-    copies: CopyMetrics,
-    running: Family<LaneLabels, Gauge>,
-    stopped: Family<LaneLabels, Gauge>,
-    retrying: Family<LaneLabels, Gauge>,
-    workers: Family<LaneLabels, Gauge>,
-    dependence: DependenceFamilies,
-}
-
-/// The metrics of one lane.
-#[derive(Clone, Debug)]
-pub struct LaneMetrics {
-    /// Publisher transactions applied.
-    pub transactions: Counter,
-    /// Target transactions committed.
-    pub units: Counter,
-    /// Publisher transactions in a target transaction.
-    pub group_size: Histogram,
-    /// Seconds from a transaction's commit on the publisher to that on the subscriber.
-    pub latency: Histogram,
-    /// Rows inserted.
-    pub inserts: Counter,
-    /// Rows updated.
-    pub updates: Counter,
-    /// Rows deleted.
-    pub deletes: Counter,
-    /// TRUNCATEs.
-    pub truncates: Counter,
-    /// Rows written by statements for many rows, as part of those above.
-    pub batched_rows: Counter,
-    /// Rows to be updated that were not found.
-    pub missing_updates: Counter,
-    /// Rows to be deleted that were not found.
-    pub missing_deletes: Counter,
-    /// The age of the oldest unapplied transaction; 0 if there is none.
-    pub lag_ms: Gauge,
-    /// Publisher WAL between what was read and what was applied.
-    pub lag_bytes: Gauge,
-    /// End LSN of the newest transaction applied.
-    pub applied_lsn: Gauge<u64, AtomicU64>,
-    /// End LSN of the newest transaction the subscriber has flushed.
-    pub flushed_lsn: Gauge<u64, AtomicU64>,
-    /// The offset committed to the group.
-    pub committed_offset: Gauge<i64, AtomicI64>,
-    /// Bytes of records that are buffered.
-    pub buffer_bytes: Gauge,
-    /// Changes sent of a transaction that is applied while it arrives; 0 when there is none.
-    pub large_changes: Gauge,
-    /// Bytes of them.
-    pub large_bytes: Gauge,
-    /// Reads of old values.
-    pub old_values_reads: Counter,
-    /// Those that failed.
-    pub old_values_failed: Counter,
-    /// Rows that were read for their old values.
-    pub old_values_rows: Counter,
-    /// How long the subscriber took to answer, microseconds.
-    pub old_values_time: Counter,
-    /// Changes whose old values were not known.
-    pub old_values_unknown: Counter,
-    /// Prepared transactions in the store that are neither committed nor rolled back.
-    pub prepared: Gauge,
-    /// Bytes of them.
-    pub prepared_bytes: Gauge,
-    /// Age of the oldest, seconds.
-    pub prepared_oldest: Gauge,
-    /// 1 while the lane is applied by this process.
-    pub running: Gauge,
-    /// Tables that are marked out of sync.
-    pub tables_out_of_sync: Gauge,
-    /// Connections that apply.
-    pub workers: Gauge,
-    #[doc(hidden)]
-    pub stopped: Gauge,
-    #[doc(hidden)]
-    pub retrying: Gauge,
-    #[doc(hidden)]
-    pub copies: CopyMetrics,
-    delay_ms: Gauge,
-    sequences: SequenceFamilies,
-    ddl: DdlFamilies,
-    conflicts: ConflictFamilies,
-    retries: Family<CauseLabels, Counter>,
-    dependence: DependenceFamilies,
-    labels: LaneLabels,
+    families: Arc<MetricFamilies>,
+    gauges: StreamGauges,
 }
 
 impl Metrics {
     /// Registers all metrics.
     pub fn new(stream: &str, registry: &mut Registry) -> Self {
-        let buckets: fn() -> Histogram = || Histogram::new(exponential_buckets(1.0, 2.0, 12));
-        let seconds: fn() -> Histogram = || Histogram::new(exponential_buckets(0.001, 2.0, 17));
         let metrics = Self {
             stream: stream.to_owned(),
-            schema_drift: Gauge::default(),
-            delay_ms: Gauge::default(),
-            transactions: Family::default(),
-            units: Family::default(),
-            group_size: Family::new_with_constructor(buckets),
-            latency: Family::new_with_constructor(seconds),
-            rows: Family::default(),
-            missing: Family::default(),
-            conflicts: ConflictFamilies::default(),
-            sequences: SequenceFamilies::default(),
-            ddl: DdlFamilies::default(),
-            batched_rows: Family::default(),
-            retries: Family::default(),
-            lag_ms: Family::default(),
-            lag_bytes: Family::default(),
-            applied_lsn: Family::default(),
-            flushed_lsn: Family::default(),
-            committed_offset: Family::default(),
-            buffer_bytes: Family::default(),
-            large_changes: Family::default(),
-            large_bytes: Family::default(),
-            old_values_reads: Family::default(),
-            old_values_failed: Family::default(),
-            old_values_rows: Family::default(),
-            old_values_time: Family::default(),
-            old_values_unknown: Family::default(),
-            prepared: Family::default(),
-            prepared_bytes: Family::default(),
-            prepared_oldest: Family::default(),
-            copies: CopyMetrics::default(),
-            running: Family::default(),
-            stopped: Family::default(),
-            retrying: Family::default(),
-            tables_out_of_sync: Family::default(),
-            workers: Family::default(),
-            dependence: DependenceFamilies::default(),
+            families: Arc::default(),
+            gauges: StreamGauges::default(),
         };
         let registry = registry.sub_registry_with_prefix("walbraid_consumer");
-        metrics.register(registry);
-        metrics.register_states(registry);
-        metrics.conflicts.register(registry);
-        metrics.sequences.register(registry);
-        metrics.ddl.register(registry);
-        metrics.register_old_values(registry);
-        metrics.copies.register(registry);
-        metrics.register_prepared(registry);
-        metrics.dependence.register(registry);
+        metrics.families.register_in(registry);
         let registry =
             registry.sub_registry_with_label(("stream".into(), stream.to_owned().into()));
-        let help = "Objects whose schema has drifted from the publisher's";
-        registry.register("schema_drift", help, metrics.schema_drift());
-        let help = "The configured delay, which the lag and the latency do not include";
-        registry.register("delay_milliseconds", help, metrics.delay_ms.clone());
+        metrics.gauges.register_in(registry);
         metrics
     }
 
     #[doc(hidden)]
     pub fn set_delay(&self, delay: Duration) {
-        (self.delay_ms).set(i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
+        (self.gauges.delay_ms).set(i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
     }
 
     #[doc(hidden)]
     pub fn schema_drift(&self) -> Gauge {
-        self.schema_drift.clone()
-    }
-
-    fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "transactions",
-            "Publisher transactions applied and committed",
-            self.transactions.clone(),
-        );
-        registry.register("units", "Target transactions committed", self.units.clone());
-        registry.register(
-            "unit_transactions",
-            "Publisher transactions per target transaction",
-            self.group_size.clone(),
-        );
-        registry.register(
-            "latency_seconds",
-            "Time from commit on the publisher to commit on the subscriber",
-            self.latency.clone(),
-        );
-        registry.register("rows", "Rows written, by operation", self.rows.clone());
-        registry.register(
-            "missing_rows",
-            "Rows to be updated or deleted that were not found",
-            self.missing.clone(),
-        );
-        registry.register(
-            "batched_rows",
-            "Rows written by multi-row statements",
-            self.batched_rows.clone(),
-        );
-        registry.register("retries", "Retries, by cause", self.retries.clone());
-        registry.register(
-            "lag_milliseconds",
-            "Age of the oldest transaction that was read and not yet applied",
-            self.lag_ms.clone(),
-        );
-        registry.register(
-            "lag_bytes",
-            "Publisher WAL read from the topic and not yet applied",
-            self.lag_bytes.clone(),
-        );
-        registry.register(
-            "applied_lsn",
-            "End LSN of the last applied transaction",
-            self.applied_lsn.clone(),
-        );
-        registry.register(
-            "flushed_lsn",
-            "End LSN of the last transaction flushed by the subscriber",
-            self.flushed_lsn.clone(),
-        );
-        registry.register(
-            "committed_offset",
-            "Offset committed to the consumer group",
-            self.committed_offset.clone(),
-        );
-        registry.register(
-            "large_transaction_changes",
-            "Changes sent so far for an incrementally applied transaction",
-            self.large_changes.clone(),
-        );
-        registry.register(
-            "large_transaction_bytes",
-            "Bytes sent so far for an incrementally applied transaction",
-            self.large_bytes.clone(),
-        );
-        registry.register(
-            "buffer_bytes",
-            "Bytes of records read and not yet committed",
-            self.buffer_bytes.clone(),
-        );
-        registry.register(
-            "tables_out_of_sync",
-            "Tables that are marked out of sync",
-            self.tables_out_of_sync.clone(),
-        );
-        registry.register(
-            "running",
-            "1 while this process applies the lane, 0 while it is a standby",
-            self.running.clone(),
-        );
-        registry.register("workers", "Apply workers of the lane", self.workers.clone());
-    }
-
-    fn register_states(&self, registry: &mut Registry) {
-        registry.register(
-            "stopped",
-            "1 while the lane is stopped at an error and this process waits for a repair",
-            self.stopped.clone(),
-        );
-        registry.register(
-            "retrying",
-            "1 while the lane retries a temporary error",
-            self.retrying.clone(),
-        );
-    }
-
-    fn register_old_values(&self, registry: &mut Registry) {
-        registry.register(
-            "old_values_reads",
-            "Queries for old values that the publisher did not send",
-            self.old_values_reads.clone(),
-        );
-        registry.register(
-            "old_values_failed_reads",
-            "Failed queries for old values",
-            self.old_values_failed.clone(),
-        );
-        registry.register(
-            "old_values_rows",
-            "Rows read for their old values",
-            self.old_values_rows.clone(),
-        );
-        registry.register(
-            "old_values_microseconds",
-            "Time spent in queries for old values",
-            self.old_values_time.clone(),
-        );
-        registry.register(
-            "old_values_unknown",
-            "Changes that made others wait because their old values were unknown",
-            self.old_values_unknown.clone(),
-        );
-    }
-
-    fn register_prepared(&self, registry: &mut Registry) {
-        registry.register(
-            "prepared_transactions",
-            "Prepared transactions that are neither committed nor rolled back",
-            self.prepared.clone(),
-        );
-        registry.register(
-            "prepared_bytes",
-            "Stored bytes of pending prepared transactions",
-            self.prepared_bytes.clone(),
-        );
-        registry.register(
-            "prepared_oldest_seconds",
-            "Age of the oldest pending prepared transaction",
-            self.prepared_oldest.clone(),
-        );
-    }
-
-    /// The metrics of a lane.
-    pub fn lane(&self, lane: u32) -> LaneMetrics {
-        let labels = LaneLabels {
-            stream: self.stream.clone(),
-            lane,
-        };
-        let rows = |operation| {
-            let stream = self.stream.clone();
-            OperationLabels {
-                stream,
-                lane,
-                operation,
-            }
-        };
-        LaneMetrics {
-            transactions: self.transactions.get_or_create_owned(&labels),
-            units: self.units.get_or_create_owned(&labels),
-            group_size: self.group_size.get_or_create_owned(&labels),
-            latency: self.latency.get_or_create_owned(&labels),
-            inserts: self.rows.get_or_create_owned(&rows(Operation::insert)),
-            updates: self.rows.get_or_create_owned(&rows(Operation::update)),
-            deletes: self.rows.get_or_create_owned(&rows(Operation::delete)),
-            truncates: self.rows.get_or_create_owned(&rows(Operation::truncate)),
-            batched_rows: self.batched_rows.get_or_create_owned(&labels),
-            missing_updates: self.missing.get_or_create_owned(&rows(Operation::update)),
-            missing_deletes: self.missing.get_or_create_owned(&rows(Operation::delete)),
-            lag_ms: self.lag_ms.get_or_create_owned(&labels),
-            lag_bytes: self.lag_bytes.get_or_create_owned(&labels),
-            applied_lsn: self.applied_lsn.get_or_create_owned(&labels),
-            flushed_lsn: self.flushed_lsn.get_or_create_owned(&labels),
-            committed_offset: self.committed_offset.get_or_create_owned(&labels),
-            buffer_bytes: self.buffer_bytes.get_or_create_owned(&labels),
-            large_changes: self.large_changes.get_or_create_owned(&labels),
-            large_bytes: self.large_bytes.get_or_create_owned(&labels),
-            old_values_reads: self.old_values_reads.get_or_create_owned(&labels),
-            old_values_failed: self.old_values_failed.get_or_create_owned(&labels),
-            old_values_rows: self.old_values_rows.get_or_create_owned(&labels),
-            old_values_time: self.old_values_time.get_or_create_owned(&labels),
-            old_values_unknown: self.old_values_unknown.get_or_create_owned(&labels),
-            prepared: self.prepared.get_or_create_owned(&labels),
-            prepared_bytes: self.prepared_bytes.get_or_create_owned(&labels),
-            prepared_oldest: self.prepared_oldest.get_or_create_owned(&labels),
-            tables_out_of_sync: self.tables_out_of_sync.get_or_create_owned(&labels),
-            copies: self.copies.clone(),
-            delay_ms: self.delay_ms.clone(),
-            running: self.running.get_or_create_owned(&labels),
-            stopped: self.stopped.get_or_create_owned(&labels),
-            retrying: self.retrying.get_or_create_owned(&labels),
-            workers: self.workers.get_or_create_owned(&labels),
-            conflicts: self.conflicts.clone(),
-            sequences: self.sequences.clone(),
-            ddl: self.ddl.clone(),
-            retries: self.retries.clone(),
-            dependence: self.dependence.clone(),
-            labels,
-        }
+        self.gauges.schema_drift.clone()
     }
 }
 
@@ -460,7 +245,7 @@ impl LaneMetrics {
     /// Counters of dependence, for an engine that begins to count.
     #[doc(hidden)]
     pub fn dependence(&self) -> DependenceMetrics {
-        DependenceMetrics::new(&self.dependence, self.labels.clone())
+        DependenceMetrics::new(&self.families.dependence, self.labels.clone())
     }
 
     /// A transaction that was committed so long ago on the publisher is committed here. Clocks may
@@ -525,7 +310,8 @@ impl LaneMetrics {
     pub fn retried_times(&self, cause: &'static str, times: u64) {
         if times > 0 {
             let LaneLabels { stream, lane } = self.labels.clone();
-            self.retries
+            self.families
+                .retries
                 .get_or_create(&CauseLabels {
                     stream,
                     lane,

@@ -3,18 +3,22 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::metric_set;
 
 type ByLane = Family<[(&'static str, u64); 1], Counter>;
 
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ProducerLaneMetrics {
-    pub(crate) count: Gauge,
-    transactions: ByLane,
-    bytes: ByLane,
-    dependencies: Family<[(&'static str, &'static str); 1], Counter>,
-    barriers: Counter,
+metric_set! {
+    pub(crate) struct ProducerLaneMetrics {
+        pub(crate) count: Gauge => "lanes", "Lanes that are written";
+        transactions: ByLane => "lane_transactions",
+            "Transactions and other chain links written to a lane";
+        bytes: ByLane => "lane_bytes", "Bytes of records written to a lane";
+        dependencies: Family<[(&'static str, &'static str); 1], Counter>
+            => "cross_lane_dependencies",
+            "Dependencies of transactions on other lanes";
+        barriers: Counter => "barriers", "Transactions that wait for all lanes";
+    }
 }
 
 /// The counters of one lane.
@@ -24,16 +28,8 @@ pub(crate) struct LaneCounters {
 }
 
 impl ProducerLaneMetrics {
-    pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register("lanes", "Lanes that are written", self.count.clone());
-        let help = "Transactions and other chain links written to a lane";
-        registry.register("lane_transactions", help, self.transactions.clone());
-        let help = "Bytes of records written to a lane";
-        registry.register("lane_bytes", help, self.bytes.clone());
-        let help = "Dependencies of transactions on other lanes";
-        registry.register("cross_lane_dependencies", help, self.dependencies.clone());
-        let help = "Transactions that wait for all lanes";
-        registry.register("barriers", help, self.barriers.clone());
+    /// Creates the series that are exposed before anything is counted.
+    pub(super) fn create_series(&self) {
         self.of_lane(0);
         for cause in walbraid_schemas::lanes::Cause::ALL {
             drop(self.dependencies.get_or_create(&[("cause", cause.name())]));

@@ -3,26 +3,17 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use walbraid_apply::resolution::ConflictType;
+use walbraid_schemas::metric_set;
 
 use super::{LaneLabels, LaneMetrics};
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct ConflictFamilies {
-    conflicts: Family<Vec<(&'static str, String)>, Counter>,
-    tombstones: Family<LaneLabels, Gauge>,
-}
-
-impl ConflictFamilies {
-    pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "conflicts",
-            "Apply conflicts, by type",
-            self.conflicts.clone(),
-        );
-        let help = "Tombstones in the subscriber's database";
-        registry.register("tombstones", help, self.tombstones.clone());
+metric_set! {
+    pub(super) struct ConflictFamilies {
+        conflicts: Family<Vec<(&'static str, String)>, Counter> => "conflicts",
+            "Apply conflicts, by type";
+        tombstones: Family<LaneLabels, Gauge> => "tombstones",
+            "Tombstones in the subscriber's database";
     }
 }
 
@@ -30,7 +21,7 @@ impl LaneMetrics {
     /// The lane's counter for one type of conflict.
     #[doc(hidden)]
     pub fn conflicts(&self, conflict: ConflictType) -> Counter {
-        self.conflicts.conflicts.get_or_create_owned(&vec![
+        self.families.conflicts.conflicts.get_or_create_owned(&vec![
             ("stream", self.labels.stream.clone()),
             ("lane", self.labels.lane.to_string()),
             ("type", conflict.name().to_owned()),
@@ -39,6 +30,9 @@ impl LaneMetrics {
 
     #[doc(hidden)]
     pub fn tombstones(&self) -> Gauge {
-        self.conflicts.tombstones.get_or_create_owned(&self.labels)
+        self.families
+            .conflicts
+            .tombstones
+            .get_or_create_owned(&self.labels)
     }
 }

@@ -4,20 +4,22 @@ use std::time::Duration;
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
+use walbraid_schemas::metric_set;
 
 use super::label::LabelText;
 
 type CopyGauges = Family<Vec<(&'static str, LabelText)>, Gauge>;
 
-/// The gauges of the process that loads copies.
-#[derive(Clone, Debug, Default)]
-pub struct CopyMetrics {
-    state: CopyGauges,
-    rows: CopyGauges,
-    bytes: CopyGauges,
-    seconds_left: CopyGauges,
-    failures: CopyGauges,
+metric_set! {
+    /// The gauges of the process that loads copies.
+    pub struct CopyMetrics {
+        state: CopyGauges => "copy_state", "1 for the current state of a table's copy";
+        rows: CopyGauges => "copy_rows", "Rows received for a table's copy";
+        bytes: CopyGauges => "copy_bytes", "Bytes received for a table's copy";
+        seconds_left: CopyGauges => "copy_seconds_left",
+            "Estimated time until all rows are received";
+        failures: CopyGauges => "copy_failures", "Failed attempts of an unfinished copy";
+    }
 }
 
 /// One table's values.
@@ -31,41 +33,15 @@ pub struct CopySample {
 }
 
 impl CopyMetrics {
-    fn families(&self) -> [(&'static str, &'static str, &CopyGauges); 5] {
-        [
-            (
-                "copy_state",
-                "1 for the current state of a table's copy",
-                &self.state,
-            ),
-            ("copy_rows", "Rows received for a table's copy", &self.rows),
-            (
-                "copy_bytes",
-                "Bytes received for a table's copy",
-                &self.bytes,
-            ),
-            (
-                "copy_seconds_left",
-                "Estimated time until all rows are received",
-                &self.seconds_left,
-            ),
-            (
-                "copy_failures",
-                "Failed attempts of an unfinished copy",
-                &self.failures,
-            ),
-        ]
-    }
-
-    pub fn register(&self, registry: &mut Registry) {
-        for (name, help, family) in self.families() {
-            registry.register(name, help, family.clone());
-        }
-    }
-
     /// Replaces all values.
     pub fn replace(&self, stream: &str, samples: impl IntoIterator<Item = CopySample>) {
-        for (_, _, family) in self.families() {
+        for family in [
+            &self.state,
+            &self.rows,
+            &self.bytes,
+            &self.seconds_left,
+            &self.failures,
+        ] {
             family.clear();
         }
         for sample in samples {

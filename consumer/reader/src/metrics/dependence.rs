@@ -11,11 +11,11 @@ use std::hash::Hash;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::registry::Registry;
 use walbraid_apply::dependency::analyzer::Dependence;
 use walbraid_apply::dependency::footprint::SpaceId;
 use walbraid_apply::engine::{Engine, Tally, WaitCount, WaitReason};
 use walbraid_apply::keyplan::reason::SerialReason;
+use walbraid_schemas::metric_set;
 
 use self::cross_lane::CrossLaneFamilies;
 use super::LaneLabels;
@@ -46,39 +46,18 @@ struct SerialLabels {
     reason: &'static str,
 }
 
-/// The counters of all lanes.
-#[derive(Clone, Debug, Default)]
-pub(super) struct DependenceFamilies {
-    transactions: Family<DependenceLabels, Counter>,
-    waits: Family<KeyLabels, Counter>,
-    serial: Family<SerialLabels, Counter>,
-    busy: Family<LaneLabels, Counter>,
-    cross_lane: CrossLaneFamilies,
-}
-
-impl DependenceFamilies {
-    pub(super) fn register(&self, registry: &mut Registry) {
-        self.cross_lane.register(registry);
-        registry.register(
-            "dependence_transactions",
-            "Transactions by result of dependency analysis; IN_ORDER: one worker, no analysis",
-            self.transactions.clone(),
-        );
-        registry.register(
-            "waits",
-            "Transactions that waited for an earlier one, by conflict key",
-            self.waits.clone(),
-        );
-        registry.register(
-            "serial_transactions",
-            "Transactions applied serially, by table and reason",
-            self.serial.clone(),
-        );
-        registry.register(
-            "busy_microseconds",
-            "Time that workers spent on committed transactions",
-            self.busy.clone(),
-        );
+metric_set! {
+    /// The counters of all lanes.
+    pub(super) struct DependenceFamilies {
+        transactions: Family<DependenceLabels, Counter> => "dependence_transactions",
+            "Transactions by result of dependency analysis; IN_ORDER: one worker, no analysis";
+        waits: Family<KeyLabels, Counter> => "waits",
+            "Transactions that waited for an earlier one, by conflict key";
+        serial: Family<SerialLabels, Counter> => "serial_transactions",
+            "Transactions applied serially, by table and reason";
+        busy: Family<LaneLabels, Counter> => "busy_microseconds",
+            "Time that workers spent on committed transactions";
+        cross_lane: CrossLaneFamilies;
     }
 }
 
@@ -185,6 +164,7 @@ fn add<K: Eq + Hash>(told: &mut HashMap<K, u64>, key: K, now: u64, count: impl F
 #[cfg(test)]
 mod tests {
     use prometheus_client::encoding::text::encode;
+    use prometheus_client::registry::Registry;
     use walbraid_apply::resolution::ConflictType;
 
     use super::*;
@@ -217,14 +197,15 @@ mod tests {
             stream,
             lane: number,
         } = lane.labels.clone();
-        lane.dependence.cross_lane.expose(&lane.labels);
-        lane.dependence.busy.get_or_create_owned(&lane.labels);
-        lane.dependence.waits.get_or_create_owned(&KeyLabels {
+        let families = &lane.families.dependence;
+        families.cross_lane.expose(&lane.labels);
+        families.busy.get_or_create_owned(&lane.labels);
+        families.waits.get_or_create_owned(&KeyLabels {
             stream: stream.clone(),
             lane: number,
             key: "a\"b\\c\n".into(),
         });
-        lane.dependence.serial.get_or_create_owned(&SerialLabels {
+        families.serial.get_or_create_owned(&SerialLabels {
             stream,
             lane: number,
             table: "a\"b\\c\n".into(),

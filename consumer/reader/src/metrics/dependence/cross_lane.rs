@@ -6,8 +6,8 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use walbraid_apply::engine::{Engine, WaitCount, WaitReason};
+use walbraid_schemas::metric_set;
 
 use crate::metrics::LaneLabels;
 use crate::metrics::label::LabelText;
@@ -20,39 +20,21 @@ struct WaitLabels {
     cause: &'static str,
 }
 
-/// The metrics of all lanes.
-#[derive(Clone, Debug, Default)]
-pub(super) struct CrossLaneFamilies {
-    transactions: Family<WaitLabels, Counter>,
-    waits: Family<WaitLabels, Counter>,
-    waited_ms: Family<WaitLabels, Counter>,
-    current_ms: Family<LaneLabels, Gauge>,
+metric_set! {
+    /// The metrics of all lanes.
+    pub(super) struct CrossLaneFamilies {
+        transactions: Family<WaitLabels, Counter> => "cross_lane_transactions",
+            "Transactions that depend on another lane, by table and cause";
+        waits: Family<WaitLabels, Counter> => "cross_lane_waits",
+            "Times that a lane could apply nothing until another lane advanced";
+        waited_ms: Family<WaitLabels, Counter> => "cross_lane_wait_milliseconds",
+            "Time that a lane spent waiting for other lanes";
+        current_ms: Family<LaneLabels, Gauge> => "cross_lane_blocked_milliseconds",
+            "How long the lane's oldest transaction has been waiting for another lane";
+    }
 }
 
 impl CrossLaneFamilies {
-    pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "cross_lane_transactions",
-            "Transactions that depend on another lane, by table and cause",
-            self.transactions.clone(),
-        );
-        registry.register(
-            "cross_lane_waits",
-            "Times that a lane could apply nothing until another lane advanced",
-            self.waits.clone(),
-        );
-        registry.register(
-            "cross_lane_wait_milliseconds",
-            "Time that a lane spent waiting for other lanes",
-            self.waited_ms.clone(),
-        );
-        registry.register(
-            "cross_lane_blocked_milliseconds",
-            "How long the lane's oldest transaction has been waiting for another lane",
-            self.current_ms.clone(),
-        );
-    }
-
     /// Adds what the engine has counted beyond `reported`.
     pub(super) fn count(
         &self,
