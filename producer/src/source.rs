@@ -10,6 +10,7 @@ pub(crate) mod heartbeat_request;
 pub(crate) mod inventory;
 pub(crate) mod keys;
 pub(crate) mod message;
+mod poll_monitor;
 pub mod publication;
 pub(crate) mod rolled_back;
 pub(crate) mod sequences;

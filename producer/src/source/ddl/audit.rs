@@ -3,13 +3,14 @@
 //! The capture emits what it finds as reports, which reach the subscribers like any schema change.
 //! Each batch of objects is one short transaction, and no connection is held between audits.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use walbraid_wire::{Error, Sql};
 
 use super::may_call;
 use crate::config::Publisher;
 use crate::source::connect;
+use crate::source::poll_monitor::{PollFailure, PollMonitor};
 
 const AUDIT_TIME_MAX: Duration = Duration::from_secs(240);
 
@@ -39,26 +40,26 @@ pub async fn read_catalog_version(sql: &Sql) -> Result<String, Error> {
 
 /// Audits the catalog at this interval, until the future is dropped.
 pub(crate) async fn audit_repeatedly(settings: Publisher, interval: Duration) {
-    let (mut audited, mut failing_since, mut has_warned) = (None, None, false);
+    let mut monitor = PollMonitor::new(AUDIT_TIME_MAX, FAILING_TIME_MAX);
+    let mut audited = None;
     loop {
         tokio::time::sleep(interval).await;
         let auditing = audit_catalog(&settings, audited.take());
-        let error = match tokio::time::timeout(AUDIT_TIME_MAX, auditing).await {
-            Ok(Ok(version)) => {
-                (audited, failing_since, has_warned) = (version, None, false);
-                continue;
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "the publisher did not respond".to_owned(),
-        };
-        tracing::debug!(error, "could not audit the publisher's catalog");
-        let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
-        if failing_for >= FAILING_TIME_MAX && !std::mem::replace(&mut has_warned, true) {
-            tracing::warn!(
-                event = "catalog_not_audited",
+        match monitor.run(auditing).await {
+            Ok(version) => audited = version,
+            Err(PollFailure {
                 error,
-                "cannot look for schema changes that fired no event trigger; retrying"
-            );
+                needs_warning,
+            }) => {
+                tracing::debug!(error, "could not audit the publisher's catalog");
+                if needs_warning {
+                    tracing::warn!(
+                        event = "catalog_not_audited",
+                        error,
+                        "cannot look for schema changes that fired no event trigger; retrying"
+                    );
+                }
+            }
         }
     }
 }

@@ -19,6 +19,7 @@ use super::{catalog, survey};
 use crate::config::Publisher;
 use crate::source::connect::ServerInstance;
 use crate::source::ddl::audit;
+use crate::source::poll_monitor::{PollFailure, PollMonitor};
 
 /// The bounds of the pause between polls.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -131,7 +132,7 @@ struct InventoryPoller {
 impl InventoryPoller {
     async fn run(mut self, received: Arc<AtomicU64>, output: mpsc::Sender<Arc<Inventory>>) {
         let (mut lsn, mut active_at, mut polled_at) = (0, Instant::now(), Instant::now());
-        let (mut failing_since, mut warned) = (None, false);
+        let mut monitor = PollMonitor::new(LIMIT, LIMIT).counting_first_poll();
         loop {
             let now = received.load(Ordering::Relaxed);
             if std::mem::replace(&mut lsn, now) != now || self.version.is_none() {
@@ -139,15 +140,14 @@ impl InventoryPoller {
             }
             if polled_at < active_at + LINGER || polled_at.elapsed() >= LIMIT {
                 polled_at = Instant::now();
-                let error = match tokio::time::timeout(LIMIT, self.poll()).await {
-                    Ok(result) => result.err().map(|error| error.to_string()),
-                    Err(_) => Some("the publisher did not respond".to_owned()),
-                };
-                if let Some(error) = error {
+                if let Err(PollFailure {
+                    error,
+                    needs_warning,
+                }) = monitor.run(self.poll()).await
+                {
                     self.version = None;
                     tracing::debug!(error, "could not list the published tables");
-                    let is_lasting = failing_since.get_or_insert(polled_at).elapsed() >= LIMIT;
-                    if is_lasting && !std::mem::replace(&mut warned, true) {
+                    if needs_warning {
                         tracing::warn!(
                             event = "inventory_not_read",
                             error,
@@ -155,7 +155,6 @@ impl InventoryPoller {
                         );
                     }
                 } else {
-                    (failing_since, warned) = (None, false);
                     self.send(&output).await;
                 }
             } else if let Some(sql) = self.session.take() {

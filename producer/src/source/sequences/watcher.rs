@@ -21,6 +21,7 @@ use super::scope::PublishedSequence;
 use crate::config::Publisher;
 use crate::metrics::sequences::SequenceMetrics;
 use crate::source::connect::ServerInstance;
+use crate::source::poll_monitor::{PollFailure, PollMonitor};
 
 /// The pause between polls. It grows with very many sequences, which limits the cost of polling.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -95,27 +96,22 @@ struct SequencePoller {
 
 impl SequencePoller {
     async fn run(mut self, output: mpsc::Sender<SequenceBatch>) {
-        let (mut failing_since, mut has_warned) = (None, false);
+        let mut monitor = PollMonitor::new(POLL_TIMEOUT, FAILURE_GRACE);
         // The permit comes first, so that values do not wait while Kafka is stalled.
         while let Ok(permit) = output.reserve().await {
-            let polled = match tokio::time::timeout(POLL_TIMEOUT, self.poll()).await {
-                Ok(polled) => polled.map_err(|error| error.to_string()),
-                Err(_) => Err("the publisher did not respond".to_owned()),
-            };
-            match polled {
-                Ok(batch) => {
-                    (failing_since, has_warned) = (None, false);
-                    if let Some(batch) = batch {
-                        self.metrics.values.inc_by(batch.values.len() as u64);
-                        permit.send(batch);
-                    }
+            match monitor.run(self.poll()).await {
+                Ok(None) => {}
+                Ok(Some(batch)) => {
+                    self.metrics.values.inc_by(batch.values.len() as u64);
+                    permit.send(batch);
                 }
-                Err(error) => {
+                Err(PollFailure {
+                    error,
+                    needs_warning,
+                }) => {
                     self.metrics.failures.inc();
                     tracing::debug!(error, "could not read the sequences");
-                    let since = *failing_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() >= FAILURE_GRACE && !has_warned {
-                        has_warned = true;
+                    if needs_warning {
                         tracing::warn!(
                             event = "sequences_not_read",
                             error,
