@@ -11,7 +11,8 @@ use tokio_postgres::{Error, Row};
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::sequences::SEQUENCE_USES;
 use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit, is_from_earlier_pass};
+use walbraid_subscriber::sequences::definition::SequenceDefinition;
+use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit};
 
 use super::obstacle::CutoverObstacle;
 use crate::options::diagnosis::ObstacleKind;
@@ -47,31 +48,30 @@ const ADVANCES_MAX: usize = 3;
 pub(crate) struct SequenceState {
     pub(crate) last_value: i64,
     pub(crate) is_called: bool,
-    pub(crate) start: i64,
-    pub(crate) increment: i64,
-    pub(crate) cycles: bool,
+    pub(crate) definition: SequenceDefinition,
 }
 
 impl SequenceState {
     pub(crate) fn is_used(self) -> bool {
-        self.is_called || self.last_value != self.start
+        self.is_called || self.last_value != self.definition.start
     }
 
     /// The `last_value` and `is_called` with which this sequence continues after `source`. `None`
     /// if it needs no change.
     fn continuation(self, source: Self, is_two_way: bool) -> Option<(i128, bool)> {
-        let direction = i128::from(self.increment.signum());
+        let direction = i128::from(self.definition.increment.signum());
         let position = |one: Self| (i128::from(one.last_value) * direction, one.is_called);
         let (own, other) = (position(self), position(source));
-        if own == other || own > other && !source.cycles {
+        if own == other || own > other && !source.definition.cycles {
             return None;
         }
         // The nodes of a two-way pair can each own every n-th number. They then have different
         // remainders, which a large increment alone does not imply.
-        let step = i128::from(self.increment).abs();
+        let step = i128::from(self.definition.increment).abs();
         let offset = (own.0 - other.0).rem_euclid(step);
         if is_two_way && offset != 0 {
-            if (i128::from(self.start) - i128::from(source.start)) % step != 0 {
+            if (i128::from(self.definition.start) - i128::from(source.definition.start)) % step != 0
+            {
                 return None;
             } else if self.is_used() {
                 // RESTART may have set it apart. Keeping the remainder is safe either way.
@@ -91,7 +91,6 @@ pub(crate) struct CatalogSequence {
     pub(crate) owner: Option<(String, String)>,
     /// Whether a table in scope uses it; `None` if the catalog shows no use.
     pub(crate) serves_scope: Option<bool>,
-    limits: (i64, i64),
     is_writable: bool,
     /// `None` if the role may not read it.
     pub(crate) state: Option<SequenceState>,
@@ -106,17 +105,6 @@ impl CatalogSequence {
             format!("sequence {name} {problem}"),
         )
     }
-
-    /// The value that follows `last_value` and `is_called`, if the limits allow it.
-    pub(crate) fn find_next(
-        &self,
-        state: SequenceState,
-        (last, is_called): (i128, bool),
-    ) -> Option<i64> {
-        let next = last + i128::from(state.increment) * i128::from(is_called);
-        let next = i64::try_from(next).ok();
-        next.filter(|next| (self.limits.0..=self.limits.1).contains(next))
-    }
 }
 
 pub(crate) async fn read_sequences(
@@ -130,20 +118,18 @@ pub(crate) async fn read_sequences(
             true => sql.query_typed(&select, &[]).await?,
             false => Vec::new(),
         };
+        let definition = SequenceDefinition::from_row(row)?;
         Ok(CatalogSequence {
             oid: row.get("oid"),
             schema: row.get("nspname"),
             name: row.get("relname"),
             owner: Option::zip(row.get("owner_table"), row.get("owner_column")),
             serves_scope: row.get("serves_scope"),
-            limits: (row.get("seqmin"), row.get("seqmax")),
             is_writable: row.get("writable"),
             state: states.first().map(|state| SequenceState {
                 last_value: state.get(0),
                 is_called: state.get(1),
-                start: row.get("seqstart"),
-                increment: row.get("seqincrement"),
-                cycles: row.get("seqcycle"),
+                definition,
             }),
         })
     };
@@ -175,15 +161,16 @@ impl SequenceWriter<'_> {
         let own = (state.last_value.into(), state.is_called);
         let mut wanted = state.continuation(source, self.is_two_way).unwrap_or(own);
         // Each node of a two-way pair has its own range.
-        if wanted == own && !self.is_two_way {
-            let definition = (state.start, state.increment, target.limits);
-            if is_from_earlier_pass(definition, state.last_value, source.last_value)
-                || self.test_next(target, state, own).await? == ValueFit::OutOfRange
-            {
-                wanted = (source.last_value.into(), source.is_called);
-            }
+        if wanted == own
+            && !self.is_two_way
+            && (state
+                .definition
+                .is_from_earlier_pass(state.last_value, source.last_value)
+                || self.test_next(target, state, own).await? == ValueFit::OutOfRange)
+        {
+            wanted = (source.last_value.into(), source.is_called);
         }
-        if !(target.limits.0.into()..=target.limits.1.into()).contains(&wanted.0) {
+        if !state.definition.contains(wanted.0) {
             return Ok(Some(format!(
                 "cannot be set to {}, which is outside its limits on the subscriber. Run \
                  `walbraid schema apply`.",
@@ -205,12 +192,12 @@ impl SequenceWriter<'_> {
         state: SequenceState,
         position: (i128, bool),
     ) -> Result<ValueFit, Stop> {
-        match target.find_next(state, position) {
+        match state.definition.find_next(position) {
             Some(next) => Ok(self
                 .uses
                 .test_value(self.subscriber, target.oid, next)
                 .await?),
-            None if state.cycles => Ok(ValueFit::Usable),
+            None if state.definition.cycles => Ok(ValueFit::Usable),
             None => Ok(ValueFit::OutOfRange),
         }
     }
@@ -224,13 +211,16 @@ impl SequenceWriter<'_> {
     ) -> Result<Option<(i128, bool)>, Stop> {
         for _ in 0..=ADVANCES_MAX {
             let fit = self.test_next(target, state, position).await?;
-            let (ValueFit::Taken, Some(next)) = (fit, target.find_next(state, position)) else {
+            let (ValueFit::Taken, Some(next)) = (fit, state.definition.find_next(position)) else {
                 return Ok((fit == ValueFit::Usable).then_some(position));
             };
             let last = self.uses.find_last_row(self.subscriber, target.oid, next);
             let (last, next) = (i128::from(last.await?), i128::from(next));
             // Whole steps keep the remainder of an interleaved sequence.
-            position = (last - (last - next) % i128::from(state.increment), true);
+            position = (
+                last - (last - next) % i128::from(state.definition.increment),
+                true,
+            );
         }
         Ok(None)
     }
@@ -270,9 +260,13 @@ mod tests {
         let state = |start, last_value, is_called| SequenceState {
             last_value,
             is_called,
-            start,
-            increment: 50,
-            cycles: false,
+            definition: SequenceDefinition {
+                start,
+                increment: 50,
+                min: 1,
+                max: i64::MAX,
+                cycles: false,
+            },
         };
         for (target, source, expected) in [
             (state(1, 1, false), state(1, 501, true), Some((501, true))),

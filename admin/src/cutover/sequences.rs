@@ -51,7 +51,7 @@ pub(super) async fn advance(
     let writer = SequenceWriter {
         subscriber,
         uses: SequenceUses::read(subscriber, &scope.published.tables).await?,
-        is_two_way: options.require_origins,
+        is_two_way: options.may_be_two_way(),
         is_rehearsal,
         statements: Cell::new(0),
     };
@@ -85,10 +85,10 @@ pub(super) async fn advance(
     }
     // Column values would cost an interleaved sequence its remainder.
     without_source.retain(|_, one| {
-        !options.require_origins
+        !options.may_be_two_way()
             || one
                 .state
-                .is_none_or(|state| state.increment.abs_diff(0) == 1)
+                .is_none_or(|state| state.definition.increment.abs_diff(0) == 1)
     });
     let oids = Vec::from_iter(without_source.keys().copied());
     let fallbacks = inspect::sequences::catch_up(subscriber, options, tables, &oids).await;

@@ -165,7 +165,7 @@ async fn advance_sequence(
     if !is_polled && !uses.feeds_column(oid) {
         return Ok(refuse(UNKNOWN_VALUE));
     }
-    let is_allowed = async |position: i128| match sequence.find_next(state, (position, false)) {
+    let is_allowed = async |position: i128| match state.definition.find_next((position, false)) {
         Some(value) => uses.allows_value(sql, oid, value).await,
         None => Ok(false),
     };
@@ -174,10 +174,10 @@ async fn advance_sequence(
     let own = if is_kept {
         state.last_value
     } else {
-        state.start
+        state.definition.start
     };
     let last = i128::from(uses.find_last_row(sql, oid, own).await?);
-    let (own, increment) = (i128::from(own), i128::from(state.increment));
+    let (own, increment) = (i128::from(own), i128::from(state.definition.increment));
     // Whole steps keep the remainder of an interleaved sequence.
     let mut last = last - (last - own) % increment;
     let mut unpolled_steps = 0;
@@ -188,12 +188,12 @@ async fn advance_sequence(
         let beyond = last.saturating_add(i128::from(changes).saturating_mul(increment));
         if is_allowed(beyond).await? {
             (last, unpolled_steps) = (beyond, changes.into());
-        } else if !state.cycles {
+        } else if !state.definition.cycles {
             return Ok(refuse(UNPOLLED));
         }
     }
     let mut steps = margins
-        .count_steps(sequence, state.increment)
+        .count_steps(sequence, state.definition.increment)
         .min(u64::MAX.into());
     let find_end =
         |steps: i128| last.saturating_add((MARGINS_LEFT * steps).saturating_mul(increment));

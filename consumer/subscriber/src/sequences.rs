@@ -13,6 +13,7 @@
 //! 3. A migration that replaces or redefines a sequence raises it again before it commits.
 
 pub mod catalog;
+pub mod definition;
 mod fragments;
 pub mod next_value;
 pub mod polls;
@@ -60,7 +61,7 @@ pub async fn raise_after_migration(
 async fn last_values(client: &Client, column: &FedColumn) -> Result<Vec<i64>, Failure> {
     let mut values: Vec<i64> = Vec::new();
     for limit in column.range.part_limits().rev() {
-        let is_known = |value: &i64| !column.sequence.is_later(*value, limit);
+        let is_known = |value: &i64| !column.sequence.definition.is_later(*value, limit);
         if !values.first().is_some_and(is_known) {
             let Some(value) = last_value(client, column, limit).await? else {
                 break;
@@ -77,10 +78,10 @@ async fn last_value(
     column: &FedColumn,
     limit: i64,
 ) -> Result<Option<i64>, Failure> {
-    let (last, low, high) = if column.sequence.is_ascending() {
-        ("max", column.sequence.min, limit)
+    let (last, low, high) = if column.sequence.definition.is_ascending() {
+        ("max", column.sequence.definition.min, limit)
     } else {
-        ("min", limit, column.sequence.max)
+        ("min", limit, column.sequence.definition.max)
     };
     let name = quote::identifier(&column.name);
     let table = quote::qualified(&column.table.schema, &column.table.name);

@@ -1,5 +1,6 @@
 //! `sequences.mode = "replicate"`: the subscriber's sequences stay ahead of its rows.
 
+mod domains;
 mod long;
 mod migrations;
 

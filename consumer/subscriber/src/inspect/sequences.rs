@@ -14,12 +14,10 @@ use tokio_postgres::{Client, Error};
 use walbraid_reader::config::Options;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::quote;
-use walbraid_schemas::sequences::SEQUENCE_USES;
 
 use super::published::Published;
 use super::replicated_sequences::applied_tables;
-use crate::sequences::catalog::fed_columns;
-use crate::sequences::range::ValueRange;
+use crate::sequences::catalog::{fed_columns, query_columns, read_column_definition};
 
 /// How long the largest number of a column is looked for: an index gives it at once.
 const LOOK: &str = "SET statement_timeout = '1s'";
@@ -27,30 +25,17 @@ const LOOK: &str = "SET statement_timeout = '1s'";
 /// Columns that take their numbers from a sequence: their own, or one that a default names. Where a
 /// root and its partitions share one, the root.
 const NUMBERED: &str = "
-SELECT DISTINCT ON (3, u.root, 2)
-       pg_catalog.format('%I.%I', o.nspname, t.relname), pg_catalog.quote_ident(a.attname),
-       pg_catalog.format('%I.%I', m.nspname, q.relname), s.seqincrement > 0,
-       CASE WHEN pg_catalog.has_sequence_privilege(q.oid, 'SELECT, USAGE')
-            THEN coalesce(pg_catalog.pg_sequence_last_value(q.oid)::numeric + s.seqincrement,
-                          s.seqstart)::text END,
-       q.oid, s.seqstart,
-       CASE WHEN s.seqincrement > 0 THEN least(s.seqmax, types.largest)
-            ELSE greatest(s.seqmin, -types.largest - 1) END, s.seqincrement, s.seqmin
-FROM ROWS FROM (pg_catalog.unnest($1::text[]), pg_catalog.unnest($2::text[])) AS w (schema, name)
-JOIN pg_catalog.pg_namespace n ON n.nspname = w.schema
-JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = w.name
-CROSS JOIN LATERAL (SELECT coalesce(pg_catalog.pg_partition_root(c.oid), c.oid)) AS u (root)
-JOIN pg_catalog.pg_class t ON t.oid IN (c.oid, u.root)
-JOIN pg_catalog.pg_namespace o ON o.oid = t.relnamespace
-JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid AND a.attnum > 0 AND NOT a.attisdropped
- AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
-JOIN {uses} AS uses ON uses.relation = t.oid AND uses.number = a.attnum
-CROSS JOIN LATERAL (SELECT CASE a.attlen WHEN 2 THEN 32767 WHEN 4 THEN 2147483647
-                                         ELSE 9223372036854775807 END) AS types (largest)
-JOIN pg_catalog.pg_sequence s ON s.seqrelid = uses.sequence
-JOIN pg_catalog.pg_class q ON q.oid = s.seqrelid
-JOIN pg_catalog.pg_namespace m ON m.oid = q.relnamespace
-ORDER BY 3, u.root, 2, t.oid = u.root DESC, 1";
+SELECT DISTINCT ON (sequence_name, u.root, column_name) f.*,
+       format('%I.%I', o.nspname, t.relname) AS table_name, quote_ident(f.attname) AS column_name,
+       format('%I.%I', f.nspname, f.relname) AS sequence_name,
+       CASE WHEN has_sequence_privilege(f.oid, 'SELECT, USAGE')
+            THEN coalesce(pg_sequence_last_value(f.oid)::numeric + f.seqincrement,
+                          f.seqstart)::text END AS next_value
+FROM ({columns}) AS f
+CROSS JOIN LATERAL (SELECT coalesce(pg_partition_root(f.relation)::oid, f.relation)) AS u (root)
+JOIN pg_class t ON t.oid = f.attrelid
+JOIN pg_namespace o ON o.oid = t.relnamespace
+ORDER BY sequence_name, u.root, column_name, t.oid = u.root DESC, table_name";
 
 /// A column and its sequence; names are quoted where they must be.
 struct SequenceColumn {
@@ -105,33 +90,26 @@ async fn examine(
     tables: &[Published],
     sequences: Option<&[Oid]>,
 ) -> Result<Vec<SequenceColumn>, Error> {
-    let tables = tables
-        .iter()
-        .map(|one| (&one.table.schema, &one.table.name));
-    let (schemas, names): (Vec<_>, Vec<_>) = tables
-        .filter(|(schema, name)| !options.excludes(schema, name))
-        .unzip();
-    let select = NUMBERED.replace("{uses}", SEQUENCE_USES);
-    let rows = subscriber.query(&select, &[&schemas, &names]).await?;
+    let rows = query_columns(subscriber, NUMBERED, &applied_tables(options, tables)).await?;
     subscriber.batch_execute(LOOK).await?;
     let mut columns = Vec::new();
     for row in rows {
+        let definition = read_column_definition(&row)?;
         let mut column = SequenceColumn {
-            table: row.get(0),
-            column: row.get(1),
-            sequence: row.get(2),
-            ascending: row.get(3),
-            next: row.get(4),
-            oid: row.get(5),
-            start: row.get(6),
-            limit: row.get(7),
+            table: row.try_get("table_name")?,
+            column: row.try_get("column_name")?,
+            sequence: row.try_get("sequence_name")?,
+            ascending: definition.is_ascending(),
+            next: row.try_get("next_value")?,
+            oid: row.try_get("oid")?,
+            start: definition.start,
+            limit: definition.end(),
             lags: None,
             bound: 0,
         };
         // After a restart from below, the rows of the earlier pass are not ahead of the sequence.
         if let Some(next) = column.next.as_ref().and_then(|next| next.parse().ok())
-            && let range = ValueRange::new(column.start, row.get(8), (row.get(9), column.limit))
-            && let Some(limit) = range.lower_limit(next)
+            && let Some(limit) = definition.range().lower_limit(next)
         {
             (column.start, column.limit) = (next, limit);
         }

@@ -11,6 +11,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
 use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
 
+use super::definition::SequenceDefinition;
 use super::range::ValueRange;
 
 /// Selects what [`LocalSequence`] holds for `found.sequence`.
@@ -31,29 +32,35 @@ macro_rules! describe {
     };
 }
 
-/// A sequence feeds a column of numbers if the default is a plain `nextval`, or if the column owns
-/// it and has no default, as an identity does. A computed default says nothing about the sequence.
-/// Rows are usually inserted through a partition's root, so the root's sequences count too.
-const FED_COLUMNS: &str = describe!(
-    "w.number, a.attname, y.typlen, c.oid AS relation",
+/// The columns of numbers that own a sequence or name it in their default. A domain has the output
+/// function of its base type, however deeply it is nested. Rows are usually inserted through a
+/// partition's root, so the root's columns count too; `attrelid` is the table or its root.
+///
+/// `found.is_plain` holds if the default is a plain `nextval`, or if the column owns the sequence
+/// and has no default, as an identity does.
+const NUMBERED_COLUMNS: &str = describe!(
+    "w.number, a.attrelid, a.attname, y.typlen, c.oid AS relation",
     r"
 FROM ROWS FROM (unnest($1), unnest($2)) WITH ORDINALITY AS w (schema, name, number)
 JOIN pg_namespace n ON n.nspname = w.schema::name
 JOIN pg_class c ON c.relname = w.name::name AND c.relnamespace = n.oid AND c.relkind IN ('r', 'p')
 CROSS JOIN LATERAL (SELECT c.oid UNION SELECT pg_partition_root(c.oid)::oid) AS t (oid)
 CROSS JOIN LATERAL (
-    SELECT DISTINCT sequence, number FROM {uses} u
-    WHERE relation = t.oid AND CASE
+    SELECT sequence, number, bool_or(CASE
         WHEN expression IS NULL THEN
             NOT EXISTS (SELECT FROM pg_attrdef WHERE adrelid = t.oid AND adnum = u.number)
         WHEN strpos(expression::text, '{VAR ') = 0 THEN pg_get_expr(expression, 0)
-            ~ '^[(]*nextval[(]''([^'']|'''')*''::regclass[)]([)]::[^()]+)*$' END
-) AS found (sequence, number)
+            ~ '^[(]*nextval[(]''([^'']|'''')*''::regclass[)]([)]::[^()]+)*$' END)
+    FROM {uses} u WHERE relation = t.oid GROUP BY 1, 2
+) AS found (sequence, number, is_plain)
 JOIN pg_attribute a ON a.attrelid = t.oid AND a.attnum = found.number
-JOIN pg_type y ON y.oid = a.atttypid AND coalesce(nullif(y.typbasetype, 0), y.oid)
-     IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)",
-    "WHERE NOT s.seqcycle ORDER BY q.oid"
+JOIN pg_type y ON y.oid = a.atttypid AND y.typoutput
+     IN ('int2out'::regproc, 'int4out'::regproc, 'int8out'::regproc, 'numeric_out'::regproc)",
+    ""
 );
+
+/// The columns that a sequence feeds. A computed default says nothing about the sequence.
+const FED_COLUMNS: &str = "{columns} WHERE found.is_plain AND NOT s.seqcycle ORDER BY q.oid";
 
 /// As in `cutover`, the owning column decides before the name does.
 const NAMED: &str = describe!(
@@ -102,11 +109,7 @@ pub struct LocalSequence {
     pub name: String,
     /// The statement that would let the role set it; `None` if it can.
     pub(crate) missing_grant: Option<String>,
-    pub min: i64,
-    pub max: i64,
-    pub cycles: bool,
-    start: i64,
-    increment: i64,
+    pub(super) definition: SequenceDefinition,
 }
 
 impl LocalSequence {
@@ -122,29 +125,8 @@ impl LocalSequence {
             oid: row.try_get("oid")?,
             name: quote::readable(schema, name),
             missing_grant: (is_writable != Some(true)).then_some(grant),
-            min: row.try_get("seqmin")?,
-            max: row.try_get("seqmax")?,
-            cycles: row.try_get("seqcycle")?,
-            start: row.try_get("seqstart")?,
-            increment: row.try_get("seqincrement")?,
+            definition: SequenceDefinition::from_row(row)?,
         })
-    }
-
-    pub(super) fn range(&self) -> ValueRange {
-        ValueRange::new(self.start, self.increment, (self.min, self.max))
-    }
-
-    pub(super) fn is_ascending(&self) -> bool {
-        self.increment > 0
-    }
-
-    /// Whether the sequence gives `value` later than `other`.
-    pub(super) fn is_later(&self, value: i64, other: i64) -> bool {
-        if self.is_ascending() {
-            value > other
-        } else {
-            value < other
-        }
     }
 }
 
@@ -158,32 +140,40 @@ pub(crate) struct FedColumn {
     pub(super) range: ValueRange,
 }
 
+/// Runs `query`, in which `{columns}` stands for the [`NUMBERED_COLUMNS`] of `tables`.
+pub(crate) async fn query_columns(
+    client: &Client,
+    query: &str,
+    tables: &[TableName],
+) -> Result<Vec<Row>, Error> {
+    let (schemas, names): (Vec<_>, Vec<_>) =
+        tables.iter().map(|one| (&one.schema, &one.name)).unzip();
+    let parameters = [&schemas, &names].map(|list| (list as _, Type::TEXT_ARRAY));
+    let columns = NUMBERED_COLUMNS.replace("{uses}", SEQUENCE_USES);
+    let select = query.replace("{columns}", &columns);
+    client.query_typed(&select, &parameters).await
+}
+
+/// The sequence in a row of [`query_columns`], with limits that also fit the column.
+pub(crate) fn read_column_definition(row: &Row) -> Result<SequenceDefinition, Error> {
+    Ok(SequenceDefinition::from_row(row)?.fit_to_column(row.try_get("typlen")?))
+}
+
 /// The columns of `tables` that a sequence feeds, ordered by the sequence's OID.
 pub(crate) async fn fed_columns(
     client: &Client,
     tables: &[TableName],
 ) -> Result<Vec<FedColumn>, Error> {
-    let (schemas, names): (Vec<_>, Vec<_>) =
-        tables.iter().map(|one| (&one.schema, &one.name)).unzip();
-    let parameters = [&schemas, &names].map(|list| (list as _, Type::TEXT_ARRAY));
     let column = |row: &Row| {
-        let sequence = LocalSequence::from_row(row)?;
-        let largest = match row.try_get::<_, i16>("typlen")? {
-            2 => i16::MAX.into(),
-            4 => i32::MAX.into(),
-            _ => i64::MAX,
-        };
-        let limits = (sequence.min.max(-largest - 1), sequence.max.min(largest));
         Ok(FedColumn {
             table: tables[place(row)?].clone(),
             relation: row.try_get("relation")?,
             name: row.try_get("attname")?,
-            range: ValueRange::new(sequence.start, sequence.increment, limits),
-            sequence: Arc::new(sequence),
+            range: read_column_definition(row)?.range(),
+            sequence: Arc::new(LocalSequence::from_row(row)?),
         })
     };
-    let select = FED_COLUMNS.replace("{uses}", SEQUENCE_USES);
-    let rows = client.query_typed(&select, &parameters).await?;
+    let rows = query_columns(client, FED_COLUMNS, tables).await?;
     rows.iter().map(column).collect()
 }
 

@@ -10,7 +10,6 @@ use walbraid_schemas::quote;
 
 use super::catalog::{self, FedColumn};
 use super::last_values;
-use super::range::ValueRange;
 
 /// The columns that are unique by themselves.
 const UNIQUE_COLUMNS: &str = "
@@ -18,15 +17,27 @@ SELECT i.indrelid, a.attname FROM pg_index i
 JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
 WHERE i.indrelid = ANY ($1) AND i.indisunique AND i.indnkeyatts = 1 AND i.indpred IS NULL";
 
-/// The CHECK constraints on one column, as queries with the parameter `$1`.
+/// The CHECK constraints on one column and those of its domains, as queries with the parameter
+/// `$1`. The argument of a domain's output function has the base type.
 const COLUMN_CHECKS: &str = "
-SELECT k.conrelid, a.attname,
+WITH RECURSIVE domains (oid, ancestor) AS (
+    SELECT oid, oid FROM pg_type WHERE typtype = 'd'
+    UNION ALL
+    SELECT d.oid, y.typbasetype FROM domains d
+    JOIN pg_type y ON y.oid = d.ancestor AND y.typtype = 'd'
+), checks (relation, number, variable, test) AS (
+    SELECT conrelid, conkey[1], NULL::text, pg_get_expr(conbin, conrelid) FROM pg_constraint
+    WHERE conrelid = ANY ($1) AND contype = 'c' AND cardinality(conkey) = 1
+    UNION ALL
+    SELECT a.attrelid, a.attnum, 'value', pg_get_expr(k.conbin, 0) FROM pg_attribute a
+    JOIN domains d ON d.oid = a.atttypid
+    JOIN pg_constraint k ON k.contypid = d.ancestor AND k.contype = 'c'
+    WHERE a.attrelid = ANY ($1))
+SELECT a.attrelid, a.attname,
        format('SELECT FROM (SELECT $1::%s AS %I) t WHERE NOT (%s)',
-              format_type(coalesce(nullif(y.typbasetype, 0), y.oid), NULL), a.attname,
-              pg_get_expr(k.conbin, k.conrelid))
-FROM pg_constraint k JOIN pg_attribute a ON a.attrelid = k.conrelid AND k.conkey = ARRAY[a.attnum]
-JOIN pg_type y ON y.oid = a.atttypid
-WHERE k.conrelid = ANY ($1) AND k.contype = 'c'";
+              format_type(p.proargtypes[0], NULL), coalesce(k.variable, a.attname::text), k.test)
+FROM checks k JOIN pg_attribute a ON a.attrelid = k.relation AND a.attnum = k.number
+JOIN pg_type y ON y.oid = a.atttypid JOIN pg_proc p ON p.oid = y.typoutput";
 
 /// The result of an INSERT that takes a value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -142,7 +153,8 @@ impl SequenceUses {
         for ColumnUse { column, .. } in self.columns(sequence) {
             let part = column.range.precondition(value);
             for found in last_values(client, column).await? {
-                if column.range.precondition(found) == part && column.sequence.is_later(found, last)
+                if column.range.precondition(found) == part
+                    && column.sequence.definition.is_later(found, last)
                 {
                     last = found;
                 }
@@ -150,17 +162,4 @@ impl SequenceUses {
         }
         Ok(last)
     }
-}
-
-/// Whether a sequence with this START, INCREMENT and limits was left at `own` by an earlier pass
-/// through its range, if the publisher's is at `published`.
-pub fn is_from_earlier_pass(
-    (start, increment, limits): (i64, i64, (i64, i64)),
-    own: i64,
-    published: i64,
-) -> bool {
-    let from = ValueRange::new(start, increment, limits).earlier_pass(published);
-    from.is_some_and(|from| {
-        (i128::from(own) - i128::from(from)) * i128::from(increment.signum()) >= 0
-    })
 }

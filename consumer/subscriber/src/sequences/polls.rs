@@ -164,8 +164,8 @@ impl PendingValue {
             let text = format!("permission denied. On the subscriber, run: {grant}");
             return unset(text, false);
         }
-        let nearest = self.value.clamp(local.min, local.max);
-        if local.is_later(self.value, nearest) {
+        let nearest = self.value.clamp(local.definition.min, local.definition.max);
+        if local.definition.is_later(self.value, nearest) {
             let text = "the value is outside its limits on the subscriber. Run `walbraid schema \
                         apply`.";
             return unset(text.to_owned(), true);

@@ -102,7 +102,7 @@ impl RowTracker {
 
     pub fn has_reached(&self, sequence: &LocalSequence, value: i64) -> bool {
         let reached = self.reached.get(&sequence.oid);
-        reached.is_some_and(|reached| !sequence.is_later(value, *reached))
+        reached.is_some_and(|reached| !sequence.definition.is_later(value, *reached))
     }
 
     /// Keeps the fragment of a part that was written under `claim`, until [`Self::release`].
@@ -172,7 +172,7 @@ impl RowTracker {
         }
         let key = (column.range.precondition(value), sequence.oid);
         let known = updates.get(&key);
-        if known.is_none_or(|known| sequence.is_later(value, known.value)) {
+        if known.is_none_or(|known| sequence.definition.is_later(value, known.value)) {
             updates.extend(SequenceUpdate::past_row(column, value).map(|update| (key, update)));
         }
     }
@@ -207,10 +207,10 @@ impl RowTracker {
     /// Notes the value that `update` has returned.
     pub fn note(&mut self, update: &SequenceUpdate, reached: i64) {
         let sequence = &update.sequence;
-        if !sequence.cycles {
+        if !sequence.definition.cycles {
             self.reached.insert(sequence.oid, reached);
         }
-        if sequence.is_later(update.value, reached) {
+        if sequence.definition.is_later(update.value, reached) {
             self.sentinels.insert((sequence.oid, update.value));
         }
     }

@@ -64,10 +64,10 @@ impl SequenceUpdate {
 
     /// The update for the `value` of the publisher's sequence.
     pub(super) fn to_polled(sequence: Arc<LocalSequence>, value: i64, cycles: bool) -> Self {
-        let range = sequence.range();
+        let range = sequence.definition.range();
         let earlier_pass = range.earlier_pass(value);
         Self {
-            is_exact: cycles && sequence.cycles,
+            is_exact: cycles && sequence.definition.cycles,
             // The margin covers the rows that were applied since the poll.
             restart: earlier_pass.map(|from| (from, range.with_margin(value))),
             sequence,
@@ -87,7 +87,11 @@ impl SequenceUpdate {
                 .hint(format!("On the subscriber, run: {grant}"));
             return Err(Failure::Definite(stop));
         }
-        let direction: i32 = if sequence.is_ascending() { 1 } else { -1 };
+        let direction: i32 = if sequence.definition.is_ascending() {
+            1
+        } else {
+            -1
+        };
         let (restart_from, restart_at) = self.restart.unzip();
         let parameters = [
             (&sequence.oid as _, Type::OID),
