@@ -23,6 +23,7 @@ use walbraid_schemas::finding::{CheckId, Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::inspect::trust;
+use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
 use crate::session::{self, OrStop};
@@ -90,12 +91,25 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
     (findings, set_up)
 }
 
-async fn find_promotion(config: &Config) -> Option<Finding> {
+async fn find_end(config: &Config) -> Option<Finding> {
     let sql = session::subscriber(config, "walbraid check").await.ok()?;
-    let is_promoted = walbraid_subscriber::store::promotions::is_promoted(&sql, &config.stream);
-    let message = "the subscriber has been promoted, so nothing is replicated to it";
-    let hint = "Run \"walbraid teardown\" when you no longer need the topic.";
-    (is_promoted.await.ok()?).then(|| Finding::warning("subscriber: promotion", message, hint))
+    Some(match streams::read_end(&sql, &config.stream).await.ok()?? {
+        StreamEnd::Promoted => Finding::warning(
+            "subscriber: promotion",
+            "the subscriber has been promoted, so nothing is replicated to it",
+            "Run \"walbraid teardown\" when you no longer need the topic.",
+        ),
+        StreamEnd::Reversed => Finding::warning(
+            "subscriber: reversal",
+            "the stream has been reversed, so nothing is replicated to the subscriber",
+            "Stop the stream's producer and run \"walbraid teardown\", or its slot retains WAL.",
+        ),
+        StreamEnd::ReversalFailed => Finding::warning(
+            "subscriber: reversal",
+            "a reversal failed after it had stopped the stream, so nothing is replicated",
+            "To follow the publisher again, run \"walbraid resync --all\".",
+        ),
+    })
 }
 
 /// Runs the Kafka checks whose prerequisites have passed.
@@ -110,7 +124,7 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
         findings.push(access::group(config).await);
     }
     if has_passed(findings, CheckId::SubscriberConnection) && set_up == SetUp::Yes {
-        findings.extend(Box::pin(find_promotion(config)).await);
+        findings.extend(Box::pin(find_end(config)).await);
     }
     copies::check(config, set_up, has_kafka, findings).await;
     Box::pin(export::check(config, has_kafka, findings)).await;

@@ -23,6 +23,7 @@ use walbraid_reader::log::release::{ApplyLimit, ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::promotions::{self, AppliedHistory};
+use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use self::history::{HistoryAudit, SubscriberStream};
 use self::scope::PromotionScope;
@@ -128,7 +129,7 @@ impl PromoteCommand<'_> {
         let metrics = Metrics::new(name, &mut Default::default());
         let mut consumer =
             SoleConsumer::open(&config.consumer, &config.consumer_options, metrics).await?;
-        consumer.fence_lanes().await?;
+        consumer.fence_lanes(StreamEnd::Promoted).await?;
         self.operator
             .report("fenced    no consumer can apply the publisher's changes any more");
         let outcome = self.complete(&mut consumer, report).await;
@@ -140,9 +141,9 @@ impl PromoteCommand<'_> {
     /// Makes every refusal that is possible before the fence.
     async fn check_start(&self) -> Result<(), Stop> {
         let (stream, options) = (&self.stream, self.options);
-        let is_begun = promotions::is_promoted(&stream.sql, &stream.config.stream).await?;
+        let end = streams::read_end(&stream.sql, &stream.config.stream).await?;
         let needs_lost_publisher =
-            !(is_begun || options.check || options.force || options.until.is_some());
+            !(end.is_some() || options.check || options.force || options.until.is_some());
         if needs_lost_publisher {
             publisher::refuse_reachable(&stream.config, self.operator).await?;
         }

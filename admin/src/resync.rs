@@ -7,11 +7,9 @@ mod export;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
-use walbraid_subscriber::database::fence::describe_promoted;
 use walbraid_subscriber::out_of_sync;
-use walbraid_subscriber::store::promotions;
 use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
-use walbraid_subscriber::store::streams::Stream;
+use walbraid_subscriber::store::streams::{self, Stream, StreamEnd};
 
 use crate::config::Config;
 use crate::copies::copy_targets::{self, count, list};
@@ -26,9 +24,20 @@ use crate::subscriber::unknown_stream;
 use crate::writers::{self, SharedTable};
 
 const APPLICATION: &str = "walbraid resync";
-const PROMOTED: &str = "This subscriber has been promoted. ALL WRITES THAT IT HAS TAKEN SINCE \
-    ARE DISCARDED, and it follows the publisher again.";
 const DELAYED: &str = "This subscriber is delayed, but a copy brings the publisher's present rows.";
+
+/// The consequence of restarting a stream that has ended.
+fn describe_discarded(end: StreamEnd) -> String {
+    let event = match end {
+        StreamEnd::Promoted => "has been promoted",
+        StreamEnd::Reversed => "has taken the publisher's place in a reversal",
+        StreamEnd::ReversalFailed => "was stopped by a reversal that failed",
+    };
+    format!(
+        "This subscriber {event}. ALL WRITES THAT IT HAS TAKEN SINCE ARE DISCARDED, and it follows \
+         the publisher again."
+    )
+}
 
 /// Requests all named tables, or none if one of them cannot be copied. Returns false if the schema
 /// was to be restored, and has a difference that no statement removes.
@@ -40,12 +49,12 @@ pub async fn request_copies(
     let subscriber = session::writing_subscriber(config, APPLICATION).await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let is_whole = options.all && config.sides.publisher;
-    let is_promoted = promotions::is_promoted(&subscriber, &stream.name).await?;
-    if is_promoted && !is_whole {
-        let stop = describe_promoted(&stream.name);
-        return Err(stop.detail("Only --all, with \"publisher.url\", makes it a subscriber again."));
-    }
-    if is_promoted {
+    let end = streams::read_end(&subscriber, &stream.name).await?;
+    if let Some(end) = end {
+        if !is_whole {
+            let detail = "Only --all, with \"publisher.url\", makes it a subscriber again.";
+            return Err(end.describe(&stream.name).detail(detail));
+        }
         reversed::refuse_loop(config, &subscriber).await?;
     }
     let mut tables = tables(config, options, &subscriber).await?;
@@ -54,7 +63,7 @@ pub async fn request_copies(
     if is_whole && restore::is_wanted(config) {
         restorer = Some(SchemaRestorer::open(config, options, &stream, operator).await?);
     }
-    let must_restart = is_promoted || restorer.as_ref().is_some_and(|one| one.has_work);
+    let must_restart = end.is_some() || restorer.as_ref().is_some_and(|one| one.has_work);
     let mut recovery = None;
     if options.all {
         recovery = recovery::diagnose(config, &subscriber, &stream, must_restart).await?;
@@ -65,7 +74,7 @@ pub async fn request_copies(
         copy_targets::require_existing(&subscriber, &tables).await?;
     }
     let mut consequences = Vec::from_iter(recovery.as_ref().map(|one| one.consequence(&stream)));
-    consequences.extend(is_promoted.then(|| PROMOTED.to_owned()));
+    consequences.extend(end.map(describe_discarded));
     consequences.extend(
         config
             .consumer_options

@@ -2,5 +2,5 @@
 
 pub(crate) mod refusal;
 pub mod resume;
-pub(crate) mod reversed;
+pub mod reversed;
 pub(crate) mod same_database;

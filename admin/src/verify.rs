@@ -22,7 +22,7 @@ pub mod verdict;
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::MarkSnapshot;
-use walbraid_subscriber::store::promotions;
+use walbraid_subscriber::store::streams;
 
 use self::align::ServerPair;
 use self::directions::OtherDirections;
@@ -60,7 +60,7 @@ pub async fn unequal_tables(
     delay::refuse_delayed(config, "verify", reason)?;
     let pair = ServerPair::connect(config, options, operator).await?;
     if options.repair {
-        promotions::refuse_promoted(&pair.control, &config.stream).await?;
+        streams::refuse_ended(&pair.control, &config.stream).await?;
     }
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;

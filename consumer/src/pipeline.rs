@@ -25,11 +25,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_reader::config::{Config, Options};
-use walbraid_reader::error::{Failure, Retry};
+use walbraid_reader::error::{Failure, Retry, in_time};
 use walbraid_reader::log::group::{Group, Membership};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::lanes::layout::StoredLayout;
+use walbraid_subscriber::store::streams;
 
 use self::assignment::MemberAssignment;
 use self::standby::StandbyNotice;
@@ -42,6 +44,9 @@ use crate::lane::supervisor::BundleSupervisor;
 
 /// How long after the group is back the answer may come to what was sent while it was in trouble.
 const FENCE_GRACE_MS: u64 = 10_000;
+
+/// How long a fenced consumer waits for the subscriber to say how the stream ended.
+const END_PATIENCE_MS: u64 = 5_000;
 
 /// Runs a consumer until `shutdown`, or until a person must act.
 pub async fn run(
@@ -102,7 +107,7 @@ async fn follow_stream(
         };
         let is_replaced = shutdown.run_until_cancelled(generation.is_replaced(&config));
         if !matches!(is_replaced.await, Some(Ok(true))) {
-            return Err(stop);
+            return Err(explain_end(&config, stop).await);
         }
         tracing::info!(
             event = "stream_recreated",
@@ -110,6 +115,24 @@ async fn follow_stream(
         );
     }
     Ok(())
+}
+
+/// Replaces a fenced consumer's error with one that says how the stream ended, if it has.
+async fn explain_end(config: &Config, stop: Stop) -> Stop {
+    if stop.kind != StopKind::LaneOwnedElsewhere {
+        return stop;
+    }
+    let read = async {
+        let name = format!("walbraid {} end", config.stream);
+        let sql = side_session::open(&config.subscriber.side(), &name).await?;
+        let end = streams::read_end(&sql, &config.stream).await;
+        let _ = sql.close().await;
+        end
+    };
+    match in_time(Some(Duration::from_millis(END_PATIENCE_MS)), read).await {
+        Ok(Some(end)) => end.describe(&config.stream),
+        Ok(None) | Err(_) => stop,
+    }
 }
 
 /// Applies the stream as it was read at the start.

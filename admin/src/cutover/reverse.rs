@@ -18,6 +18,7 @@ use walbraid_export::ExportWatch;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::promotions;
+use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 pub(super) use self::stream::ReverseStream;
 use super::obstacle::CutoverObstacle;
@@ -100,7 +101,22 @@ impl CutoverProcedure<'_> {
         let metrics = Metrics::new(&config.stream, &mut Default::default());
         let options = &config.consumer_options;
         let mut consumer = SoleConsumer::open(&config.consumer, options, metrics).await?;
-        consumer.fence_lanes().await?;
+        let outcome = self.fence(&mut consumer, found).await;
+        if is_clear(found, &self.options.accepted, &outcome) {
+            return Ok(());
+        }
+        let end = StreamEnd::ReversalFailed;
+        let recorded = streams::record_end(&self.subscriber, &config.stream, end).await;
+        outcome.and(recorded.map_err(Stop::from))
+    }
+
+    async fn fence(
+        &self,
+        consumer: &mut SoleConsumer,
+        found: &mut Vec<CutoverObstacle>,
+    ) -> Result<(), Stop> {
+        let config = self.config;
+        consumer.fence_lanes(StreamEnd::Reversed).await?;
         self.operator
             .report("fenced    no consumer can apply the publisher's changes any more");
         if let Some(what) = writes::committed(config, &self.subscriber, self.start).await? {

@@ -1,19 +1,85 @@
-//! Keeps a stream from starting again beside the reverse stream that has replaced it.
+//! Recognizes a stream that a reverse stream has replaced, and keeps it from starting again.
+
+use std::time::Duration;
 
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::schema;
+use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::session::{OrStop, Session};
+use crate::session::{self, OrStop, Session};
+
+/// An unresponsive subscriber delays the exit of a failed `run` by this much.
+const PATIENCE_MS: u64 = 5_000;
+
+/// The traces of a stream on its subscriber.
+#[derive(Clone, Copy, Debug)]
+enum StreamTrace {
+    /// It has its rows, and has not ended.
+    Open,
+    /// Its lanes are fenced.
+    Ended(StreamEnd),
+    /// It has no rows. After a complete reversal, only the reverse stream's slot is left.
+    Absent { has_opposite_slot: bool },
+}
+
+impl StreamTrace {
+    async fn read(config: &Config, subscriber: &Session) -> Result<Self, Stop> {
+        if schema::version(subscriber).await?.is_some() {
+            // In this order, a stream that is removed meanwhile counts as absent.
+            if let Some(end) = streams::read_end(subscriber, &config.stream).await? {
+                return Ok(Self::Ended(end));
+            }
+            if streams::find_any(subscriber, &config.stream)
+                .await?
+                .is_some()
+            {
+                return Ok(Self::Open);
+            }
+        }
+        let has_opposite_slot = has_opposite_slot(config, subscriber).await?;
+        Ok(Self::Absent { has_opposite_slot })
+    }
+
+    /// The other direction of a two-way stream replaces nothing.
+    fn shows_reversal(self, may_be_two_way: bool) -> bool {
+        match self {
+            Self::Open | Self::Ended(StreamEnd::Promoted | StreamEnd::ReversalFailed) => false,
+            Self::Ended(StreamEnd::Reversed) => true,
+            Self::Absent { has_opposite_slot } => has_opposite_slot && !may_be_two_way,
+        }
+    }
+}
+
+/// Whether `cutover --reverse` has replaced the stream. False if the subscriber does not answer.
+pub async fn is_reversed(config: &Config) -> bool {
+    let read = Box::pin(async {
+        let subscriber = session::subscriber(config, "walbraid run").await?;
+        match StreamTrace::read(config, &subscriber).await {
+            // The cutover may have dropped the schema between two queries.
+            Err(_) => StreamTrace::read(config, &subscriber).await,
+            found => found,
+        }
+    });
+    let trace = tokio::time::timeout(Duration::from_millis(PATIENCE_MS), read).await;
+    let may_be_two_way = config.consumer_options.may_be_two_way();
+    matches!(trace, Ok(Ok(trace)) if trace.shows_reversal(may_be_two_way))
+}
+
+async fn has_opposite_slot(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
+    let opposite = reverse_name(&config.producer.publisher.slot);
+    let found = slot::inspect(subscriber, &opposite).await;
+    Ok(found.or_stop("subscriber")?.is_some())
+}
 
 /// Fails if the subscriber has the slot of the reverse stream.
 pub(crate) async fn refuse_loop(config: &Config, subscriber: &Session) -> Result<(), Stop> {
-    let opposite = reverse_name(&config.producer.publisher.slot);
-    let found = slot::inspect(subscriber, &opposite).await;
-    if found.or_stop("subscriber")?.is_none() || config.consumer_options.may_be_two_way() {
+    if !has_opposite_slot(config, subscriber).await? || config.consumer_options.may_be_two_way() {
         return Ok(());
     }
+    let opposite = reverse_name(&config.producer.publisher.slot);
     let message = format!("the subscriber has slot \"{opposite}\", which replicates the other way");
     Err(Stop::new(StopKind::Usage, message)
         .detail("With both streams, every change would come back to its server.")
@@ -21,4 +87,26 @@ pub(crate) async fn refuse_loop(config: &Config, subscriber: &Session) -> Result
             "To change direction, cut that stream over with --reverse. If it is unrelated, choose \
              another \"publisher.slot\".",
         ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_stream_that_a_reverse_stream_replaced_counts_as_reversed() {
+        let absent = |has_opposite_slot| StreamTrace::Absent { has_opposite_slot };
+        for (trace, may_be_two_way, is_reversed) in [
+            (StreamTrace::Open, false, false),
+            (StreamTrace::Ended(StreamEnd::Reversed), false, true),
+            (StreamTrace::Ended(StreamEnd::Promoted), false, false),
+            (StreamTrace::Ended(StreamEnd::ReversalFailed), false, false),
+            (absent(true), false, true),
+            (absent(true), true, false),
+            (absent(false), false, false),
+        ] {
+            let found = trace.shows_reversal(may_be_two_way);
+            assert_eq!(found, is_reversed, "{trace:?}, two-way: {may_be_two_way}");
+        }
+    }
 }

@@ -20,7 +20,7 @@ use walbraid_admin::export::require_export;
 use walbraid_admin::promote::target::consume_until;
 use walbraid_admin::session::as_producer;
 use walbraid_admin::signals::listen;
-use walbraid_admin::startup::resume;
+use walbraid_admin::startup::{resume, reversed};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -59,7 +59,7 @@ pub(crate) async fn export(config: Config) -> Result<(), Stop> {
 }
 
 /// Runs every configured part. When the producer or the consumer stops, the others finish their
-/// work and stop too. The export's error ends only the export.
+/// work and stop too. The export's error ends only the export. A reversal is no error.
 pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
     let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
     let mut parts = vec![producer(config.clone(), &mut registry, shutdown.clone()).boxed_local()];
@@ -78,8 +78,28 @@ pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
     let parts = parts
         .into_iter()
         .map(|part| part.inspect(|_| shutdown.cancel()));
-    let pipeline = join_all(parts).map(Result::from_iter);
+    let parts = join_all(parts).map(Result::from_iter);
+    let pipeline = accept_reversal(&config, parts);
     run(role, &config, registry, shutdown.clone(), pipeline).await
+}
+
+/// Ends without an error if the stream has been reversed. The error itself does not show that:
+/// the consumer may find the fence, or either part may find that the stream has been removed.
+async fn accept_reversal(
+    config: &Config,
+    pipeline: impl Future<Output = Result<(), Stop>>,
+) -> Result<(), Stop> {
+    let ended = pipeline.await;
+    if ended.is_ok() || !reversed::is_reversed(config).await {
+        return ended;
+    }
+    tracing::info!(
+        event = "stream_reversed",
+        hint = "Use the configuration file that \"walbraid cutover --reverse\" wrote.",
+        "stream \"{}\" has been reversed, so there is nothing left to run",
+        config.stream
+    );
+    Ok(())
 }
 
 /// Logs the export's error, and then lasts until the shutdown.

@@ -18,7 +18,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::database::fence::{self, LaneKey, PROMOTED_EPOCH};
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::lanes::layout;
-use walbraid_subscriber::store::{promotions, streams};
+use walbraid_subscriber::store::streams::{self, StreamEnd};
 use walbraid_wire::Sql;
 
 use super::plan;
@@ -63,10 +63,10 @@ impl SoleConsumer {
         side_session::open(&self.config.subscriber.side(), &name).await
     }
 
-    /// Fails if another consumer is running, or the subscriber has been promoted.
+    /// Fails if another consumer is running, or the stream has ended.
     pub async fn require_alone(&self) -> Result<(), Failure> {
         let (sql, stream) = (self.connect().await?, &self.config.stream);
-        promotions::refuse_promoted(&sql, stream).await?;
+        streams::refuse_ended(&sql, stream).await?;
         if !settled_holders(&sql, stream).await?.is_empty() {
             let message = format!("another consumer is applying stream \"{stream}\"");
             let stop = Stop::new(StopKind::LaneOwnedElsewhere, message);
@@ -75,9 +75,11 @@ impl SoleConsumer {
         Ok(sql.close().await?)
     }
 
-    /// Takes the lanes from all consumers, present and future, and ends their sessions.
-    pub async fn fence_lanes(&mut self) -> Result<(), Failure> {
+    /// Records the stream's end, takes the lanes from all present and future consumers, and ends
+    /// their sessions.
+    pub async fn fence_lanes(&mut self, end: StreamEnd) -> Result<(), Failure> {
         let (sql, known) = (self.connect().await?, &mut self.known);
+        streams::record_end(&sql, &known.stream.name, end).await?;
         let origins = streams::origins(known.database_oid, &known.stream, 0);
         let (limit, never) = (
             self.config.subscriber.answer_limit(),

@@ -8,6 +8,7 @@ mod remedies;
 mod reversal;
 
 use serde_json::Value;
+use walbraid_tests::log::event;
 use walbraid_tests::managed::Provider;
 
 use self::bystanders::Bystanders;
@@ -72,7 +73,8 @@ fn expect_warnings(reader: &mut TutorialReader, provider: Option<Provider>) {
 /// `walbraid run` ends when its stream is reversed.
 async fn await_exit(reader: &mut TutorialReader) {
     let mut process = reader.background.take().unwrap();
-    assert_ne!(process.expect_in_log("").end().await, 0);
+    assert_eq!(process.expect_in_log("").end().await, 0);
+    assert_eq!(process.count_in_log(event("stream_reversed")), 1);
 }
 
 async fn migrate(provider: Option<Provider>, options: &str) {

@@ -11,7 +11,7 @@ use walbraid_producer::source::{facts, publication as published, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::{promotions, schema, streams};
+use walbraid_subscriber::store::{schema, streams};
 
 use crate::check::ddl::MissingDdlPrivileges;
 use crate::config::draft::ConfigDraft;
@@ -102,7 +102,9 @@ impl ReverseStream {
                 && streams::find_any(subscriber, &forward.stream)
                     .await?
                     .is_some()
-                && !promotions::is_promoted(subscriber, &forward.stream).await?
+                && streams::read_end(subscriber, &forward.stream)
+                    .await?
+                    .is_none()
         {
             return Ok(());
         }
@@ -305,6 +307,8 @@ impl ReverseStream {
             ..SetupArgs::default()
         };
         Box::pin(setup::set_up_stream(config, &options, operator)).await?;
+        let writer = session::writing_subscriber(config, APPLICATION).await?;
+        streams::record_reversal(&writer, &config.stream).await?;
         if config.export.is_some() {
             // With a start LSN, an export continues topics that have events.
             let mut keys = config.given.clone();

@@ -29,8 +29,8 @@
 //!    and its COMMIT, so step 1 waits for it. The wait is bounded; when it is over, the sessions of
 //!    step 2 are ended first, and step 1 tried again.
 //!
-//! A promotion raises the epoch to its largest value, which no consumer can raise further. That
-//! also fails an earlier release, whose addition overflows.
+//! A promotion or a reversal raises the epoch to its largest value, which no consumer can raise
+//! further. That also fails an earlier release, whose addition overflows.
 //!
 //! Advisory locks are per database, so the fence looks at this database's locks only.
 //!
@@ -60,7 +60,7 @@ use crate::database::origin::LaneOrigins;
 /// First half of every lane's advisory lock ("walb"); the second is the lane row's id.
 pub const LOCK_CLASS: i32 = 0x7761_6c62;
 
-/// The epoch of a promoted subscriber's lanes. Only a caller whose last epoch is this takes them.
+/// The epoch of an ended stream's lanes. Only a caller whose last epoch is this takes them.
 #[doc(hidden)]
 pub const PROMOTED_EPOCH: i64 = i64::MAX;
 
@@ -174,7 +174,7 @@ async fn raise(
     ];
     let Some(raised) = update_durably(client, sql, parameters).await? else {
         lane_id(client, row).await?;
-        return Err(Failure::Definite(describe_promoted(row.stream)));
+        return Err(Failure::Definite(describe_ended(row.stream)));
     };
     Ok(Ownership {
         lane_id: raised.try_get(0)?,
@@ -183,17 +183,12 @@ async fn raise(
     })
 }
 
-/// The error for a consumer of a promoted subscriber.
-#[doc(hidden)]
-pub fn describe_promoted(stream: &str) -> Stop {
-    let message = format!("the subscriber of stream \"{stream}\" has been promoted");
+/// The epoch does not say how the stream ended. The consumer looks that up before it exits.
+fn describe_ended(stream: &str) -> Stop {
+    let message = format!("stream \"{stream}\" has ended on the subscriber");
     Stop::new(StopKind::LaneOwnedElsewhere, message)
-        .detail("It takes its own writes, so no consumer may apply the publisher's.")
-        .hint(
-            "After \"walbraid cutover --reverse\", follow that command's output. Otherwise remove \
-             the stream with \"walbraid teardown\". To discard the subscriber's writes and follow \
-             the publisher again, run \"walbraid resync --all\".",
-        )
+        .detail("The subscriber takes its own writes, so no consumer may apply the publisher's.")
+        .hint("Run \"walbraid check\" to see how it ended, and what to do.")
 }
 
 type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];

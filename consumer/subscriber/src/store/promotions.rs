@@ -11,11 +11,9 @@ use walbraid_reader::error::Failure;
 use walbraid_reader::log::release::ApplyLimit;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::database::fence::{PROMOTED_EPOCH, describe_promoted};
 use crate::store::lanes::reason::Reason;
 use crate::store::schema::{self, SchemaFeature, UPGRADE_HINT};
-
-const CREATE_SQL: &str = include_str!("promotions.sql");
+use crate::store::streams::StreamEnd;
 
 /// The first half of the lock that one promotion holds ("walP"). The second is the stream's hash.
 const LOCK_CLASS: i32 = 0x7761_6c50;
@@ -46,20 +44,6 @@ pub struct SealedPromotion {
     pub is_finished: bool,
 }
 
-/// Whether a promotion has begun to fence the stream.
-pub async fn is_promoted(client: &Client, stream: &str) -> Result<bool, Failure> {
-    let select = "SELECT FROM walbraid.lanes WHERE stream = $1 AND epoch = $2";
-    Ok(client.execute(select, &[&stream, &PROMOTED_EPOCH]).await? > 0)
-}
-
-/// Fails if the subscriber has been promoted.
-pub async fn refuse_promoted(client: &Client, stream: &str) -> Result<(), Failure> {
-    match is_promoted(client, stream).await? {
-        true => Err(Failure::Definite(describe_promoted(stream))),
-        false => Ok(()),
-    }
-}
-
 /// Fails unless this role can record a promotion.
 pub async fn require_rights(client: &Client) -> Result<(), Failure> {
     if !schema::supports(client, SchemaFeature::TableSync).await? {
@@ -82,7 +66,7 @@ pub async fn require_rights(client: &Client) -> Result<(), Failure> {
     ))))
 }
 
-/// Keeps other promotions of the stream out until the session ends, and creates the record's table.
+/// Keeps other promotions of the stream out until the session ends.
 pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
     let lock = "SELECT WHERE pg_try_advisory_lock($1, hashtext($2))";
     if client.execute(lock, &[&LOCK_CLASS, &stream]).await? == 0 {
@@ -90,12 +74,10 @@ pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
         let stop = Stop::new(StopKind::LaneOwnedElsewhere, message);
         return Err(Failure::Definite(stop.hint("Wait for it, or stop it.")));
     }
-    if !has_table(client).await? {
-        client.batch_execute(CREATE_SQL).await?;
-    }
     Ok(())
 }
 
+/// Before schema 6, only a subscriber that was promoted has the table.
 async fn has_table(client: &Client) -> Result<bool, Failure> {
     let select = "SELECT WHERE to_regclass('walbraid.promotions') IS NOT NULL";
     Ok(client.execute(select, &[]).await? > 0)
@@ -126,11 +108,13 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SealedPromotio
 }
 
 /// Stores the target, if one is given, and returns the stored one. It must precede [`seal`].
+/// Upgrades the schema, because a promotion can be the first command of a new release.
 pub async fn keep_target(
     client: &Client,
     stream: &str,
     target: Option<ApplyLimit>,
 ) -> Result<Option<ApplyLimit>, Failure> {
+    schema::upgrade(client).await?;
     let upsert = format!(
         "INSERT INTO walbraid.promotions AS p (lane_id, target_lsn, target_time_us)
          VALUES ({LEADER}, $2, $3) ON CONFLICT (lane_id) DO UPDATE
@@ -184,7 +168,7 @@ pub async fn finish(client: &Client, stream: &str, is_safe: bool) -> Result<(), 
              since = CASE WHEN reason = $3 THEN since ELSE clock_timestamp() END
          WHERE stream = $1"
     );
-    let stop = describe_promoted(stream);
+    let stop = StreamEnd::Promoted.describe(stream);
     let (reason, kind) = (Reason::from(&stop).text(), stop.kind.name());
     client
         .execute(&update, &[&stream, &is_safe, &reason, &kind])

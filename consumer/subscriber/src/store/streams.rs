@@ -8,6 +8,9 @@
 //! A stream that is announced only is no stream yet: `find` does not see it. If it has a start, the
 //! rows that a slot began with are being copied.
 
+pub mod copies;
+mod ends;
+
 use tokio_postgres::Client;
 use tokio_postgres::types::{Oid, PgLsn, Type};
 use uuid::Uuid;
@@ -16,13 +19,18 @@ use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::incarnation::Incarnation;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::quote::literal;
 
+pub use self::ends::{StreamEnd, is_reversal, read_end, record_end, record_reversal, refuse_ended};
 use crate::database::origin::LaneOrigins;
 use crate::store::schema::finish;
 
 /// What helps where a stream is configured otherwise than it was set up.
 const PUT_BACK: &str = "Restore the previous setting. A change requires a new stream, and \
     \"walbraid teardown\" must run with the previous configuration.";
+
+/// An SQL condition that holds if the database has no stream. The schema must exist.
+pub const HAS_NO_STREAM: &str = "NOT EXISTS (SELECT FROM walbraid.streams)";
 
 /// A stream as the subscriber knows it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -256,6 +264,22 @@ pub async fn require(client: &Client, name: &str) -> Result<Stream, Failure> {
         let message = format!("stream \"{name}\" is not set up on the subscriber");
         Failure::Definite(Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup."))
     })
+}
+
+/// Whether the database has no stream of another name.
+pub async fn is_last(client: &Client, name: &str) -> Result<bool, tokio_postgres::Error> {
+    let sql = "SELECT NOT EXISTS (SELECT FROM walbraid.streams WHERE stream <> $1)";
+    client.query_one(sql, &[&name]).await?.try_get(0)
+}
+
+/// A PL/pgSQL statement that runs `statement` if the stream exists. It needs no schema.
+pub fn build_if_exists(name: &str, statement: &str) -> String {
+    format!(
+        "IF to_regclass('walbraid.streams') IS NULL THEN\n    NULL;\n\
+         ELSIF EXISTS (SELECT FROM walbraid.streams WHERE stream = {}) THEN\n    \
+         {statement}\nEND IF;",
+        literal(name)
+    )
 }
 
 /// The numbers of the stream's lanes.

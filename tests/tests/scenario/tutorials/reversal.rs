@@ -88,6 +88,9 @@ mod long {
             .await;
         reader.type_command(REVERSE).await.expect(0);
         await_exit(&mut reader).await;
+        // The stream has been removed, so either part can be the first to fail.
+        reader.start("walbraid run");
+        await_exit(&mut reader).await;
         reader.assert_equal().await;
     }
 
@@ -108,7 +111,8 @@ mod long {
             .await;
         let report = pipeline.run(&cutover).await.expect(0).stdout;
         assert_has(&report, &["kept      stream", "It is safe to switch"]);
-        pipeline.consumer().expect_in_log("").stops(31).await;
+        let fenced = pipeline.consumer().expect_in_log("").stops(31).await;
+        assert_has(&fenced, &["has been reversed"]);
 
         let file = pipeline.config.with_extension("reverse.toml");
         let reverse = Process::start(&file, &["run"]);
@@ -124,6 +128,11 @@ mod long {
             assert_eq!(server.value(select).await, "1");
         }
         pipeline.producer.take().unwrap().terminate().await;
+        bed.publisher().await.until_free(&bed.name).await;
+        let check = pipeline.run(&["check"]).await.stdout;
+        assert_has(&check, &["has been reversed"]);
+        let restarted = pipeline.run(&["run"]).await.expect(0).stderr;
+        assert_has(&restarted, &["has been reversed"]);
         bed.publisher().await.until_free(&bed.name).await;
         pipeline.run(&["teardown", "--yes"]).await.expect(0);
         run(&file, &["cutover", "--verify", "--quiet-period=0"])

@@ -1,0 +1,183 @@
+//! How a stream ended, and whether it began as the reversal of another.
+//!
+//! A command records the end, and then fences the lanes (`database::fence`). The record counts only
+//! while the fence stands: a command can fail before it, and `resync --all` removes it.
+
+use tokio_postgres::Client;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::database::fence::PROMOTED_EPOCH;
+
+/// Whether table `$1` of the schema exists (a row), and whether the role may read it.
+const MAY_READ: &str = "
+SELECT has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+WHERE nspname = 'walbraid' AND relname = $1::text::name";
+
+/// The suffix by which releases before schema 6 recognized a reverse stream.
+const OLD_REVERSE_SUFFIX: &str = "_reverse";
+
+/// The reason why a stream's lanes are fenced against all consumers.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum StreamEnd {
+    /// `promote` made the subscriber the writable server.
+    Promoted,
+    /// `cutover --reverse` replaced the stream with one in the other direction.
+    Reversed,
+    /// `cutover --reverse` failed after the fence, and removed the reverse stream again.
+    ReversalFailed,
+}
+
+impl StreamEnd {
+    /// The stored name.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Promoted => "promoted",
+            Self::Reversed => "reversed",
+            Self::ReversalFailed => "reversal_failed",
+        }
+    }
+
+    /// A newer release's end counts as a promotion, which no command takes for a success.
+    fn parse(name: &str) -> Self {
+        let known = [Self::Promoted, Self::Reversed, Self::ReversalFailed];
+        let found = known.into_iter().find(|end| end.name() == name);
+        found.unwrap_or(Self::Promoted)
+    }
+
+    /// The end of a fenced stream before schema 6, when only a promotion stored a record.
+    /// `has_promotion` is `None` if the role may not look for that record.
+    fn of_old_row(has_promotion: Option<bool>) -> Self {
+        if has_promotion == Some(false) {
+            Self::Reversed
+        } else {
+            Self::Promoted
+        }
+    }
+
+    /// The error for a command that needs a stream which still replicates.
+    pub fn describe(self, stream: &str) -> Stop {
+        let (message, detail, hint) = match self {
+            Self::Promoted => (
+                format!("the subscriber of stream \"{stream}\" has been promoted"),
+                "It takes its own writes, so no consumer may apply the publisher's.",
+                "Remove the stream with \"walbraid teardown\". To discard the subscriber's writes \
+                 and follow the publisher again, run \"walbraid resync --all\".",
+            ),
+            Self::Reversed => (
+                format!("stream \"{stream}\" has been reversed"),
+                "Its subscriber takes the writes now, so no consumer may apply the publisher's.",
+                "Use the configuration file that \"walbraid cutover --reverse\" wrote. Stop this \
+                 stream's producer, and remove the stream with \"walbraid teardown\".",
+            ),
+            Self::ReversalFailed => (
+                format!("the reversal of stream \"{stream}\" failed after stopping it"),
+                "The publisher may have writes that the subscriber lacks.",
+                "To follow the publisher again, run \"walbraid resync --all\".",
+            ),
+        };
+        Stop::new(StopKind::LaneOwnedElsewhere, message)
+            .detail(detail)
+            .hint(hint)
+    }
+}
+
+/// Records why the lanes are about to be fenced. The fence's commit makes the record durable.
+pub async fn record_end(client: &Client, stream: &str, end: StreamEnd) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.streams SET stream_end = $2 WHERE stream = $1";
+    client.execute(update, &[&stream, &end.name()]).await?;
+    Ok(())
+}
+
+/// How the stream ended, if a command has begun to fence its lanes.
+pub async fn read_end(client: &Client, stream: &str) -> Result<Option<StreamEnd>, Failure> {
+    let select = "SELECT to_jsonb(s) ->> 'stream_end' FROM walbraid.streams s
+                  WHERE s.stream = $1 AND EXISTS (
+                      SELECT FROM walbraid.lanes l WHERE l.stream = $1 AND l.epoch = $2)";
+    let Some(row) = client
+        .query_opt(select, &[&stream, &PROMOTED_EPOCH])
+        .await?
+    else {
+        return Ok(None);
+    };
+    if let Some(name) = row.try_get::<_, Option<&str>>(0)? {
+        return Ok(Some(StreamEnd::parse(name)));
+    }
+    let has_promotion = find_promotion(client, stream).await?;
+    Ok(Some(StreamEnd::of_old_row(has_promotion)))
+}
+
+/// Fails if the stream has ended.
+pub async fn refuse_ended(client: &Client, stream: &str) -> Result<(), Failure> {
+    match read_end(client, stream).await? {
+        Some(end) => Err(Failure::Definite(end.describe(stream))),
+        None => Ok(()),
+    }
+}
+
+/// Whether the stream has a promotion's record; `None` if the role may not read the records.
+async fn find_promotion(client: &Client, stream: &str) -> Result<Option<bool>, Failure> {
+    let select = "SELECT FROM walbraid.promotions p JOIN walbraid.lanes l ON l.id = p.lane_id
+                  WHERE l.stream = $1";
+    Ok(match may_read(client, "promotions").await? {
+        Some(true) => Some(client.execute(select, &[&stream]).await? > 0),
+        Some(false) => None,
+        None => Some(false),
+    })
+}
+
+/// Whether the role may read one of the schema's tables; `None` if the table does not exist.
+async fn may_read(client: &Client, table: &str) -> Result<Option<bool>, Failure> {
+    let row = client.query_opt(MAY_READ, &[&table]).await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
+}
+
+/// Records that `cutover --reverse` created the stream.
+pub async fn record_reversal(client: &Client, stream: &str) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.streams SET is_reversal = true WHERE stream = $1";
+    client.execute(update, &[&stream]).await?;
+    Ok(())
+}
+
+/// Whether the stream replaced one in the other direction. Without a record, its name decides: the
+/// stream is older than schema 6, or `setup` creates it again from the reverse stream's file.
+pub async fn is_reversal(client: &Client, stream: &str) -> Result<bool, Failure> {
+    let select = "SELECT (to_jsonb(s) ->> 'is_reversal')::boolean FROM walbraid.streams s
+                  WHERE stream = $1";
+    let mut stored: Option<bool> = None;
+    if may_read(client, "streams").await? == Some(true)
+        && let Some(row) = client.query_opt(select, &[&stream]).await?
+    {
+        stored = row.try_get(0)?;
+    }
+    Ok(stored.unwrap_or(stream.ends_with(OLD_REVERSE_SUFFIX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_names_are_stable_and_an_unknown_end_counts_as_a_promotion() {
+        for (name, end) in [
+            ("promoted", StreamEnd::Promoted),
+            ("reversed", StreamEnd::Reversed),
+            ("reversal_failed", StreamEnd::ReversalFailed),
+        ] {
+            assert_eq!((end.name(), StreamEnd::parse(name)), (name, end));
+        }
+        assert_eq!(StreamEnd::parse("merged"), StreamEnd::Promoted);
+    }
+
+    #[test]
+    fn an_old_fence_is_a_reversal_only_if_it_is_known_to_lack_a_promotion() {
+        for (has_promotion, end) in [
+            (Some(true), StreamEnd::Promoted),
+            (Some(false), StreamEnd::Reversed),
+            (None, StreamEnd::Promoted),
+        ] {
+            assert_eq!(StreamEnd::of_old_row(has_promotion), end);
+        }
+    }
+}
