@@ -47,7 +47,8 @@ pub use snapshot::describe_tables;
 #[doc(hidden)]
 pub use source::ddl::audit::read_catalog_version;
 pub use source::ddl::{
-    CaptureStatus, REMOVE_CAPTURE, REPLICA_IDENTITIES, capture_script, capture_status,
+    CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, REPLICA_IDENTITIES, capture_script,
+    capture_status,
 };
 pub use source::failover::{enable_failover, failover_findings};
 pub use source::inventory::take_inventory;

@@ -8,13 +8,15 @@
 //! The record is the last line of the role's comment. No dump of the database contains it, and it
 //! ends with the role. Without a record, the undo removes no privilege and only lists them.
 
+use walbraid_producer::DROP_CAPTURE_TRIGGERS;
 use walbraid_schemas::quote::literal;
+use walbraid_subscriber::store::streams;
 
 use super::reverse::name_function;
 use super::script::IS_NEON;
 use crate::config::Config;
 use crate::options::SqlServer;
-use crate::publisher::capture::{self, DROP_TRIGGERS, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::publisher::keyless;
 use crate::script::locks::{self, TableLock};
 use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
@@ -85,7 +87,7 @@ impl ScriptScopes {
         for (server, config) in parts {
             refusals.extend(["\n", &refuse_stream(server, config)]);
             if let SqlServer::Publisher = server {
-                first += &if_capture_is_unused(DROP_TRIGGERS);
+                first += &if_capture_is_unused(DROP_CAPTURE_TRIGGERS);
                 let removal = if_capture_is_unused(&capture::drop_schema());
                 last = do_block(&format!("{PIN_SEARCH_PATH}{removal}"));
                 last += &keyless::restore_identities();
@@ -159,10 +161,6 @@ fn refuse_stream(server: SqlServer, config: &Config) -> String {
             "IF {} IN ({SLOTS_OF_DATABASE}) THEN\n    {refuse}\nEND IF;",
             literal(&config.producer.publisher.slot)
         ),
-        SqlServer::Subscriber => format!(
-            "IF to_regclass('walbraid.streams') IS NULL THEN\n    NULL;\n\
-             ELSIF EXISTS (SELECT FROM walbraid.streams WHERE stream = {stream}) THEN\n    \
-             {refuse}\nEND IF;"
-        ),
+        SqlServer::Subscriber => streams::build_if_exists(&config.stream, &refuse),
     }
 }

@@ -4,7 +4,9 @@ use std::sync::LazyLock;
 
 use tokio_postgres::types::PgLsn;
 use walbraid_producer::config::Publisher;
-use walbraid_producer::{CaptureStatus, REMOVE_CAPTURE, capture_script, capture_status};
+use walbraid_producer::{
+    CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, capture_script, capture_status,
+};
 use walbraid_schemas::ddl::PREFIX;
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
@@ -26,19 +28,12 @@ pub(crate) const SLOTS_OF_DATABASE: &str = "SELECT slot_name FROM pg_replication
 pub(crate) const INSTALLED_CAPTURE: &str = "SELECT FROM pg_namespace WHERE nspname = 'walbraid_ddl'
     AND starts_with(obj_description(oid, 'pg_namespace'), 'walbraid')";
 
-/// The first step of the capture's removal. It waits for no lock, and must be committed before
-/// [`drop_schema`], so that no command of the application waits for a function that is dropped.
-pub(crate) const DROP_TRIGGERS: &str = "\
-DROP EVENT TRIGGER IF EXISTS walbraid_ddl_start;
-DROP EVENT TRIGGER IF EXISTS walbraid_ddl_rewrite;
-DROP EVENT TRIGGER IF EXISTS walbraid_ddl_drop;
-DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;";
-
-/// Both steps of the removal, for the inside of a transaction block.
+/// Both steps of the removal, for the inside of a transaction block. The first must be committed
+/// before [`drop_schema`], so that no command of the application waits for a dropped function.
 pub(crate) static REMOVAL: LazyLock<String> = LazyLock::new(|| {
     let last = do_block(&drop_schema());
     format!(
-        "{DROP_TRIGGERS}\nCOMMIT;\nBEGIN READ WRITE;\n{}",
+        "{DROP_CAPTURE_TRIGGERS}\nCOMMIT;\nBEGIN READ WRITE;\n{}",
         last.trim_end()
     )
 });

@@ -1,10 +1,13 @@
-//! PL/pgSQL that takes locks beside a running application.
+//! Takes locks beside a running application, in PL/pgSQL or with a [`LockRetry`].
 //!
 //! A lock request that waits blocks the requests behind it, and a session that holds one table
 //! while it waits for another can deadlock. These blocks therefore wait for much less than the
 //! default `deadlock_timeout`, release everything, pause, and try again. They change each table in
 //! a transaction of its own.
 
+use std::time::{Duration, Instant};
+
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::literal;
 
@@ -18,6 +21,7 @@ const STATEMENT_WAIT_MAX_MS: u32 = 200;
 /// The longest wait for one table. It must outlast the transactions on a table that is never idle.
 const TABLE_WAIT_MAX_MS: u32 = 500;
 const PATIENCE_S: u32 = 60;
+const RETRY_PAUSE_MS: u64 = 300;
 
 /// Holds if the client has sent the script as one transaction, which a block cannot commit.
 const IS_IN_TRANSACTION: &str =
@@ -47,6 +51,29 @@ pub(crate) enum TableLock {
     /// fails with "tuple concurrently updated".
     AgainstDdl,
     Exclusive,
+}
+
+/// The repetition of a step that is not a single block, in a session with a short `lock_timeout`.
+pub(crate) struct LockRetry {
+    deadline: Instant,
+}
+
+impl LockRetry {
+    pub(crate) fn start() -> Self {
+        let deadline = Instant::now() + Duration::from_secs(PATIENCE_S.into());
+        Self { deadline }
+    }
+
+    /// Whether the step only waited for a lock, and there is time left to repeat it.
+    pub(crate) fn permits(&self, failure: &Failure) -> bool {
+        matches!(failure, Failure::Transient(busy) if busy.cause == Cause::Lock)
+            && Instant::now() < self.deadline
+    }
+
+    /// Lets the sessions run that queued behind the lock request.
+    pub(crate) async fn pause(&self) {
+        tokio::time::sleep(Duration::from_millis(RETRY_PAUSE_MS)).await;
+    }
 }
 
 /// A block that repeats `statements` until they get their locks. `subject` is an SQL expression

@@ -3,8 +3,6 @@
 //! Each table gets them in a transaction of its own. Its writers queue behind that transaction's
 //! lock request, so the request gives way quickly and is repeated.
 
-use std::time::{Duration, Instant};
-
 use walbraid_reader::config::Rules;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::{Stop, Table};
@@ -12,11 +10,10 @@ use walbraid_subscriber::conflicts;
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
+use crate::script::locks::LockRetry;
 use crate::session::{self, OrStop, Session};
 
 const LOCK_TIMEOUT_MS: u32 = 300;
-const RETRY_PAUSE_MS: u64 = 300;
-const PATIENCE_SECONDS: u64 = 60;
 
 /// Those of the named tables and their partitions that lack triggers, and that autovacuum may hold.
 const VACUUMED_TABLES: &str = "
@@ -44,14 +41,13 @@ pub(super) async fn track_deletes(config: &Config) -> Result<bool, Stop> {
     let limit = format!("SET lock_timeout = {LOCK_TIMEOUT_MS}");
     let limited = subscriber.batch_execute(&limit).await;
     limited.or_stop("subscriber")?;
-    let deadline = Instant::now() + Duration::from_secs(PATIENCE_SECONDS);
+    let retry = LockRetry::start();
     loop {
         match conflicts::track_deletes_of(&subscriber, &config.stream, options, &tables).await {
-            Err(Failure::Transient(busy))
-                if busy.cause == Cause::Lock && Instant::now() < deadline => {}
+            Err(failure) if retry.permits(&failure) => {}
             tracked => return Ok(tracked? > 0),
         }
-        tokio::time::sleep(Duration::from_millis(RETRY_PAUSE_MS)).await;
+        retry.pause().await;
         let interrupted = interrupt_autovacuum(&subscriber, &tables).await;
         match interrupted.map_err(Failure::from) {
             Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => {}

@@ -1,6 +1,7 @@
 //! Refuses a teardown that the role could not finish, before it removes the slot or the topic.
 
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::streams;
 
 use crate::session::{OrStop, Session};
 
@@ -12,8 +13,6 @@ SELECT quote_ident(current_user) AS role, n.nspowner::regrole::text AS schema_ow
 FROM pg_namespace n JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = 'streams'
 WHERE n.nspname = 'walbraid'";
 
-const IS_LAST: &str = "SELECT NOT EXISTS (SELECT FROM walbraid.streams WHERE stream <> $1)";
-
 /// Fails unless the role can remove the stream's rows and, with the last stream, the schema.
 pub(super) async fn require(subscriber: &Session, stream: &str) -> Result<(), Stop> {
     let Some(row) = subscriber
@@ -24,8 +23,9 @@ pub(super) async fn require(subscriber: &Session, stream: &str) -> Result<(), St
         return Ok(());
     };
     let is_last = async || {
-        let row = subscriber.query_one(IS_LAST, &[&stream]).await;
-        row.or_stop("subscriber").map(|row| row.get::<_, bool>(0))
+        streams::is_last(subscriber, stream)
+            .await
+            .or_stop("subscriber")
     };
     let holds = |column: &str| row.get::<_, bool>(column);
     let owner: &str = if !holds("may_delete") {

@@ -56,13 +56,26 @@ const SCRIPT: &str = concat!(
 #[doc(hidden)]
 pub const REPLICA_IDENTITIES: &str = include_str!("ddl/identities.sql");
 
-/// Removes the capture, for all streams of the database.
-pub const REMOVE_CAPTURE: &str = "\
+/// A macro, because `concat!` takes no constant.
+macro_rules! drop_triggers {
+    () => {
+        "\
 DROP EVENT TRIGGER IF EXISTS walbraid_ddl_start;
 DROP EVENT TRIGGER IF EXISTS walbraid_ddl_rewrite;
 DROP EVENT TRIGGER IF EXISTS walbraid_ddl_drop;
-DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;
-DROP SCHEMA IF EXISTS walbraid_ddl CASCADE;";
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;"
+    };
+}
+
+/// The first step of [`REMOVE_CAPTURE`]. It waits for no lock.
+#[doc(hidden)]
+pub const DROP_CAPTURE_TRIGGERS: &str = drop_triggers!();
+
+/// Removes the capture, for all streams of the database.
+pub const REMOVE_CAPTURE: &str = concat!(
+    drop_triggers!(),
+    "\nDROP SCHEMA IF EXISTS walbraid_ddl CASCADE;"
+);
 
 /// It needs no privilege on the capture's schema.
 const STATUS: &str = "
