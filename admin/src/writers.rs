@@ -12,16 +12,9 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
-use crate::copies::copy_targets::{self, list};
+use crate::copies::copy_targets::list;
+use crate::schema_diff::read_tables;
 use crate::session::{OrStop, Session};
-
-/// The stored columns of each table, in the order of the tables.
-const STORED_COLUMNS: &str = "
-SELECT ARRAY(
-    SELECT attname::text FROM pg_attribute
-    WHERE attrelid = to_regclass(format('%I.%I', s, n)) AND attnum > 0 AND NOT attisdropped
-        AND attgenerated = '' ORDER BY attnum)
-FROM unnest($1::text[], $2::text[]) WITH ORDINALITY t (s, n, place) ORDER BY place";
 
 /// A table of the subscriber, and the writer whose rows it has.
 pub(crate) type SharedTable = (TableName, OtherWriter);
@@ -74,19 +67,17 @@ pub(crate) async fn require_whole_tables(
 ) -> Result<(), Stop> {
     let options = &config.consumer_options;
     let published = read_published(config, publisher).await?;
-    let names = Vec::from_iter(published.iter().map(name_table));
-    let stored = copy_targets::query(publisher, STORED_COLUMNS, &names).await;
+    let mut names = Vec::from_iter(published.iter().map(name_table));
+    names.sort();
+    let tables = read_tables(config, publisher, &names).await?;
     let writers = OtherWriters::read(subscriber, &config.stream, options).await?;
     let mut partial = Vec::new();
-    for ((one, name), row) in published
-        .iter()
-        .zip(names)
-        .zip(stored.or_stop("publisher")?)
-    {
-        let is_published = |name: &&str| one.table().columns.iter().any(|c| c.name == *name);
-        let why = if one.row_filter().is_some() {
+    for one in &published {
+        let name = name_table(one);
+        let table = tables.get(&name);
+        let why = if table.is_some_and(|table| table.is_filtered) {
             "it has a row filter".to_owned()
-        } else if !row.get::<_, Vec<&str>>(0).iter().all(is_published) {
+        } else if table.is_some_and(|table| !table.unpublished_columns.is_empty()) {
             "it has a column list".to_owned()
         } else if !one.is_mirrored() {
             "its publication omits INSERT, UPDATE or DELETE".to_owned()
