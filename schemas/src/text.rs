@@ -6,11 +6,13 @@
 //!
 //! Parsing is strict: it rejects any form that PostgreSQL does not write.
 //!
-//! The hidden submodules tokenize the other types for walbraid's own crates. They accept any text
-//! without a panic.
+//! The hidden submodules serve walbraid's own crates. `float` writes PostgreSQL's notation of a
+//! float. The others tokenize the remaining types, and accept any text without a panic.
 
 #[doc(hidden)]
 pub mod escape;
+#[doc(hidden)]
+pub mod float;
 #[doc(hidden)]
 pub mod input;
 #[doc(hidden)]

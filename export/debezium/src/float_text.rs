@@ -9,6 +9,7 @@
 use std::fmt::LowerExp;
 use std::str::FromStr;
 
+use walbraid_schemas::text::float::write_digits;
 use walbraid_schemas::text::name_non_finite;
 
 use crate::row::RowPart;
@@ -33,20 +34,13 @@ where
         RowPart::Key => split_digits(&format!("{value:e}")),
         RowPart::Value => choose_digits(value),
     };
-    let (digits, whole) = (digits.to_string(), exponent.unsigned_abs() as usize + 1);
-    let text = if !(-4..exponent_limit).contains(&exponent) {
-        let (first, rest) = digits.split_at(1);
-        let point = if rest.is_empty() { "" } else { "." };
-        format!("{first}{point}{rest}e{exponent:+03}")
-    } else if exponent < 0 {
-        format!("0.{}{digits}", "0".repeat(whole - 2))
-    } else if digits.len() > whole {
-        format!("{}.{}", &digits[..whole], &digits[whole..])
-    } else {
-        format!("{digits:0<whole$}")
-    };
-    out.extend(wide.is_sign_negative().then_some(b'-'));
-    out.extend_from_slice(text.as_bytes());
+    let (digits, is_negative) = (digits.to_string(), wide.is_sign_negative());
+    write_digits(
+        is_negative,
+        (digits.as_bytes(), exponent),
+        exponent_limit,
+        out,
+    );
 }
 
 /// The significant digits, and the exponent of the first.

@@ -9,6 +9,7 @@
 
 use std::fmt::Write;
 
+use walbraid_schemas::text::float::write_digits;
 use walbraid_schemas::text::name_non_finite;
 
 /// Appends an integer.
@@ -226,47 +227,13 @@ impl DecimalDigits {
 
     /// Fixed notation for exponents from -4 up to below `fixed_digits`, scientific outside.
     fn lay_out(&self, fixed_digits: i32, out: &mut Vec<u8>) {
-        if self.negative {
-            out.push(b'-');
-        }
-        if (-4..fixed_digits).contains(&self.exponent) {
-            fixed(self.digits(), self.exponent, out);
-        } else {
-            exponential(self.digits(), self.exponent, out);
-        }
+        write_digits(
+            self.negative,
+            (self.digits(), self.exponent),
+            fixed_digits,
+            out,
+        );
     }
-}
-
-fn fixed(digits: &[u8], exponent: i32, out: &mut Vec<u8>) {
-    if exponent < 0 {
-        out.extend_from_slice(b"0.");
-        out.extend(std::iter::repeat_n(b'0', (-exponent - 1) as usize));
-        out.extend_from_slice(digits);
-        return;
-    }
-    let whole = exponent as usize + 1;
-    if digits.len() <= whole {
-        out.extend_from_slice(digits);
-        out.extend(std::iter::repeat_n(b'0', whole - digits.len()));
-    } else {
-        out.extend_from_slice(&digits[..whole]);
-        out.push(b'.');
-        out.extend_from_slice(&digits[whole..]);
-    }
-}
-
-fn exponential(digits: &[u8], exponent: i32, out: &mut Vec<u8>) {
-    out.extend_from_slice(&digits[..1]);
-    if digits.len() > 1 {
-        out.push(b'.');
-        out.extend_from_slice(&digits[1..]);
-    }
-    out.extend_from_slice(if exponent < 0 { b"e-" } else { b"e+" });
-    let exponent = i64::from(exponent.unsigned_abs());
-    if exponent < 10 {
-        out.push(b'0');
-    }
-    write_integer(exponent, out);
 }
 
 /// Appends a bytea in hex, `\x…`.
