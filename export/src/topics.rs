@@ -5,13 +5,13 @@ mod compaction;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rdkafka::admin::{AdminClient, AdminOptions};
+use rdkafka::admin::AdminClient;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use walbraid_kafka::client::{self, Client, LastError, TopicDescription};
 use walbraid_kafka::error::{classify, classify_call};
-use walbraid_kafka::topic::{TopicRefusal, find_twice};
+use walbraid_kafka::topic::{TopicRefusal, TopicResponse, find_twice};
 use walbraid_kafka::{Error, topic};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
@@ -23,7 +23,6 @@ pub(crate) use collision::{COLLISION_DETAIL, fold_name};
 pub use compaction::check_state_topic;
 
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 const PROPAGATION_POLL: Duration = Duration::from_millis(5);
 /// Limits one request. A controller refuses one that needs over 10,000 metadata records.
 const BATCH_TOPICS_MAX: usize = 200;
@@ -56,17 +55,11 @@ impl TopicAdmin {
 
     /// Whether the topic exists.
     pub(crate) async fn exists(&self, name: &str) -> Result<bool, Error> {
-        let (admin, topic) = (Arc::clone(&self.0), name.to_owned());
-        let request = move || {
-            let metadata = admin
-                .inner()
-                .fetch_metadata(Some(&topic), REQUEST_TIMEOUT)?;
-            let found = metadata.topics().iter().find(|one| one.name() == topic);
-            match found.map(|one| one.error().map(Code::from)) {
-                Some(None) => Ok(true),
-                None | Some(Some(Code::UnknownTopicOrPartition | Code::UnknownTopic)) => Ok(false),
-                Some(Some(code)) => Err(KafkaError::MetadataFetch(code)),
-            }
+        let (admin, wanted) = (Arc::clone(&self.0), name.to_owned());
+        let request = move || match topic::fetch_layout(&*admin, &wanted, REQUEST_TIMEOUT)? {
+            TopicResponse::Done(_) => Ok(true),
+            TopicResponse::Missing(_) => Ok(false),
+            TopicResponse::Refused(code) => Err(KafkaError::MetadataFetch(code)),
         };
         let response = tokio::task::spawn_blocking(request).await;
         let response = response.unwrap_or(Err(KafkaError::Canceled));
@@ -171,9 +164,10 @@ impl TopicAdmin {
             return Ok(false);
         }
         let failed = |error| with_privileges(classify_call(&error, Some(name)));
-        let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
-        let results = self.0.delete_topics(&[name], &options).await;
-        if let Some(Err((_, code))) = results.map_err(failed)?.pop() {
+        let response = topic::delete(&self.0, name, REQUEST_TIMEOUT)
+            .await
+            .map_err(failed)?;
+        if let TopicResponse::Missing(code) | TopicResponse::Refused(code) = response {
             return Err(failed(KafkaError::AdminOp(code)));
         }
         self.await_existence(&[name.to_owned()], false).await;
@@ -182,15 +176,9 @@ impl TopicAdmin {
 
     /// Later requests report a broker that still disagrees at the deadline.
     async fn await_existence(&self, names: &[String], exists: bool) {
-        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
         let expected = if exists { names.len() } else { 0 };
-        while Instant::now() < deadline {
-            let found = self.describe(names).await;
-            if found.is_ok_and(|found| found.len() == expected) {
-                return;
-            }
-            tokio::time::sleep(PROPAGATION_POLL).await;
-        }
+        let count = move || async move { self.describe(names).await.ok().map(|all| all.len()) };
+        topic::await_propagation(PROPAGATION_POLL, count, |found| *found == Some(expected)).await;
     }
 }
 

@@ -4,6 +4,7 @@ mod access;
 mod creation;
 mod existence;
 mod ids;
+mod presence;
 mod reader;
 mod schema_scan;
 mod unreadable;
@@ -13,6 +14,8 @@ pub use access::{may_join, may_write};
 pub use creation::{TopicRefusal, create, create_all};
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use ids::{describe_all, find_ids};
+#[doc(hidden)]
+pub use presence::{TopicLayout, TopicResponse, await_propagation, delete, fetch_layout};
 #[doc(hidden)]
 pub use reader::{RangeReader, ReadError, WHOLE_PARTITION};
 pub use schema_scan::SchemaScan;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::consumer::StreamConsumer;
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use walbraid_schemas::{Stop, StopKind};
 
 pub(super) use crate::client::Client;
 use crate::client::{self, Handle, LastError};
 use crate::error::{Error, classify_call};
-use crate::topic::{RangeReader, ReadError, UnreadableBatch};
+use crate::topic::{RangeReader, ReadError, TopicResponse, UnreadableBatch, fetch_layout};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -44,18 +44,11 @@ impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
     /// The number of replicas of each partition.
     pub(super) async fn replicas(&self, topic: &str) -> Result<Vec<usize>, Error> {
         self.call(topic, |client, topic| {
-            let metadata = client
-                .handle()
-                .fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
-            let found = metadata.topics().iter().find(|one| one.name() == topic);
-            let found = found.ok_or(KafkaError::MetadataFetch(Code::UnknownTopic))?;
-            match found.error() {
-                Some(code) => Err(KafkaError::MetadataFetch(code.into())),
-                None => Ok(found
-                    .partitions()
-                    .iter()
-                    .map(|one| one.replicas().len())
-                    .collect()),
+            match fetch_layout(client, topic, REQUEST_TIMEOUT)? {
+                TopicResponse::Done(layout) => Ok(layout.replicas),
+                TopicResponse::Missing(code) | TopicResponse::Refused(code) => {
+                    Err(KafkaError::MetadataFetch(code))
+                }
             }
         })
         .await

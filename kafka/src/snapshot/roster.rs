@@ -7,13 +7,15 @@
 use std::collections::BTreeMap;
 
 use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset};
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::StopKind;
 
 use super::clients::{self, Client, READ_TIMEOUT, REQUEST_TIMEOUT, partition_list};
-use super::topics::{SideTopicAdmin, SideTopics, options, until_propagated, visible, with_reason};
+use super::topics::{
+    SideTopicAdmin, SideTopics, delete_if_present, until_propagated, visible, with_reason,
+};
 use super::writer::Writer;
 use crate::client::Probe;
 use crate::error::{Error, classify_call};
@@ -126,13 +128,9 @@ impl Roster {
     /// Deletes the topic.
     pub async fn delete(&self) -> Result<(), Error> {
         let admin = SideTopicAdmin::new(&self.topics.config())?;
-        let results = admin.delete_topics(&[self.name()], &options()).await;
-        match results.map_err(|error| self.error(&error))?.pop() {
-            Some(Err((_, code))) if code != Code::UnknownTopicOrPartition => {
-                Err(self.error(&KafkaError::AdminOp(code)))
-            }
-            _ => until_propagated(&admin, &self.name, false).await,
-        }
+        let deleted = delete_if_present(&admin, &self.name).await;
+        deleted.map_err(|error| self.error(&error))?;
+        until_propagated(&admin, &self.name, false).await
     }
 
     /// Whether a consumer group has members, or a committed offset in the main topic.

@@ -1,10 +1,10 @@
 //! Names, creates and deletes the side topics of a stream.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::admin::{AdminClient, AdminOptions};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, Offset};
 use walbraid_schemas::{SnapshotSettings, StopKind};
 
@@ -12,12 +12,11 @@ use super::clients::{Client, REQUEST_TIMEOUT, classify, partition_list};
 use super::writer::Writer;
 use crate::client::{self, LastError, Probe};
 use crate::error::Error;
-use crate::topic::{self, TopicRefusal};
+use crate::topic::{self, TopicRefusal, TopicResponse};
 
 /// Kafka frees disk space by whole segments, which have 1 GB by default.
 const SEGMENT_BYTES: &str = "134217728";
 const MESSAGE_BYTES_MAX: &str = "1048588";
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 const PROPAGATION_POLL: Duration = Duration::from_millis(25);
 
 /// Properties that are tuned for the main topic, by prefix.
@@ -151,12 +150,8 @@ impl SideTopics {
             if !visible(admin.replicas(name).await)? {
                 continue;
             }
-            let results = admin.delete_topics(&[name], &options()).await;
-            match results.map_err(|error| classify(&error, name))?.pop() {
-                Some(Err((_, Code::UnknownTopicOrPartition))) => {}
-                Some(Err((_, code))) => return Err(classify(&KafkaError::AdminOp(code), name)),
-                _ => has_deleted = true,
-            }
+            let deleted = delete_if_present(&admin, name).await;
+            has_deleted |= deleted.map_err(|error| classify(&error, name))?;
             until_propagated(&admin, name, false).await?;
         }
         Ok(has_deleted)
@@ -213,8 +208,9 @@ async fn delete_records(
 ) -> Result<(), Error> {
     let failed = |error| classify(&error, topic);
     let list = partition_list(topic, before).map_err(failed)?;
+    let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin
-        .delete_records(&list, &options())
+        .delete_records(&list, &options)
         .await
         .map_err(failed)?;
     results
@@ -240,8 +236,13 @@ impl TopicWatch {
     }
 }
 
-pub(super) fn options() -> AdminOptions {
-    AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT))
+/// Returns false if the topic does not exist.
+pub(super) async fn delete_if_present(admin: &SideTopicAdmin, name: &str) -> KafkaResult<bool> {
+    match topic::delete(admin, name, REQUEST_TIMEOUT).await? {
+        TopicResponse::Done(()) => Ok(true),
+        TopicResponse::Missing(_) => Ok(false),
+        TopicResponse::Refused(code) => Err(KafkaError::AdminOp(code)),
+    }
 }
 
 /// `Usage` is an invalid name: the main topic's name can be too long for a suffix.
@@ -256,17 +257,16 @@ pub(super) fn visible<T>(response: Result<T, Error>) -> Result<bool, Error> {
     }
 }
 
+/// Repeats failed requests too, and returns the error of the last one.
 pub(super) async fn until_propagated(
     admin: &SideTopicAdmin,
-    topic: &str,
+    name: &str,
     exists: bool,
 ) -> Result<(), Error> {
-    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-    loop {
-        match visible(admin.replicas(topic).await) {
-            Ok(found) if found == exists => return Ok(()),
-            response if Instant::now() > deadline => return response.map(drop),
-            _ => tokio::time::sleep(PROPAGATION_POLL).await,
-        }
-    }
+    let response = topic::await_propagation(
+        PROPAGATION_POLL,
+        move || async move { visible(admin.replicas(name).await) },
+        |response| matches!(response, Ok(found) if *found == exists),
+    );
+    response.await.map(drop)
 }

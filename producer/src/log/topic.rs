@@ -9,15 +9,14 @@
 //! A topic is never made by accident: clients of ours do not ask brokers to make one.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
-use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
 use walbraid_kafka::client::{self, Client, Probe};
-use walbraid_kafka::topic::find_twice;
+use walbraid_kafka::topic::{TopicResponse, await_propagation, delete, fetch_layout, find_twice};
 use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
@@ -28,8 +27,6 @@ use crate::finding as released;
 use crate::log::properties::{self, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a broker may take to learn that a topic was created or deleted.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 const SEEN_PAUSE: Duration = Duration::from_millis(50);
 
 /// A topic as it stands.
@@ -202,19 +199,27 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
             .detail(format!("Kafka reported: {}", refusal.reason))
     })?;
     if is_new {
-        listed(&admin, kafka, true).await?;
+        await_partitions(&admin, kafka, |found| found.is_some()).await?;
     }
     Ok(is_new)
 }
 
-/// Waits until the broker that is asked for the topic knows that it was made, or removed: for
-/// moments after it was it may not. What it still does not know then is for the next who asks.
-async fn listed(admin: &Arc<TopicAdmin>, kafka: &Kafka, made: bool) -> Result<(), ProducerFailure> {
-    let end = Instant::now() + PROPAGATION_TIMEOUT;
-    while metadata(admin, kafka).await?.is_some() != made && Instant::now() < end {
-        tokio::time::sleep(SEEN_PAUSE).await;
-    }
-    Ok(())
+/// Waits until the broker reports a number of partitions that `is_wanted` accepts; `None` means no
+/// topic. A failed request ends the wait. Later requests report a broker that still disagrees.
+async fn await_partitions(
+    admin: &Arc<TopicAdmin>,
+    kafka: &Kafka,
+    is_wanted: impl Fn(Option<i32>) -> bool,
+) -> Result<(), ProducerFailure> {
+    let response = await_propagation(
+        SEEN_PAUSE,
+        || metadata(admin, kafka),
+        |response| match response {
+            Ok(found) => is_wanted(found.as_ref().map(|topic| topic.partitions)),
+            Err(_) => true,
+        },
+    );
+    response.await.map(|_| ())
 }
 
 /// Raises the topic's partitions to the configured number, and waits until they are listed.
@@ -236,25 +241,22 @@ pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), ProducerFailure>
             });
         }
     }
-    let end = Instant::now() + PROPAGATION_TIMEOUT;
-    let is_short = |topic: Topic| topic.partitions < kafka.partitions;
-    while metadata(&admin, kafka).await?.is_none_or(is_short) && Instant::now() < end {
-        tokio::time::sleep(SEEN_PAUSE).await;
-    }
-    Ok(())
+    await_partitions(&admin, kafka, |found| found >= Some(kafka.partitions)).await
 }
 
 /// Removes the topic with all it holds. True if there was one.
 pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
     let admin = Arc::new(TopicAdmin::new(kafka)?);
-    let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
-    let results = admin.client.delete_topics(&[&kafka.topic], &options).await;
-    let deleted = results.map_err(|error| error::kafka_call(&error, &kafka.topic))?;
-    match deleted.into_iter().next() {
-        Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | None => Ok(false),
-        Some(Err((name, code))) => Err(error::topic_refused(code, TopicOperation::Remove, &name)),
-        Some(Ok(_)) => {
-            listed(&admin, kafka, false).await?;
+    let response = delete(&admin.client, &kafka.topic, REQUEST_TIMEOUT).await;
+    match response.map_err(|error| error::kafka_call(&error, &kafka.topic))? {
+        TopicResponse::Missing(_) => Ok(false),
+        TopicResponse::Refused(code) => Err(error::topic_refused(
+            code,
+            TopicOperation::Remove,
+            &kafka.topic,
+        )),
+        TopicResponse::Done(()) => {
+            await_partitions(&admin, kafka, |found| found.is_none()).await?;
             Ok(true)
         }
     }
@@ -339,19 +341,7 @@ async fn metadata(
     let name = kafka.topic.clone();
     let answer = tokio::task::spawn_blocking(move || {
         client::request(&asked.asked, &name, |client| {
-            let metadata = client.fetch_metadata(Some(&name), REQUEST_TIMEOUT)?;
-            let found = metadata.topics().iter().find(|topic| topic.name() == name);
-            let brokers = metadata.brokers().len();
-            Ok(found.map(|topic| {
-                let copies = topic.partitions().iter().map(|p| p.replicas().len()).min();
-                let stands = Topic {
-                    partitions: topic.partitions().len() as i32,
-                    replication_factor: copies.unwrap_or(0) as i32,
-                    brokers,
-                    ..Topic::default()
-                };
-                (topic.error().map(RDKafkaErrorCode::from), stands)
-            }))
+            fetch_layout(client, &name, REQUEST_TIMEOUT)
         })
     })
     .await
@@ -365,9 +355,18 @@ async fn metadata(
         )
     })?;
     match answer? {
-        None | Some((Some(RDKafkaErrorCode::UnknownTopicOrPartition), _)) => Ok(None),
-        Some((Some(code), _)) => Err(error::kafka(code, &code.to_string(), &kafka.topic)),
-        Some((None, topic)) => Ok(Some(topic)),
+        TopicResponse::Missing(_) => Ok(None),
+        TopicResponse::Refused(code) => Err(error::kafka(code, &code.to_string(), &kafka.topic)),
+        TopicResponse::Done(layout) => Ok(Some(Topic {
+            partitions: layout.replicas.len() as i32,
+            replication_factor: layout
+                .replicas
+                .iter()
+                .min()
+                .map_or(0, |count| *count as i32),
+            brokers: layout.brokers,
+            ..Topic::default()
+        })),
     }
 }
 
