@@ -27,6 +27,7 @@ mod state_topic;
 mod table_topics;
 mod takeover;
 mod topics;
+mod unmasked;
 mod writer;
 
 pub use admin::{

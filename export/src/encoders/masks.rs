@@ -2,11 +2,12 @@
 
 use walbraid_schemas::inventory::{Member, TableName};
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Column, Stop, StopKind, Table};
+use walbraid_schemas::{Column, Stop, Table};
 
 use crate::config::ExportConfig;
 use crate::listing::check_former_name;
 use crate::state::ExportState;
+use crate::unmasked::require_masks;
 
 /// Fails if a column is unmasked although its earlier name still has a mask. Otherwise it records
 /// the table's masked columns.
@@ -19,44 +20,17 @@ pub(super) fn follow_masks(
     if events.masks.columns.is_empty() {
         return check_former_name(state, config, (table, facts));
     }
-    // Each column that had a mask, and would have one under its earlier names.
-    let mut earlier = Vec::new();
-    for (former_table, entry) in state.tables() {
-        let columns = entry.masked_columns.iter();
-        let own = columns.filter(|(oid, _, column)| {
-            (*oid == facts.oid || !facts.is_known && *former_table == name)
-                && config.is_masked(former_table, column)
-        });
-        earlier.extend(own.map(|(_, number, column)| (*number, former_table, column)));
-    }
-    let mut masked = Vec::new();
-    for column in &table.columns {
-        let number = facts.find_column(&column.name).and_then(|one| one.number);
-        if config.is_masked(&name, &column.name) {
-            masked.extend(number.map(|number| (facts.oid, number, column.name.clone())));
-            continue;
-        }
-        // The catalog has no number for a column that has since been renamed again, or dropped.
-        let is_absent = |former: &str| table.columns.iter().all(|one| one.name != former);
-        let mut candidates = earlier.iter();
-        let found = candidates
-            .find(|(own, _, former)| number.map_or(is_absent(former), |number| number == *own));
-        if let Some((_, former_table, former)) = found
-            && config.may_export((table, facts), column)
-        {
-            let message = format!(
-                "cannot export column \"{}\" of table {name} without a mask",
-                column.name
-            );
-            return Err(Stop::new(StopKind::SubscriberShape, message)
-                .detail(format!(
-                    "It had one as column \"{former}\" of table {former_table}."
-                ))
-                .hint("Add a mask for the new name, or remove the one for the earlier name."));
-        }
-    }
+    check_earlier_columns(state, config, (table, facts))?;
     check_former_name(state, config, (table, facts))?;
     check_unknown_tables(state, config, (table, facts))?;
+    let mut masked = Vec::new();
+    for column in &table.columns {
+        if config.is_masked(&name, &column.name)
+            && let Some(number) = find_number(facts, column)
+        {
+            masked.push((facts.oid, number, column.name.clone()));
+        }
+    }
     let before = state.tables().get(&name).map(|one| &one.masked_columns);
     // A table that had this name may still exist under another.
     let exists = |oid: u32| {
@@ -76,6 +50,41 @@ pub(super) fn follow_masks(
     Ok(())
 }
 
+/// Fails if a column had a mask, and would have one under its earlier names, but has none now.
+fn check_earlier_columns(
+    state: &ExportState,
+    config: &ExportConfig,
+    (table, facts): (&Table, &TableFacts),
+) -> Result<(), Stop> {
+    let name = TableName::new(&table.schema, &table.name);
+    let mut earlier = Vec::new();
+    for (former_table, entry) in state.tables() {
+        let columns = entry.masked_columns.iter();
+        let own = columns.filter(|(oid, _, column)| {
+            (*oid == facts.oid || !facts.is_known && *former_table == name)
+                && config.is_masked(former_table, column)
+        });
+        earlier.extend(own.map(|(_, number, column)| (*number, former_table, column)));
+    }
+    let explain_need = |column: &Column| {
+        // The catalog has no number for a column that has since been renamed again, or dropped.
+        let number = find_number(facts, column);
+        let is_absent = |former: &str| table.columns.iter().all(|one| one.name != former);
+        let mut candidates = earlier.iter();
+        let (_, former_table, former) = candidates
+            .find(|(own, _, former)| number.map_or(is_absent(former), |number| number == *own))?;
+        Some(format!(
+            "It had one as column \"{former}\" of table {former_table}."
+        ))
+    };
+    let hint = "Add a mask for the new name, or remove the one for the earlier name.";
+    require_masks(config, (table, facts), explain_need, hint)
+}
+
+fn find_number(facts: &TableFacts, column: &Column) -> Option<i16> {
+    facts.find_column(&column.name)?.number
+}
+
 /// Fails if a mask names a table that the stream has never had, and this table has an unmasked
 /// column that the mask could mean.
 fn check_unknown_tables(
@@ -83,30 +92,21 @@ fn check_unknown_tables(
     config: &ExportConfig,
     (table, facts): (&Table, &TableFacts),
 ) -> Result<(), Stop> {
-    let name = TableName::new(&table.schema, &table.name);
     let members = state.inventory().into_iter().flat_map(|one| &one.members);
     let known = members.map(Member::target).chain(state.tables().keys());
+    let hint = "Write it as schema.table.column, or remove it. If its table may be absent, end the \
+                pattern with *.";
     for pattern in config.events.masks.columns.iter().map(|mask| &mask.columns) {
-        let is_meant = |column: &&Column| {
-            pattern.resembles_column(&table.name, &column.name)
-                && !config.is_masked(&name, &column.name)
-                && config.may_export((table, facts), column)
-        };
         let is_named = |one: &TableName| pattern.matches_table(&one.schema, &one.name);
-        if let Some(Column { name: column, .. }) = table.columns.iter().find(is_meant)
-            && !known.clone().any(is_named)
-        {
-            let message =
-                format!("cannot export column \"{column}\" of table {name} without a mask");
-            return Err(Stop::new(StopKind::SubscriberShape, message)
-                .detail(format!(
+        let explain_need = |column: &Column| {
+            let is_meant = pattern.resembles_column(&table.name, &column.name);
+            (is_meant && !known.clone().any(is_named)).then(|| {
+                format!(
                     "The mask '{pattern}' names no published table, and could mean this column."
-                ))
-                .hint(
-                    "Write it as schema.table.column, or remove it. If its table may be absent, \
-                     end the pattern with *.",
-                ));
-        }
+                )
+            })
+        };
+        require_masks(config, (table, facts), explain_need, hint)?;
     }
     Ok(())
 }

@@ -7,6 +7,10 @@ use walbraid_schemas::{Column, Stop, StopKind, Table};
 
 use crate::config::ExportConfig;
 use crate::state::ExportState;
+use crate::unmasked::require_masks;
+
+const RENAME_HINT: &str =
+    "Add a pattern for the new name, exclude the table, or remove the old pattern.";
 
 /// The earlier name of a member's rows, if its settings must not be lost.
 fn find_guarded_name(
@@ -57,19 +61,14 @@ pub(crate) fn check_former_name(
     let Some(former) = former.or_else(|| state.tables().get(&name)?.former_name.clone()) else {
         return Ok(());
     };
-    let escapes = |column: &&Column| {
-        config.is_masked(&former, &column.name)
-            && !config.is_masked(&name, &column.name)
-            && config.may_export((table, facts), column)
-    };
-    let message = match table.columns.iter().find(escapes).map(|one| &one.name) {
-        Some(column) => format!("cannot export column \"{column}\" of table {name} without a mask"),
-        None if config.is_outbox(&former) && !config.is_outbox(&name) => {
-            format!("cannot export table {name}, which \"export.outbox_tables\" no longer matches")
-        }
-        None => return Ok(()),
-    };
-    Err(Stop::new(StopKind::SubscriberShape, message)
-        .detail(format!("Its rows were published as table {former} before."))
-        .hint("Add a pattern for the new name, exclude the table, or remove the old pattern."))
+    let detail = format!("Its rows were published as table {former} before.");
+    let explain_need = |one: &Column| config.is_masked(&former, &one.name).then(|| detail.clone());
+    require_masks(config, (table, facts), explain_need, RENAME_HINT)?;
+    if config.is_outbox(&former) && !config.is_outbox(&name) {
+        let message =
+            format!("cannot export table {name}, which \"export.outbox_tables\" no longer matches");
+        let stop = Stop::new(StopKind::SubscriberShape, message);
+        return Err(stop.detail(detail).hint(RENAME_HINT));
+    }
+    Ok(())
 }
