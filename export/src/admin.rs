@@ -86,7 +86,7 @@ impl ExportWatch {
             copied_rows: table
                 .is_pending()
                 .then(|| table.copy.as_ref().map_or(0, |copy| copy.rows)),
-            mark: table.mark.clone(),
+            mark: table.mark.as_ref().map(|mark| mark.reason.clone()),
         });
         let renamed = state
             .tables()

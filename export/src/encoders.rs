@@ -22,7 +22,7 @@ use self::masks::follow_masks;
 use self::registration::TableRegistration;
 use self::topic_keys::TopicKeyReader;
 use crate::config::ExportConfig;
-use crate::listing::mark_table;
+use crate::listing::{mark_new_key, mark_table};
 use crate::registry_watch::RegistryWatch;
 use crate::state::{ExportState, KeyHistory, TableListing};
 use crate::table_topics::TableTopics;
@@ -316,19 +316,6 @@ impl<'a> EncoderFactory<'a> {
 fn open_registry(config: &ExportConfig) -> Result<RegistryClient, Stop> {
     let (source, options) = (&config.source, &config.source_options.registry);
     RegistryClient::new(&source.registry, options, &source.kafka.topic)
-}
-
-/// Marks a table whose key has other columns. A migration can pass through several keys, so a mark
-/// that names an earlier one is replaced.
-fn mark_new_key(state: &mut ExportState, table: &TableName, reason: &str) {
-    let entry = state.change_table(table);
-    if entry.mark.is_none() {
-        entry.key_mark = Some(reason.to_owned());
-        mark_table(state, table, reason);
-    } else if entry.mark == entry.key_mark {
-        entry.mark = Some(format!("after another change of key, {reason}"));
-        entry.key_mark.clone_from(&entry.mark);
-    }
 }
 
 /// The error for records of a producer that does not serve an export.

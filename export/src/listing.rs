@@ -12,6 +12,8 @@ mod former_names;
 mod hold;
 mod renames;
 mod repair;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 
@@ -31,7 +33,7 @@ use self::renames::compare_unlisted_sources;
 pub(crate) use self::renames::{note_alias, settle_renames};
 use self::repair::TableRepair;
 use crate::config::ExportConfig;
-use crate::state::{CopyState, ExportState, TableListing};
+use crate::state::{CopyState, ExportState, MarkKind, TableListing, TableMark};
 
 /// The hint for a marked table.
 pub const MARK_HINT: &str = "Empty the table in the systems that read its topic, then run \
@@ -186,9 +188,27 @@ pub(crate) fn is_in_shared_topic(config: &ExportConfig, table: &TableName) -> bo
 
 /// Records why a table's topic may not add up to the table. An earlier reason stays.
 pub(crate) fn mark_table(state: &mut ExportState, table: &TableName, reason: &str) {
+    add_mark(state, table, MarkKind::Other, reason);
+}
+
+/// Marks a table whose key has other columns. A migration can pass through several keys, so a mark
+/// that names an earlier one is replaced.
+pub(crate) fn mark_new_key(state: &mut ExportState, table: &TableName, reason: &str) {
+    match &mut state.change_table(table).mark {
+        Some(mark) if mark.kind == MarkKind::NewKey => {
+            mark.reason = format!("after another change of key, {reason}");
+        }
+        _ => add_mark(state, table, MarkKind::NewKey, reason),
+    }
+}
+
+fn add_mark(state: &mut ExportState, table: &TableName, kind: MarkKind, reason: &str) {
     let entry = state.change_table(table);
     if entry.mark.is_none() {
-        entry.mark = Some(reason.to_owned());
+        entry.mark = Some(TableMark {
+            kind,
+            reason: reason.to_owned(),
+        });
         tracing::warn!(
             event = "export_incomplete",
             hint = MARK_HINT,

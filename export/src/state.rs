@@ -5,6 +5,7 @@
 //! value of a key counts.
 
 mod copy;
+mod mark;
 mod progress;
 mod request;
 mod schemas;
@@ -19,6 +20,7 @@ use walbraid_schemas::inventory::{self, Inventory, Reassembler, TableName};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 pub(crate) use copy::*;
+pub(crate) use mark::{MarkKind, TableMark};
 pub(crate) use progress::*;
 pub use request::*;
 pub(crate) use schemas::*;

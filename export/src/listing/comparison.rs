@@ -10,6 +10,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{
     Entry, Inventory, Member, MemberColumn, RowAge, Storage, TableName, differences,
 };
+use walbraid_schemas::mark_cause::MarkCause;
 
 use super::REPLACED;
 use super::repair::{ColumnChange, TableRepair};
@@ -37,7 +38,8 @@ pub(super) fn compare_members(
     let mut found = BTreeMap::<_, Vec<_>>::new();
     for difference in differences(old, &explained) {
         let (member, event) = (difference.member, difference.event);
-        let removes_rows = matches!(difference.cause, "removed" | "replaced" | "truncated");
+        let cause = MarkCause::from_name(difference.cause);
+        let removes_rows = cause.removes_rows();
         // The first row of the table's successor has been followed already.
         let identity = (state.tables().get(member.target())).and_then(|one| one.identity);
         if removes_rows && member.root.is_none() && identity.is_some_and(|one| one.0 != member.oid)
@@ -49,7 +51,7 @@ pub(super) fn compare_members(
                 Some(_) => format!("partition {} {event}", member.table),
                 None => format!("it {event}"),
             },
-            needs_deletes: !matches!(difference.cause, "added" | "moved"),
+            needs_deletes: cause.needs_deletes(),
             may_add_rows: !removes_rows,
         };
         let all = found.entry(member.target().clone()).or_default();

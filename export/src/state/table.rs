@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 
-use super::{CopyState, TableSchemas};
+use super::{CopyState, TableMark, TableSchemas};
 
 /// The export's state of one table.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -32,11 +32,9 @@ pub(crate) struct TableState {
     /// Set while the replay writes its changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) hold: Option<TableHold>,
-    /// Why its topic may not add up to the table.
-    pub(crate) mark: Option<String>,
-    /// The last mark that named the columns of a new key. It counts while it equals `mark`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) key_mark: Option<String>,
+    /// Set if its topic may not add up to the table.
+    #[serde(flatten, with = "super::mark")]
+    pub(crate) mark: Option<TableMark>,
     /// The OID of the table whose changes the topic has, and the commit of the first one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) identity: Option<(u32, Lsn)>,

@@ -1,0 +1,128 @@
+//! Tests the choice between new rows and a mark.
+
+use walbraid_schemas::Lsn;
+
+use super::Decision::{self, Deferred, Mark, Nothing, Rows, RowsAndMark};
+use super::{Edit, OID, TestExport, build_member, name_table, parse_pattern};
+use crate::listing::repair::{ColumnChange, TableRepair};
+use crate::state::{TableDivergence, TableListing};
+
+fn begin_repair(export: &mut TestExport) -> TableRepair<'_> {
+    TableRepair {
+        state: &mut export.state,
+        config: &export.config,
+        lsn: Lsn(150),
+    }
+}
+
+/// Other values, new rows and stale rows.
+fn list_divergences() -> [TableDivergence; 3] {
+    [
+        TableDivergence::of_values("a".to_owned()),
+        TableDivergence::of_new_rows("b".to_owned()),
+        TableDivergence::of_stale_rows("c"),
+    ]
+}
+
+#[test]
+fn rows_are_exported_again_only_if_they_repair_the_table() {
+    let cases: &[(&str, Edit<TestExport>, [Decision; 3])] = &[
+        ("again", |_| {}, [Rows, Rows, Mark]),
+        (
+            "not again",
+            |one| one.config.exports_again_on_rewrite = false,
+            [Mark; 3],
+        ),
+        (
+            "no key",
+            |one| one.change_table().schemas.key = Some(Vec::new()),
+            [Mark; 3],
+        ),
+        (
+            "no events",
+            |one| one.change_table().has_events = false,
+            [Nothing, Rows, Nothing],
+        ),
+        (
+            "rows from elsewhere",
+            |one| {
+                one.change_table().has_events = false;
+                one.config.exports_existing_rows = false;
+            },
+            [Rows, Rows, Mark],
+        ),
+        (
+            "rows due",
+            |one| {
+                one.change_table().request_rows();
+                one.config.exports_again_on_rewrite = false;
+            },
+            [Rows, Rows, RowsAndMark],
+        ),
+        ("outbox", TestExport::make_outbox, [Nothing, Mark, Nothing]),
+        (
+            "copied later",
+            |one| one.change_table().copied_lsn = Lsn(151),
+            [Nothing; 3],
+        ),
+        (
+            "gone",
+            |one| one.change_table().listing = TableListing::Gone,
+            [Nothing; 3],
+        ),
+        (
+            "unlisted",
+            |one| one.change_table().listing = TableListing::Unlisted,
+            [Deferred; 3],
+        ),
+    ];
+    for &(case, edit, expected) in cases {
+        let found = list_divergences().map(|divergence| {
+            let mut export = TestExport::with_table();
+            edit(&mut export);
+            begin_repair(&mut export).repair_table(&name_table("t"), divergence);
+            export.read_decision("t")
+        });
+        assert_eq!(found, expected, "{case}");
+    }
+}
+
+#[test]
+fn the_worst_deferred_divergence_counts_once_the_table_is_listed() {
+    for (order, expected) in [([0, 1], Rows), ([0, 2], Mark), ([2, 0], Mark)] {
+        let mut export = TestExport::with_table();
+        for index in order {
+            let divergence = list_divergences().into_iter().nth(index).unwrap();
+            begin_repair(&mut export).defer_repair(&name_table("t"), divergence);
+        }
+        assert_eq!(export.read_decision("t"), Deferred);
+        export.follow_members(vec![build_member(OID, "t")]);
+        assert_eq!(export.read_decision("t"), expected, "{order:?}");
+    }
+}
+
+#[test]
+fn an_excluded_column_counts_only_in_the_key_or_under_an_exported_name() {
+    for (excluded, column, change, expected) in [
+        ("public.t.v", "v", ColumnChange::Rewritten, Nothing),
+        ("public.t.v", "w", ColumnChange::Rewritten, Rows),
+        ("public.t.id", "id", ColumnChange::Rewritten, Mark),
+        ("public.t.v", "w", ColumnChange::Renamed("v"), Mark),
+        ("public.t.w", "w", ColumnChange::Renamed("v"), Rows),
+        ("public.t.?", "w", ColumnChange::Renamed("v"), Nothing),
+    ] {
+        let mut export = TestExport::with_table();
+        export.config.events.exclude_columns = vec![parse_pattern(excluded)];
+        begin_repair(&mut export).follow_column(&name_table("t"), column, change);
+        assert_eq!(export.read_decision("t"), expected, "{excluded} {column}");
+    }
+}
+
+#[test]
+fn a_renamed_key_column_is_still_the_key() {
+    let (mut export, table) = (TestExport::with_table(), name_table("t"));
+    begin_repair(&mut export).follow_column(&table, "no", ColumnChange::Renamed("id"));
+    assert_eq!(export.read_decision("t"), Rows);
+    begin_repair(&mut export).follow_column(&table, "no", ColumnChange::Rewritten);
+    assert_eq!(export.read_decision("t"), RowsAndMark);
+}

@@ -1,0 +1,116 @@
+//! A table's mark, and its fields in the table's record.
+//!
+//! Invariant: every release finds the reason as a string in `mark`. An earlier release drops
+//! `mark_kind` when it writes the record, so that field never describes another mark.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Why a table's topic may not add up to the table.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct TableMark {
+    pub(crate) kind: MarkKind,
+    /// The text for the user.
+    pub(crate) reason: String,
+}
+
+/// Decides whether a later mark replaces this one.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MarkKind {
+    /// The key has other columns. The reason names them, so the next change of key replaces it.
+    NewKey,
+    /// Any other cause, including those of later releases. The mark stays until it is cleared.
+    #[serde(other)]
+    Other,
+}
+
+/// [`TableMark`] in the state topic.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+struct StoredMark {
+    mark: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mark_kind: Option<MarkKind>,
+    /// Version 0.3.0 stores no kind. It copies the reason of a new key to this field, and leaves it
+    /// there when the mark is cleared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_mark: Option<String>,
+}
+
+pub(super) fn serialize<S: Serializer>(
+    mark: &Option<TableMark>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let key_mark = mark.as_ref().filter(|one| one.kind == MarkKind::NewKey);
+    let stored = StoredMark {
+        mark: mark.as_ref().map(|one| one.reason.clone()),
+        mark_kind: mark.as_ref().map(|one| one.kind),
+        key_mark: key_mark.map(|one| one.reason.clone()),
+    };
+    stored.serialize(serializer)
+}
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<TableMark>, D::Error> {
+    let stored = StoredMark::deserialize(deserializer)?;
+    let kind = match stored.mark_kind {
+        Some(kind) => kind,
+        None if stored.key_mark == stored.mark => MarkKind::NewKey,
+        None => MarkKind::Other,
+    };
+    Ok(stored.mark.map(|reason| TableMark { kind, reason }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::MarkKind::{NewKey, Other};
+    use super::TableMark;
+    use crate::state::TableState;
+
+    #[test]
+    fn only_a_record_without_a_kind_is_judged_by_its_text() {
+        for (record, expected) in [
+            (json!({}), None),
+            (json!({"mark": null}), None),
+            (json!({"mark": null, "key_mark": "a"}), None),
+            (json!({"mark": "a"}), Some(Other)),
+            (json!({"mark": "a", "key_mark": "a"}), Some(NewKey)),
+            (json!({"mark": "a", "key_mark": "b"}), Some(Other)),
+            (
+                json!({"mark": "a", "key_mark": "b", "mark_kind": "new_key"}),
+                Some(NewKey),
+            ),
+            (
+                json!({"mark": "a", "key_mark": "a", "mark_kind": "other"}),
+                Some(Other),
+            ),
+            (json!({"mark": "a", "mark_kind": "later"}), Some(Other)),
+        ] {
+            let table: TableState = serde_json::from_str(&record.to_string()).unwrap();
+            let found = table.mark.as_ref().map(|one| (one.kind, &*one.reason));
+            assert_eq!(found, expected.map(|kind| (kind, "a")), "{record}");
+        }
+    }
+
+    #[test]
+    fn an_earlier_release_reads_the_mark_and_writes_it_back_whole() {
+        for (kind, key_mark) in [(NewKey, Some("a")), (Other, None)] {
+            let reason = "a".to_owned();
+            let mut table = TableState {
+                mark: Some(TableMark { kind, reason }),
+                ..TableState::default()
+            };
+            table.schemas.key = Some(vec!["id".to_owned()]);
+            let mut record = json!(table);
+            assert_eq!(record["mark"], "a");
+            assert_eq!(record["key_mark"].as_str(), key_mark);
+            let read = |text: String| serde_json::from_str::<TableState>(&text).unwrap();
+            assert_eq!(read(record.to_string()), table);
+            record.as_object_mut().unwrap().remove("mark_kind").unwrap();
+            assert_eq!(read(record.to_string()), table);
+        }
+    }
+}
