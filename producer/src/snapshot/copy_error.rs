@@ -69,6 +69,12 @@ impl CopyError {
         }
     }
 
+    /// The failure as the subscriber is told it.
+    pub(super) fn into_failure(self) -> CopyFailure {
+        self.failure
+            .with_stopped(self.class == CopyErrorClass::Final)
+    }
+
     /// Leaves out the detail, which can contain row values.
     fn from_stop(stop: Stop, is_temporary: bool) -> Self {
         let kind = match stop.kind {
@@ -124,5 +130,28 @@ impl From<tokio_postgres::Error> for CopyError {
 impl From<walbraid_kafka::Error> for CopyError {
     fn from(error: walbraid_kafka::Error) -> Self {
         Self::from_stop(error.stop, error.is_temporary)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_final_error_is_sent_as_stopped_whatever_its_hint() {
+        let denied = CopyError::lasting(FailureKind::Denied, "denied", "Grant it.");
+        for (error, expected) in [
+            (CopyError::invalid_values(&[]), true),
+            (CopyError::altered(), false),
+            (denied, false),
+        ] {
+            let mut failure = error.into_failure();
+            // Older subscribers know only the hint.
+            let hint = failure.hint.take().unwrap_or_default();
+            assert_eq!(hint.ends_with(COPY_STOPPED), expected, "{hint}");
+            assert_eq!(failure.is_stopped(), expected, "{failure:?}");
+            failure.hint = Some(COPY_STOPPED.to_owned());
+            assert_eq!(failure.is_stopped(), expected, "{failure:?}");
+        }
     }
 }

@@ -253,7 +253,8 @@ impl CopyService {
         };
         self.context.metrics.snapshot.failures.inc();
         request.failures += 1;
-        let CopyError { failure, class } = error;
+        let class = error.class;
+        let failure = error.into_failure();
         request.phase = match class {
             CopyErrorClass::Final => RequestPhase::Stopped,
             _ => RequestPhase::Due(Instant::now() + RETRY.pause(request.failures)),

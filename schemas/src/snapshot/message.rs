@@ -10,6 +10,7 @@ use super::chunk::ChunkHeader;
 use super::json::{definition, text};
 use crate::incarnation::ParseIncarnationError;
 use crate::inventory::TableName;
+use crate::stop_text::is_copy_stopped;
 use crate::table::facts::TableFacts;
 use crate::{Incarnation, Lsn, Table};
 
@@ -86,7 +87,7 @@ pub enum Message {
         /// Its content.
         manifest: Manifest,
     },
-    /// The producer could not copy the table and will retry. An unfinished copy becomes void.
+    /// The producer could not copy the table, and usually retries. An unfinished copy becomes void.
     Fail {
         /// The request.
         #[serde(with = "text")]
@@ -232,6 +233,9 @@ pub struct CopyFailure {
     pub message: String,
     /// The remedy.
     pub hint: Option<String>,
+    /// Producers up to release 0.3.0 leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    is_stopped: Option<bool>,
 }
 
 impl CopyFailure {
@@ -241,7 +245,24 @@ impl CopyFailure {
             kind,
             message: message.into(),
             hint,
+            is_stopped: None,
         }
+    }
+
+    /// The same failure, which states whether the producer has stopped its attempts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stopped(mut self, is_stopped: bool) -> Self {
+        self.is_stopped = Some(is_stopped);
+        self
+    }
+
+    /// Whether the producer makes no further attempt until it is restarted. An older producer
+    /// states that only in its hint.
+    #[doc(hidden)]
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopped
+            .unwrap_or_else(|| self.hint.as_deref().is_some_and(is_copy_stopped))
     }
 }
 

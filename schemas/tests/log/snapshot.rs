@@ -86,6 +86,23 @@ fn a_request_accepts_binary_chunks_from_its_first_moment() {
 }
 
 #[test]
+fn the_hint_decides_whether_a_copy_is_stopped_only_in_an_old_message() {
+    let released = r#""hint":"Fix it. The copy is stopped until the producer is restarted.""#;
+    for (members, expected) in [
+        (r#""hint":null"#.to_owned(), false),
+        (released.to_owned(), true),
+        (format!(r#"{released},"is_stopped":false"#), false),
+        (r#""hint":"Reworded.","is_stopped":true"#.to_owned(), true),
+    ] {
+        let sent = text("fail").replace(r#""hint":null"#, &members);
+        let message = Message::decode(sent.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(message.encode()).unwrap(), sent);
+        let is_stopped = matches!(message, Message::Fail { failure, .. } if failure.is_stopped());
+        assert_eq!(is_stopped, expected, "{sent}");
+    }
+}
+
+#[test]
 fn chunks_are_needed_until_released_or_expired() {
     for (steps, first, expected) in [
         ("request", 0, [None, None]),
