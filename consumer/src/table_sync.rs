@@ -11,7 +11,6 @@ mod holders;
 pub mod index_builds;
 mod joining;
 pub(crate) mod loader;
-mod progress;
 mod request;
 #[doc(hidden)]
 pub mod restart;
@@ -19,14 +18,17 @@ mod undrained;
 pub(crate) mod writers;
 
 pub use barrier::PeerBarrier;
+#[doc(hidden)]
+pub use deferred::defer_statement;
+pub(crate) use deferred::read_statement;
 pub use deferred::{Deferred, clear_deferred, defer, defer_until, deferred};
 pub use holders::settled_holders;
-pub use joining::{mark_copied_earlier, peer_streams};
-pub(crate) use progress::table_name;
-pub use progress::{Progress, State, read};
+pub use joining::mark_copied_earlier;
 #[doc(hidden)]
 pub use request::mark_withheld;
-pub use request::{Reason, due, is_copied_automatically, request, reset};
+pub use request::{due, is_copied_automatically};
 pub use undrained::mark_undrained;
+pub use walbraid_subscriber::store::table_sync::{Progress, Reason, State, read, request, reset};
+pub use walbraid_subscriber::store::tracking::peer_streams;
 #[doc(hidden)]
 pub use writers::{OtherWriter, OtherWriters, filled_by, has_rows_outside};

@@ -13,7 +13,6 @@ use walbraid_kafka::snapshot::{ChunkReader, Control};
 use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{Entry, FailureKind, Id, Manifest, Message, TableCopy};
-use walbraid_schemas::stop_text::is_copy_stopped;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
 use self::rows::DueCopy;
@@ -26,6 +25,14 @@ use crate::writer::ExportWriter;
 
 /// How long a copy may take to start before the log says why the export waits.
 const NOTICE_DELAY: Duration = Duration::from_secs(10);
+
+/// The kind of error for a copy that the producer does not attempt again.
+const STOPPED_COPY: StopKind = StopKind::Undecodable;
+
+/// Whether the failure in a [`CopyProgress::Failed`] lasts until the producer is restarted.
+pub(crate) fn is_stopped(failure: &Transient) -> bool {
+    failure.stop.kind == STOPPED_COPY
+}
 
 /// The state of the requested copies.
 pub(crate) enum CopyProgress {
@@ -101,8 +108,8 @@ impl<'a> CopyExporter<'a> {
             let failure = entry.and_then(|entry| entry.failure.as_ref());
             if let Some(failure) = failure.filter(|one| one.kind != FailureKind::NotPublished) {
                 let message = format!("cannot copy table {table}: {}", failure.message);
-                let kind = if failure.hint.as_deref().is_some_and(is_copy_stopped) {
-                    StopKind::Undecodable
+                let kind = if failure.is_stopped() {
+                    STOPPED_COPY
                 } else {
                     StopKind::MissingRight
                 };

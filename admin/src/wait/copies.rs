@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use walbraid_consumer::table_sync;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Inventory, TableName};
-use walbraid_schemas::stop_text::is_copy_stopped;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::out_of_sync::Mark;
 
@@ -208,7 +207,7 @@ impl<'a> CopyWait<'a> {
                 .entry(one.table.clone())
                 .or_insert(one.failures);
             // A producer that was just restarted may be about to begin the copy again.
-            if let Some(error) = one.error.as_ref().filter(|error| is_copy_stopped(error))
+            if let Some(error) = one.error.as_ref().filter(|_| one.is_stopped)
                 && self.started_at.elapsed() >= Duration::from_millis(OLD_STOP_MS)
             {
                 let message = format!("the copy of table {} has stopped", one.table);

@@ -5,59 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::database::encoding::escaped;
 use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::marks::copies::{forget_table, rename_schema, rename_table};
+use walbraid_subscriber::store::table_sync::{self, Reason, filled, steps};
 
 use super::context::DdlContext;
 use super::describe::quote_table;
-use crate::table_sync::{self, OtherWriters, Reason, table_name};
-
-/// The cause of the mark on a table whose rows a schema change left unknown.
-pub(super) const MIGRATED: &str = "migrated";
-
-/// Foreign keys do not cascade in replica mode.
-///
-/// An inventory can be read before the schema changes that it has seen. Its marks already have the
-/// names from after them, so this statement and the next leave them alone.
-const FORGET: &str = "
-WITH gone AS (
-    DELETE FROM walbraid.table_sync_writer
-    WHERE (stream, table_schema, table_name) = ($1, $2, $3) RETURNING id),
-parked AS (DELETE FROM walbraid.parked_writer WHERE table_id IN (TABLE gone)),
-shapes AS (DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (TABLE gone)),
-chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id IN (TABLE gone))
-DELETE FROM walbraid.out_of_sync_writer
-WHERE (stream, table_schema, table_name) = ($1, $2, $3) AND (seen_lsn > $4) IS NOT TRUE";
-
-/// A NULL name stands for every table of the schema.
-const RENAME: &str = "
-WITH copies AS (
-    UPDATE walbraid.table_sync_writer SET table_schema = $4, table_name = coalesce($5, table_name)
-    WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name))),
-repeated AS (
-    DELETE FROM walbraid.out_of_sync_writer m USING walbraid.out_of_sync_writer later
-    WHERE (m.stream, m.table_schema, m.table_name) = ($1, $2, coalesce($3, m.table_name))
-        AND (later.stream, later.table_schema, later.table_name, later.cause, later.subject)
-            = ($1, $4, coalesce($5, m.table_name), m.cause, m.subject)
-        AND (m.seen_lsn > $6) IS NOT TRUE
-    RETURNING m.table_name, m.cause, m.subject)
-UPDATE walbraid.out_of_sync_writer SET table_schema = $4, table_name = coalesce($5, table_name)
-WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name))
-    AND (seen_lsn > $6) IS NOT TRUE AND (table_name, cause, subject) NOT IN (TABLE repeated)";
-
-/// The next snapshot will hold the parked changes.
-const RESTART: &str = "
-WITH restarted AS (
-    UPDATE walbraid.table_sync_writer
-    SET request = gen_random_uuid(), state = 'pending', copy = NULL, snapshot_lsn = NULL, rows = 0,
-        bytes = 0, error = NULL, failures = 0
-    WHERE (stream, table_schema, table_name) = ($1, $2, $3) AND state <> 'ready' RETURNING id)
-DELETE FROM walbraid.parked_writer WHERE table_id IN (TABLE restarted)";
+use crate::table_sync::OtherWriters;
 
 /// A change to the names under which copies and marks are stored.
 enum NameChange {
@@ -80,12 +39,8 @@ pub(super) struct CopyLedger {
 
 impl CopyLedger {
     pub(super) async fn read(session: &Session, stream: &str) -> Result<Self, Failure> {
-        let select = "SELECT table_schema, table_name FROM walbraid.table_sync_writer
-                      WHERE stream = $1 AND state <> 'ready'";
-        let rows = session.query(select, &[&stream]).await?;
-        let unready = rows.iter().map(|row| table_name(session, row));
         Ok(Self {
-            unready: unready.collect::<Result<_, _>>()?,
+            unready: table_sync::list_unready(session, stream).await?,
             stale: BTreeMap::new(),
             marks: Vec::new(),
             names: Vec::new(),
@@ -162,7 +117,7 @@ impl CopyLedger {
         if self.may_replace(session, context, table).await? {
             self.stale.insert(table.clone(), reason);
         } else {
-            self.mark(Mark::new(table.clone(), MIGRATED, reason));
+            self.mark(Mark::with_cause(table.clone(), MarkCause::Migrated, reason));
         }
         Ok(())
     }
@@ -219,34 +174,24 @@ impl CopyLedger {
         stream: &str,
         commit_lsn: Lsn,
     ) -> Result<u64, Failure> {
-        let stored = |name: &str| escaped(session.server_encoding(), name).into_owned();
-        let key = |table: &TableName| (stored(&table.schema), stored(&table.name));
-        let lsn = PgLsn::from(commit_lsn.0);
         for change in &self.names {
-            let (from, to) = match change {
+            match change {
                 NameChange::Forget(table) => {
-                    let (schema, name) = key(table);
-                    session
-                        .query(FORGET, &[&stream, &schema, &name, &lsn])
-                        .await?;
-                    continue;
+                    forget_table(session, stream, table, commit_lsn).await?;
                 }
                 NameChange::Table(from, to) => {
-                    let [from, to] = [from, to].map(key);
-                    ((from.0, Some(from.1)), (to.0, Some(to.1)))
+                    rename_table(session, stream, from, to, commit_lsn).await?;
                 }
-                NameChange::Schema(from, to) => ((stored(from), None), (stored(to), None)),
-            };
-            session
-                .query(RENAME, &[&stream, &from.0, &from.1, &to.0, &to.1, &lsn])
-                .await?;
+                NameChange::Schema(from, to) => {
+                    rename_schema(session, stream, from, to, commit_lsn).await?;
+                }
+            }
         }
         for mark in self.marks {
             out_of_sync::insert(session, stream, &mark.seen_at(commit_lsn)).await?;
         }
         for (table, reason) in &self.stale {
-            let (schema, name) = key(table);
-            session.query(RESTART, &[&stream, &schema, &name]).await?;
+            steps::start_again(session, stream, table).await?;
             if !self.unready.contains(table) {
                 tracing::info!(
                     event = "table_copy_repeated",
@@ -266,11 +211,5 @@ pub(super) async fn note_created(
     stream: &str,
     table: &TableName,
 ) -> Result<(), Failure> {
-    let insert = "INSERT INTO walbraid.found_empty_writer
-                  SELECT $1, to_regclass($2) WHERE to_regclass($2) IS NOT NULL
-                  ON CONFLICT DO NOTHING";
-    session
-        .query(insert, &[&stream, &quote_table(table)])
-        .await?;
-    Ok(())
+    filled::add_created(session, stream, &quote_table(table)).await
 }

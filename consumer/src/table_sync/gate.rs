@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tokio_postgres::types::Type;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use walbraid_apply::mapping::Mapped;
@@ -26,13 +25,11 @@ use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, fingerprint};
-use walbraid_subscriber::database::fence::LOCK_CLASS;
-use walbraid_subscriber::store::schema::{self, SchemaFeature};
+pub(crate) use walbraid_subscriber::database::locks::lock_requests;
+pub(crate) use walbraid_subscriber::store::lanes::copies::require_owner;
+use walbraid_subscriber::store::{lanes, parked, table_sync};
 use walbraid_wire::Sql;
 
-use super::deferred::is_reached_sql;
-use super::index_builds::is_build_sql;
-use super::progress::table_name;
 use super::request::due;
 use super::writers;
 
@@ -49,15 +46,6 @@ const BUSY_POLL: Duration = Duration::from_millis(100);
 /// The second half of a stream's advisory locks.
 pub(crate) fn lock_key(stream: &str) -> i32 {
     fingerprint::of(stream) as i32 & i32::MAX
-}
-
-/// A FROM clause for other sessions' requests for an advisory lock. `key` is an SQL expression.
-pub(crate) fn lock_requests(class: i32, key: impl std::fmt::Display) -> String {
-    format!(
-        "pg_locks WHERE locktype = 'advisory' AND classid = {class} AND objid::int8 = {key} \
-         AND objsubid = 2 AND pid <> pg_backend_pid() \
-         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
-    )
 }
 
 /// The tables whose changes an epoch parks.
@@ -89,13 +77,8 @@ impl ParkedTables {
         };
         let avro = table.to_avro();
         let definition = fingerprint::of(&avro);
-        let store = "WITH stored AS (INSERT INTO walbraid.parked_definitions_writer
-                                     VALUES ($1, $2, $3) ON CONFLICT DO NOTHING)
-                     SELECT 'walbraid.parked_writer'::regclass::oid";
-        let row = sql
-            .query_one(store, &[&id, &definition, &avro.as_bytes()])
-            .await?;
-        Ok(Some(Mapped::parked(id, definition, row.try_get(0)?)))
+        let relation = parked::add_definition(sql, id, definition, &avro).await?;
+        Ok(Some(Mapped::parked(id, definition, relation)))
     }
 }
 
@@ -138,16 +121,12 @@ pub(crate) async fn read_parked(
     stream: &str,
     options: &Options,
 ) -> Result<ParkedTables, Failure> {
-    let mut tables = ParkedTables::default();
-    if schema::supports_installed(sql, SchemaFeature::TableSync).await? {
-        let select = "SELECT table_schema, table_name, id FROM walbraid.table_sync_writer
-                      WHERE stream = $1 AND state <> 'ready'";
-        for row in sql.query_typed(select, &[(&stream, Type::TEXT)]).await? {
-            tables.ids.insert(table_name(sql, &row)?, row.try_get(2)?);
-        }
-        if options.snapshot.initial {
-            tables.filled = Some((stream.to_owned(), writers::filled_by(sql, stream).await?));
-        }
+    let mut tables = ParkedTables {
+        ids: table_sync::read_unready_ids(sql, stream).await?,
+        filled: None,
+    };
+    if options.snapshot.initial {
+        tables.filled = Some((stream.to_owned(), writers::filled_by(sql, stream).await?));
     }
     Ok(tables)
 }
@@ -166,28 +145,8 @@ pub(crate) async fn pause(
     ))
     .await?;
     require_owner(sql, stream, owner).await?;
-    let lanes = "ANY (SELECT id FROM walbraid.lanes WHERE stream = $1)";
-    let holders = lock_requests(LOCK_CLASS, lanes);
-    for statement in [
-        format!("SELECT pg_terminate_backend(pid) FROM {holders}").as_str(),
-        &format!(
-            "SELECT pg_advisory_xact_lock({LOCK_CLASS}, id) FROM walbraid.lanes \
-                  WHERE stream = $1"
-        ),
-        "UPDATE walbraid.lanes SET epoch = epoch + 1 WHERE stream = $1",
-        "UPDATE walbraid.table_sync_writer SET parked = true
-         WHERE stream = $1 AND state <> 'ready' AND NOT parked",
-    ] {
-        sql.execute(statement, &[&stream]).await?;
-    }
-    Ok(())
-}
-
-/// Fails with [`Failure::Fenced`] unless `owner` owns lane 0.
-pub(crate) async fn require_owner(sql: &Sql, stream: &str, owner: Uuid) -> Result<(), Failure> {
-    let select = "SELECT FROM walbraid.lanes WHERE stream = $1 AND lane = 0 AND owner = $2";
-    let found = sql.query_opt(select, &[&stream, &owner]).await?;
-    found.map(drop).ok_or(Failure::Fenced)
+    lanes::copies::end_epochs(sql, stream).await?;
+    table_sync::park_unready(sql, stream).await
 }
 
 /// An epoch's periodic check for work for the loader and the index builder, and for a loader that
@@ -200,7 +159,7 @@ pub(crate) struct GateWatch {
     pub(crate) pause: CancellationToken,
     /// When to call [`Self::poll`].
     pub(crate) due_at: Instant,
-    has_schema: bool,
+    is_first_check: bool,
 }
 
 impl GateWatch {
@@ -215,7 +174,7 @@ impl GateWatch {
             index_builder: Arc::clone(index_builder),
             pause: CancellationToken::new(),
             due_at: Instant::now(),
-            has_schema: false,
+            is_first_check: true,
         }
     }
 
@@ -229,32 +188,14 @@ impl GateWatch {
     }
 
     async fn check(&mut self, sql: &Sql, stream: &str) -> Result<bool, Failure> {
-        let is_first = !self.has_schema;
-        if is_first && !schema::supports(sql, SchemaFeature::TableSync).await? {
-            return Ok(false);
-        }
-        self.has_schema = true;
-        let (is_reached, is_build) = (is_reached_sql(), is_build_sql());
-        let select = format!(
-            "
-            SELECT bool_or(state = 'catching_up'),
-                   EXISTS (SELECT FROM walbraid.deferred_ddl_writer d
-                           WHERE stream = $1 AND (error IS NULL OR $2) AND {is_reached}
-                             AND NOT {is_build}),
-                   EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1),
-                   EXISTS (SELECT FROM walbraid.deferred_ddl_writer
-                           WHERE stream = $1 AND {is_build})
-            FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'"
-        );
-        let row = sql.query_one(&select, &[&stream, &is_first]).await?;
-        let catches_up: Option<bool> = row.try_get(0)?;
-        let (has_ddl, has_marks): (bool, bool) = (row.try_get(1)?, row.try_get(2)?);
-        if row.try_get(3)? {
+        let is_first = std::mem::take(&mut self.is_first_check);
+        let work = table_sync::read_work(sql, stream, is_first).await?;
+        if work.has_index_builds {
             self.index_builder.notify_one();
         }
-        let may_repair = has_marks && self.options.snapshot.initial;
-        if catches_up.is_some()
-            || has_ddl
+        let may_repair = work.has_marks && self.options.snapshot.initial;
+        if work.has_copies
+            || work.has_ddl
             || may_repair && !due(sql, stream, &self.options).await?.is_empty()
         {
             self.loader.notify_one();
@@ -265,6 +206,6 @@ impl GateWatch {
                 self.pause.cancel();
             }
         }
-        Ok(catches_up == Some(true))
+        Ok(work.is_catching_up)
     }
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashSet};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_wire::Sql;
 
@@ -36,7 +37,7 @@ pub async fn mark_undrained(
             if own.as_ref().is_none_or(|own| own.contains(&table))
                 && !options.excludes(&table.schema, &table.name)
             {
-                let mark = Mark::new(table.clone(), "undrained", reason.as_str());
+                let mark = Mark::with_cause(table.clone(), MarkCause::Undrained, reason.as_str());
                 out_of_sync::insert(sql, &peer, &mark).await?;
                 marked.insert(table);
             }

@@ -11,30 +11,29 @@
 
 mod content;
 mod filter;
+mod history;
 mod truncate;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-use tokio_postgres::types::{Oid, ToSql};
+use tokio_postgres::types::Oid;
 use walbraid_apply::resolution::{ConflictType, Resolution, Rules};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::database::encoding::escaped;
 use walbraid_subscriber::out_of_sync;
-use walbraid_subscriber::store::schema;
+pub use walbraid_subscriber::store::table_sync::filled::filled_by;
+use walbraid_subscriber::store::table_sync::filled::locate;
+use walbraid_subscriber::store::{schema, streams};
 use walbraid_wire::Sql;
 
 pub use self::content::has_rows_outside;
 pub(crate) use self::content::{
-    ColumnChoice, TableContent, content, find_own_column, note_if_empty,
+    ColumnChoice, TableContent, content, find_outside_filter, find_own_column, note_if_empty,
 };
+pub(crate) use self::history::{RowHistory, RowOrigin};
 pub(crate) use self::truncate::list_truncated;
-use super::progress::table_name;
-
-const STREAMS: &str =
-    "SELECT stream FROM walbraid.streams WHERE stream <> $1 AND state = 'ready' ORDER BY 1";
 
 const SUBSCRIPTIONS: &str = "
 SELECT subname::text, array_agg(srrelid)
@@ -124,8 +123,7 @@ impl OtherWriters {
         if schema::version(sql).await?.is_none() {
             return Ok(writers);
         }
-        for row in sql.query(STREAMS, &[&stream]).await? {
-            let other: String = row.try_get(0)?;
+        for other in streams::copies::list_others(sql, stream).await? {
             match written_by(sql, &other).await? {
                 Some(tables) => writers.add(tables, &OtherWriter::Stream(other)),
                 None => writers.unreported_stream = Some(other),
@@ -142,13 +140,10 @@ impl OtherWriters {
         }
         // Only with automatic copies is it recorded which tables were empty.
         if options.snapshot.initial {
-            let mut marks = out_of_sync::read(sql, stream).await?;
-            marks.retain(|mark| mark.cause == "added" && mark.subject.is_empty());
-            if !marks.is_empty() {
+            let history = RowHistory::of(&out_of_sync::read(sql, stream).await?);
+            if history.has_added_tables() {
                 let filled = filled_by(sql, stream).await?;
-                let tables = marks.into_iter().map(|mark| mark.table);
-                let unfilled = tables.filter(|table| !filled.contains(table));
-                writers.add(unfilled, &OtherWriter::EarlierRows);
+                writers.add(history.list_earlier(&filled), &OtherWriter::EarlierRows);
             }
         }
         Ok(writers)
@@ -185,13 +180,11 @@ impl OtherWriters {
         options: &Options,
     ) -> Result<Option<OtherWriter>, Failure> {
         let writer = self.find(table, options);
-        if !writer.as_ref().is_some_and(OtherWriter::is_replicated)
-            && let Some(filter) = self.find_filter(table, options)
-            && has_rows_outside(sql, table, filter).await?
-        {
-            return Ok(Some(OtherWriter::OutsideFilter));
+        if writer.as_ref().is_some_and(OtherWriter::is_replicated) {
+            return Ok(writer);
         }
-        Ok(writer)
+        let filter = self.find_filter(table, options);
+        Ok(find_outside_filter(sql, table, filter).await?.or(writer))
     }
 
     /// Like [`Self::examine`], but without looking at the table's rows.
@@ -236,57 +229,6 @@ pub(crate) async fn written_by(
     let mut tables = filled_by(sql, stream).await?;
     tables.extend(locate(sql, &names, &relations).await?);
     Ok(Some(tables))
-}
-
-/// The tables with these names or OIDs, with their partitions and ancestors.
-async fn locate(
-    sql: &Sql,
-    tables: &[TableName],
-    relations: &[Oid],
-) -> Result<HashSet<TableName>, Failure> {
-    if tables.is_empty() && relations.is_empty() {
-        return Ok(HashSet::new());
-    }
-    let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
-    let schemas = Vec::from_iter(tables.iter().map(|table| stored(&table.schema)));
-    let names = Vec::from_iter(tables.iter().map(|table| stored(&table.name)));
-    let seeds = "SELECT oid FROM unnest($1::text[], $2::text[]) u (s, n)
-                 JOIN tables ON (nspname, relname) = (s::name, n::name)
-                 UNION SELECT unnest($3::oid[])";
-    overlapping(sql, seeds, &[&schemas, &names, &relations]).await
-}
-
-/// The tables that the stream has copied, or found empty before it wrote to them.
-pub async fn filled_by(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, Failure> {
-    let seeds = "SELECT relation FROM walbraid.found_empty_writer WHERE stream = $1
-                 UNION SELECT relation FROM walbraid.table_sync_writer WHERE stream = $1
-                 UNION SELECT oid FROM walbraid.table_sync_writer
-                 JOIN tables ON (nspname, relname) = (table_schema::name, table_name::name)
-                 WHERE stream = $1";
-    overlapping(sql, seeds, &[&stream]).await
-}
-
-/// The tables whose OIDs `seeds` selects, with their partitions and ancestors. Takes no locks.
-async fn overlapping(
-    sql: &Sql,
-    seeds: &str,
-    parameters: &[&(dyn ToSql + Sync)],
-) -> Result<HashSet<TableName>, Failure> {
-    let select = format!(
-        "WITH tables AS NOT MATERIALIZED (
-             SELECT c.oid, nspname, relname, relispartition
-             FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-             WHERE relkind IN ('r', 'p')),
-         seeds AS ({seeds}),
-         pairs AS (SELECT oid AS part, pg_partition_ancestors(oid)::oid AS whole
-                   FROM tables WHERE relispartition)
-         SELECT nspname, relname FROM tables
-         WHERE oid IN (TABLE seeds)
-            OR oid IN (SELECT part FROM pairs WHERE whole IN (TABLE seeds))
-            OR oid IN (SELECT whole FROM pairs WHERE part IN (TABLE seeds))"
-    );
-    let rows = sql.query(&select, parameters).await?;
-    rows.iter().map(|row| table_name(sql, row)).collect()
 }
 
 #[cfg(test)]

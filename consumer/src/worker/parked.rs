@@ -5,10 +5,10 @@
 //! cannot apply a transaction twice, or delete one that was parked after the unit was read.
 
 use walbraid_apply::transaction::unit::{Ending, Unit};
+use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Lsn, quote};
-use walbraid_subscriber::database::encoding::escaped;
 use walbraid_subscriber::database::session::{PROGRESS, WriterSession, commit_time};
+use walbraid_subscriber::store::parked;
 use walbraid_wire::Format;
 
 /// The OIDs of pg_lsn, timestamptz, pg_lsn and int8.
@@ -26,40 +26,13 @@ pub(crate) struct ParkedSource {
 
 impl ParkedSource {
     /// Queues the statement's Parse.
-    ///
-    /// It writes the marks that `walbraid.mark_at_commit` writes for a lane. The handover clears
-    /// those from before the snapshot, which is right only for an UPDATE that found no row.
     pub(crate) fn prepare(&self, session: &mut WriterSession, stream: &str) {
-        let stored = |name: &str| quote::literal(&escaped(&session.encoding, name));
-        let (schema, name) = (stored(&self.name.schema), stored(&self.name.name));
-        let (stream, id, snapshot) = (quote::literal(stream), self.table_id, self.snapshot_lsn);
-        let set_time = if self.has_origin {
-            ", pg_replication_origin_xact_setup('0/0', $2)"
-        } else {
-            ""
-        };
-        let sql = format!(
-            "WITH applied AS (
-                 DELETE FROM walbraid.parked_writer
-                 WHERE table_id = {id} AND commit_lsn >= $3 AND commit_lsn < $1
-                 RETURNING commit_lsn),
-             marks AS (
-                 INSERT INTO walbraid.out_of_sync_writer AS m
-                     (stream, table_schema, table_name, cause, subject, reason, seen_lsn)
-                 SELECT DISTINCT {stream}, {schema}, {name}, coalesce(cause, 'update_missing'), '',
-                     CASE WHEN cause IS NULL
-                     THEN 'an UPDATE found no row on the subscriber and was skipped'
-                     WHEN cause = 'old_shape' THEN
-                     'the publisher wrote rows before it had a new column, so its values may differ'
-                     ELSE 'a replicated row may have undone a local delete that was not tracked'
-                     END,
-                     CASE WHEN cause IS NULL THEN $1 - 1 ELSE greatest($1, '{snapshot}') END
-                 FROM string_to_table(current_setting('walbraid.missed_updates', true), ',') entry,
-                     nullif(split_part(trim(entry), ' ', 2), '') cause
-                 WHERE entry <> ''
-                 ON CONFLICT (stream, table_schema, table_name, cause, subject) DO UPDATE
-                 SET repairing = false, seen_lsn = greatest(m.seen_lsn, excluded.seen_lsn))
-             SELECT 1 / (count(DISTINCT commit_lsn) = $4)::int{set_time} FROM applied"
+        let sql = parked::finish_unit_sql(
+            &session.encoding,
+            stream,
+            (self.table_id, &self.name),
+            self.snapshot_lsn,
+            self.has_origin,
         );
         session.sender.parse(PROGRESS, &sql, &PARAMETER_TYPES);
     }

@@ -10,15 +10,17 @@ use walbraid_reader::error::{Failure, Retry, in_time};
 use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::snapshot::{FailureKind, Id};
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::store::lanes::copies::LanePositions;
+use walbraid_subscriber::store::table_sync::{errors, steps};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::ddl::{self, FailedDdlRetry};
 use super::feed::ChunkFeed;
-use super::horizon::HorizonKeeper;
+use super::horizon::{self, HorizonKeeper};
 use super::job::{LoadJob, LoadOutcome};
 use super::sessions::{self, LoaderSession, LoaderSessions};
-use super::store::{self, LanePositions, SyncRow};
+use super::store::{self, SyncRow};
 use super::table::{SyncTable, SyncTables};
 use super::{handover, repair};
 use crate::table_sync::writers::OtherWriters;
@@ -92,17 +94,16 @@ impl<'a> LoadCoordinator<'a> {
             if retry_ddl {
                 ddl::retry_failed(&sql, &context.stream.name).await?;
             }
-            let horizons = HorizonKeeper::open(&sql, context).await?;
-            Ok((store::lanes(&sql, context).await?, horizons, sql))
+            Ok((store::lanes(&sql, context).await?, sql))
         };
-        let (lanes, horizons, sql) = in_time(context.answer_limit(), open).await?;
+        let (lanes, sql) = in_time(context.answer_limit(), open).await?;
         Ok(Self {
             context,
             sql,
             sessions: LoaderSessions::new(context),
             feed: None,
             tables: SyncTables::new(),
-            horizons,
+            horizons: HorizonKeeper::default(),
             lanes,
             jobs: JoinSet::new(),
             turn: Id::default(),
@@ -233,9 +234,7 @@ impl<'a> LoadCoordinator<'a> {
                     row.row_filter = writers.find_filter(&row.name, options).map(str::to_owned);
                 }
                 let mut table = SyncTable::new(row, self.context.options.replicates_sequences);
-                self.horizons
-                    .admit(&self.sql, self.context, &mut table)
-                    .await?;
+                horizon::admit(&self.sql, self.context, &mut table).await?;
                 self.tables.insert(request, table);
             }
         }
@@ -277,8 +276,7 @@ impl<'a> LoadCoordinator<'a> {
                         failure.message
                     );
                     let error = store::error_text(&self.sql, &failure.message, hint);
-                    let update = table.row.update("error = $1, failures = failures + 1");
-                    self.sql.execute(&update, &[&error]).await?;
+                    errors::fail(&self.sql, &table.row, &error, failure.is_stopped()).await?;
                     table.reported = Some(failure.message);
                 }
                 Some(_) => {}
@@ -480,7 +478,5 @@ async fn abandon(sql: &Sql, row: &mut SyncRow, reason: &str) -> Result<(), Failu
         row.name
     );
     (row.state, row.snapshot_lsn) = (State::CatchingUp, None);
-    Ok(sql
-        .batch_execute(&row.update("state = 'catching_up', snapshot_lsn = NULL"))
-        .await?)
+    steps::abandon(sql, row).await
 }

@@ -73,7 +73,7 @@ impl ChunkFeed {
                 });
             }
         }
-        let (mut requests, mut direct, mut names) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut requests, mut direct) = (Vec::new(), Vec::new());
         for (&request, table) in tables {
             if table.needs_copy() && ledger.get(request, &table.row.name).is_none() {
                 requests.push(Message::Request {
@@ -82,13 +82,13 @@ impl ChunkFeed {
                     table: table.row.name.clone(),
                 });
                 if table.row.loads_directly() && table.row.failures == 0 {
-                    direct.push(request);
-                    names.push(&table.row.name);
+                    direct.push((request, &table.row.name));
                 }
             }
         }
+        let names = Vec::from_iter(direct.iter().map(|&(_, name)| name));
         let types = in_time(context.answer_limit(), read_binary_types(sql, &names)).await?;
-        for ((request, table), types) in direct.into_iter().zip(names).zip(types) {
+        for ((request, table), types) in direct.into_iter().zip(types) {
             messages.push(Message::AcceptBinary {
                 request,
                 table: table.clone(),

@@ -13,28 +13,20 @@ use std::sync::atomic::AtomicU64;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::marks;
+use walbraid_subscriber::store::table_sync::steps;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
+use super::ddl;
 use super::parked::ReplayContext;
 use super::replay::TableReplay;
 use super::sessions::{self, LoaderSession, LoaderSessions};
 use super::store::{self, SyncRow};
-use super::{ddl, handover};
 use crate::table_sync::{Reason, State};
-
-/// The cause of the marks.
-const UNFINISHED_COPY: &str = "unfinished_copy";
-
-/// Keeps the table's marks, which the copy would have repaired.
-const KEEP_MARKS: &str = "
-WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
-UPDATE walbraid.out_of_sync_writer m SET repairing = false, seen_lsn = NULL
-FROM walbraid.table_sync_writer t
-WHERE t.id = $1 AND m.stream = t.stream
-  AND (m.table_schema, m.table_name) = (t.table_schema, t.table_name)";
 
 /// A table whose parked changes were to be applied.
 #[derive(Debug)]
@@ -72,7 +64,7 @@ pub(crate) async fn finish_copies(
             None => sessions.release(session),
             Some(_) => sessions.discard(session, &control).await?,
         }
-        let table = row.name;
+        let table = row.name.clone();
         ended.push(EndedCopy { table, error });
     }
     if let Some(session) = sessions.take(context).await? {
@@ -98,9 +90,9 @@ async fn finish_table(
         Some(_) => None,
     };
     if let Some(reason) = reason {
-        let mark = Mark::new(row.name.clone(), UNFINISHED_COPY, reason);
+        let mark = Mark::with_cause(row.name.clone(), MarkCause::UnfinishedCopy, reason);
         out_of_sync::insert(control, &context.stream.name, &mark).await?;
-        control.execute(KEEP_MARKS, &[&row.id]).await?;
+        marks::copies::cancel_repair(control, row.id).await?;
     }
     ddl::run(sql, context, Some(&row.name)).await?;
     let reading = ReplayContext {
@@ -110,8 +102,5 @@ async fn finish_table(
     };
     let mut replay = TableReplay::new(row, snapshot_lsn.unwrap_or_default());
     replay.drain(reading, worker, &AtomicU64::new(0)).await?;
-    control
-        .execute(handover::READY, &[&vec![row.request]])
-        .await?;
-    Ok(())
+    steps::make_one_ready(control, row).await
 }

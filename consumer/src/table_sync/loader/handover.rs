@@ -4,16 +4,17 @@
 //! fail because an earlier one has not arrived yet. The loader then catches up and tries again.
 //! The changes that an attempt has applied stay applied, because another session commits them.
 
-use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::StopKind;
-use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::parked;
+use walbraid_subscriber::store::table_sync::steps;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -22,36 +23,6 @@ use super::sessions::{LoaderSession, ReplayWorker, redact};
 use super::store::SyncRow;
 use super::table::SyncTable;
 use crate::table_sync::{self, Reason, gate};
-
-/// A copy repairs the marks from before its request or snapshot. A table was also published at its
-/// snapshot, however late that was reported, unless it has left the publication since.
-pub(super) const READY: &str = "
-WITH ready AS (
-    UPDATE walbraid.table_sync_writer
-    SET state = 'ready', parked = false, partial = false, finished_at = clock_timestamp(),
-        error = NULL, failures = 0
-    WHERE request = ANY ($1) RETURNING *),
-definitions AS (
-    DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (SELECT id FROM ready)),
-marks AS (
-    DELETE FROM walbraid.out_of_sync_writer m USING ready r
-    WHERE (m.stream, m.table_schema, m.table_name) = (r.stream, r.table_schema, r.table_name)
-      AND (m.repairing OR m.seen_lsn < r.snapshot_lsn
-           OR m.cause = 'added' AND m.subject = '' AND NOT EXISTS (
-              SELECT FROM walbraid.out_of_sync_writer o
-              WHERE (o.stream, o.table_schema, o.table_name)
-                    = (m.stream, m.table_schema, m.table_name)
-                AND o.cause = 'removed' AND NOT o.repairing)))
-SELECT id FROM ready";
-
-/// Deletes a table's state, and returns the present name of its local table. Foreign keys do not
-/// cascade in replica mode.
-const FORGET: &str = "
-WITH gone AS (DELETE FROM walbraid.table_sync_writer WHERE request = $1 RETURNING *),
-parked AS (DELETE FROM walbraid.parked_writer WHERE table_id = (SELECT id FROM gone)),
-chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = (SELECT id FROM gone))
-SELECT n.nspname, c.relname
-FROM gone JOIN pg_class c ON c.oid = gone.relation JOIN pg_namespace n ON n.oid = c.relnamespace";
 
 /// How often the pausing session shows the lanes that the loader is not frozen.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
@@ -132,10 +103,7 @@ async fn finish(
     tables: &mut [&mut SyncTable],
 ) -> Result<(), Failure> {
     let requests: Vec<_> = tables.iter().map(|table| table.row.request).collect();
-    let mut ready: HashSet<i32> = HashSet::new();
-    for row in session.query(READY, &[&requests]).await? {
-        ready.insert(row.try_get(0)?);
-    }
+    let mut ready = steps::make_ready(session, &requests).await?;
     for table in tables.iter() {
         if table.row.snapshot_lsn.is_none() {
             forget(session, context, &table.row).await?;
@@ -165,12 +133,7 @@ async fn drain(
     tables: &mut [&mut SyncTable],
     activity: &AtomicU64,
 ) -> Result<(), Failure> {
-    // A lane stores a definition before it parks a change.
-    let select = "SELECT DISTINCT table_id FROM walbraid.parked_definitions_writer";
-    let mut changed: HashSet<i32> = HashSet::new();
-    for row in context.session.query(select, &[]).await? {
-        changed.insert(row.try_get(0)?);
-    }
+    let changed = parked::list_changed_tables(context.session).await?;
     for table in tables {
         if changed.contains(&table.row.id)
             && let Some(replay) = table.replay()
@@ -183,11 +146,9 @@ async fn drain(
 
 /// Ends a copy that was abandoned. The local table lacks rows, whatever its name is now.
 async fn forget(session: &Session, context: &LoaderContext, row: &SyncRow) -> Result<(), Failure> {
-    let found = session.query(FORGET, &[&row.request]).await?;
-    let Some(local) = found.first() else {
+    let Some(name) = steps::forget(session, row).await? else {
         return Ok(());
     };
-    let name = TableName::new(local.try_get::<_, &str>(0)?, local.try_get::<_, &str>(1)?);
     if context.options.excludes(&name.schema, &name.name) {
         return Ok(());
     }
@@ -196,5 +157,6 @@ async fn forget(session: &Session, context: &LoaderContext, row: &SyncRow) -> Re
         return table_sync::request(session, stream, &[name], Reason::OutOfSync).await;
     }
     let reason = "on the publisher, it was no longer published when it was to be copied";
-    out_of_sync::insert(session, stream, &Mark::new(name, "removed", reason)).await
+    let mark = Mark::with_cause(name, MarkCause::Removed, reason);
+    out_of_sync::insert(session, stream, &mark).await
 }

@@ -9,10 +9,10 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use tokio_postgres::Row;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::snapshot::Id;
-use walbraid_subscriber::store::schema::{self, SchemaFeature};
+use walbraid_subscriber::store::table_sync::horizon;
+use walbraid_subscriber::store::tracking;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -21,46 +21,6 @@ use crate::table_sync::{PeerBarrier, Reason, State};
 
 /// How long a copy waits for streams that make no progress.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Whether any stream leaves this database.
-pub(super) const HAS_SLOT: &str = "EXISTS (
-    SELECT FROM pg_replication_slots WHERE database = current_database() AND NOT temporary)";
-
-const COLUMNS: &str = "horizon, drained, has_peers, replay_from";
-
-/// The stored horizon of one request.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct CopyHorizon {
-    pub(super) time: SystemTime,
-    /// Whether the streams had drained. `None` for the first attempt of a first copy between two
-    /// nodes: the table was empty, and all the publisher's changes since then are parked.
-    pub(super) is_drained: Option<bool>,
-    /// Whether a third node replicates to this one.
-    pub(super) has_peers: bool,
-    /// Parked changes from this commit time on are applied even if the snapshot holds them.
-    pub(super) replay_from: Option<SystemTime>,
-    /// The copy for which the streams were waited for again, and whether they drained. Not stored.
-    pub(super) settled: Option<(Id, bool)>,
-}
-
-impl CopyHorizon {
-    fn of(row: &Row) -> Result<Self, Failure> {
-        Ok(Self {
-            time: row.try_get(0)?,
-            is_drained: row.try_get(1)?,
-            has_peers: row.try_get(2)?,
-            replay_from: row.try_get(3)?,
-            settled: None,
-        })
-    }
-
-    /// Whether the streams must drain before `copy` replaces the rows.
-    pub(super) fn awaits_peers(&self, copy: Id) -> bool {
-        self.has_peers
-            && self.is_drained == Some(true)
-            && self.settled.is_none_or(|(settled, _)| settled != copy)
-    }
-}
 
 /// One wait for the streams, shared by the tables that needed one when it began.
 struct DrainRound {
@@ -75,43 +35,29 @@ struct DrainRound {
     copied: Vec<(Id, Id)>,
 }
 
+/// Reads the horizon of a request that is new to this loader, or notes that it needs one.
+pub(super) async fn admit(
+    sql: &Sql,
+    context: &LoaderContext,
+    table: &mut SyncTable,
+) -> Result<(), Failure> {
+    let (row, conflicts) = (&mut table.row, &context.options.conflicts);
+    let rules = conflicts.rules_for(&row.name.schema, &row.name.name);
+    if !context.options.may_be_two_way() || !rules.tracks_deletes() {
+        return Ok(());
+    }
+    row.horizon = horizon::read(sql, row).await?;
+    table.awaits_horizon = row.horizon.is_none() && row.state == State::Pending;
+    Ok(())
+}
+
 /// Sets the horizons of a loader's tables.
+#[derive(Default)]
 pub(super) struct HorizonKeeper {
-    is_available: bool,
     round: Option<DrainRound>,
 }
 
 impl HorizonKeeper {
-    pub(super) async fn open(sql: &Sql, context: &LoaderContext) -> Result<Self, Failure> {
-        Ok(Self {
-            is_available: context.options.may_be_two_way()
-                && schema::supports(sql, SchemaFeature::Horizons).await?,
-            round: None,
-        })
-    }
-
-    /// Reads the horizon of a request that is new to this loader, or notes that it needs one.
-    pub(super) async fn admit(
-        &self,
-        sql: &Sql,
-        context: &LoaderContext,
-        table: &mut SyncTable,
-    ) -> Result<(), Failure> {
-        let (row, conflicts) = (&mut table.row, &context.options.conflicts);
-        let rules = conflicts.rules_for(&row.name.schema, &row.name.name);
-        if !self.is_available || !rules.tracks_deletes() {
-            return Ok(());
-        }
-        let select = format!(
-            "SELECT {COLUMNS} FROM walbraid.table_sync_writer
-             WHERE id = $1 AND horizon_request = $2"
-        );
-        let stored = sql.query_opt(&select, &[&row.id, &row.request]).await?;
-        row.horizon = stored.as_ref().map(CopyHorizon::of).transpose()?;
-        table.awaits_horizon = row.horizon.is_none() && row.state == State::Pending;
-        Ok(())
-    }
-
     /// Begins, continues or ends a wait for the streams.
     pub(super) async fn step(
         &mut self,
@@ -162,18 +108,13 @@ async fn begin_round(
     if pending.is_empty() && copied.is_empty() {
         return Ok(None);
     }
-    let select = format!(
-        "SELECT clock_timestamp(), {HAS_SLOT}, EXISTS (
-             SELECT FROM walbraid.tracking_writer
-             WHERE stream <> $1 AND (feedback_slots <> '{{}}' OR {HAS_SLOT}))"
-    );
-    let found = sql.query_one(&select, &[&context.stream.name]).await?;
-    let (has_slot, has_peers): (bool, bool) = (found.try_get(1)?, found.try_get(2)?);
+    let found = tracking::read_topology(sql, &context.stream.name).await?;
+    let (has_slot, has_peers) = (found.has_slot, found.has_peers);
     let skew = Some(context.options.conflicts.max_clock_skew);
     let skew = skew.filter(|_| has_peers && !pending.is_empty());
     let mut round = DrainRound {
         barrier: PeerBarrier::new(&context.stream.name),
-        time: found.try_get(0)?,
+        time: found.time,
         has_peers,
         starts_at: Instant::now() + skew.unwrap_or_default(),
         pending: Vec::new(),
@@ -228,22 +169,8 @@ async fn store(
     table: &mut SyncTable,
     is_drained: Option<bool>,
 ) -> Result<(), Failure> {
-    // The table may have been created since the request.
-    let update = table.row.update(
-        "horizon = $1, drained = $2::boolean, has_peers = $3, horizon_request = request,
-         replay_from = NULL, relation = coalesce(to_regclass($4), relation)",
-    );
-    let update = format!(
-        "{update} AND ($2::boolean IS NOT NULL OR horizon_request IS NULL) RETURNING {COLUMNS}"
-    );
-    let name = walbraid_schemas::quote::qualified(&table.row.name.schema, &table.row.name.name);
-    let stored = sql
-        .query_opt(
-            &update,
-            &[&round.time, &is_drained, &round.has_peers, &name],
-        )
-        .await?;
-    table.row.horizon = stored.as_ref().map(CopyHorizon::of).transpose()?;
+    table.row.horizon =
+        horizon::set(sql, &table.row, round.time, is_drained, round.has_peers).await?;
     table.awaits_horizon = table.row.horizon.is_none();
     Ok(())
 }

@@ -7,10 +7,10 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::snapshot::{Chunk, TableCopy};
 use walbraid_subscriber::sequences;
+use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 
 use super::context::LoaderContext;
 use super::ddl;
-use super::horizon::CopyHorizon;
 use super::load::{self, TableLoad};
 use super::plan::LoadPlan;
 use super::replay::TableReplay;

@@ -7,23 +7,24 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::store::copy_chunks;
+use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
+use walbraid_subscriber::store::table_sync::steps;
 
 use super::context::LoaderContext;
-use super::horizon::CopyHorizon;
 use super::job::LoadOutcome;
 use super::merge::{self, CopyMerge};
 use super::own_columns::SavedColumns;
 use super::plan::{LoadPlan, refuse_binary};
 use super::sessions::redact;
 use super::store::SyncRow;
-use crate::table_sync::writers::{ColumnChoice, find_own_column};
-use crate::table_sync::{OtherWriter, Reason, has_rows_outside, mark_withheld};
+use crate::table_sync::writers::{ColumnChoice, find_outside_filter, find_own_column};
+use crate::table_sync::{OtherWriter, Reason, mark_withheld};
 
 /// A foreign key whose ON DELETE action would change another table even in replica mode.
 const ACTING_KEY: &str = "
@@ -34,30 +35,6 @@ WHERE t.tgrelid IN (SELECT relid FROM pg_partition_tree($1::text::regclass)
   AND t.tgenabled IN ('A', 'R') AND t.tgtype & 8 <> 0
   AND k.confdeltype IN ('c', 'n', 'd') AND k.conrelid <> $1::text::regclass
 LIMIT 1";
-
-const BEGUN: &str = "
-WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
-UPDATE walbraid.table_sync_writer
-SET state = 'copying', copy = $3, snapshot_lsn = $4, rows = 0, bytes = 0, rows_total = $5,
-    started_at = now(), partial = $6, error = NULL
-WHERE id = $1 AND request = $2 RETURNING id";
-
-const STORED: &str = "
-UPDATE walbraid.table_sync_writer SET rows = rows + $3, bytes = bytes + $4
-WHERE id = $1 AND request = $2 RETURNING id";
-
-const COMPLETED: &str = "
-WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
-UPDATE walbraid.table_sync_writer
-SET state = 'catching_up', rows_total = rows, partial = reason = 'initial', error = NULL
-WHERE id = $1 AND request = $2 RETURNING id";
-
-/// No snapshot holds any of the parked changes, so all of them are applied.
-const WITHHELD: &str = "
-WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
-UPDATE walbraid.table_sync_writer
-SET state = 'catching_up', snapshot_lsn = '0/0', rows = 0, bytes = 0, rows_total = 0, error = NULL
-WHERE id = $1 AND request = $2 RETURNING id";
 
 /// A copy that accepts chunks.
 #[derive(Debug)]
@@ -86,11 +63,9 @@ pub(super) async fn begin(
         checksum: 0,
     };
     if row.copy == Some(Uuid::from_bytes(copy.id.0)) {
-        let select = "SELECT number, checksum FROM walbraid.copy_chunks_writer WHERE table_id = $1";
-        for chunk in session.query(select, &[&row.id]).await? {
-            load.chunks
-                .insert(chunk.try_get::<_, i64>(0)?.cast_unsigned());
-            load.checksum ^= chunk.try_get::<_, i64>(1)?.cast_unsigned();
+        for chunk in copy_chunks::list(session, row.id).await? {
+            load.chunks.insert(chunk.number);
+            load.checksum ^= chunk.checksum;
         }
         return Ok(LoadOutcome::Begun(load, copy.lsn));
     }
@@ -121,14 +96,8 @@ pub(super) async fn begin(
         refuse_acting_keys(session, &load.plan).await?;
         delete_rows(session, &load.plan).await?;
     }
-    let (id, lsn) = (Uuid::from_bytes(copy.id.0), PgLsn::from(copy.lsn.0));
-    let rows = copy.estimated_rows.cast_signed();
-    commit(
-        session,
-        BEGUN,
-        &[&row.id, &row.request, &id, &lsn, &rows, &load.is_direct],
-    )
-    .await?;
+    steps::begin_load(session, row, copy, load.is_direct).await?;
+    commit(session).await?;
     Ok(LoadOutcome::Begun(load, copy.lsn))
 }
 
@@ -141,20 +110,17 @@ pub(super) async fn chunk(
     chunk: Chunk,
 ) -> Result<(), Failure> {
     let (header, data) = (chunk.header, Bytes::from(chunk.data));
-    let (rows, bytes) = (header.rows.cast_signed(), data.len() as i64);
-    let (number, checksum) = (header.number.cast_signed(), header.checksum.cast_signed());
+    let size_bytes = data.len();
     let staged = row.is_staged().then_some(&data[..]);
-    let insert = "INSERT INTO walbraid.copy_chunks_writer VALUES ($1, $2, $3, $4)";
     session.batch_execute("BEGIN").await?;
-    session
-        .query(insert, &[&row.id, &number, &checksum, &staged])
-        .await?;
+    copy_chunks::insert(session, row.id, &header, staged).await?;
     if !row.is_staged() {
         let mut narrowed = BTreeSet::new();
         plan.write(session, data, None, &mut narrowed).await?;
         plan.mark(session, context, narrowed).await?;
     }
-    commit(session, STORED, &[&row.id, &row.request, &rows, &bytes]).await
+    steps::count_chunk(session, row, header.rows, size_bytes).await?;
+    commit(session).await
 }
 
 /// Completes a copy that has all its chunks. Staged rows replace the table's rows, except in a
@@ -206,7 +172,8 @@ pub(super) async fn complete(
             saved.restore(session).await?;
         }
     }
-    commit(session, COMPLETED, &[&row.id, &row.request]).await?;
+    steps::finish_load(session, row).await?;
+    commit(session).await?;
     Ok(LoadOutcome::Completed(horizon))
 }
 
@@ -218,13 +185,10 @@ async fn write_staged(
     load: &TableLoad,
     condition: Option<&str>,
 ) -> Result<(), Failure> {
-    let select = "SELECT staged FROM walbraid.copy_chunks_writer
-                  WHERE table_id = $1 AND number = $2";
     let (mut rows, mut narrowed) = (Vec::new(), BTreeSet::new());
     let count = load.chunks.len() as i64;
     for number in 0..count {
-        let chunk = session.query_one(select, &[&row.id, &number]).await?;
-        rows.extend_from_slice(chunk.try_get(0)?);
+        copy_chunks::append_staged(session, row.id, number, &mut rows).await?;
         // Each statement repeats the condition, so it gets at least as many bytes of rows.
         if number + 1 == count || rows.len() >= condition.map_or(0, str::len) {
             let rows = std::mem::take(&mut rows).into();
@@ -272,13 +236,10 @@ async fn find_endangered_writer(
     if row.reason == Reason::Resync {
         return Ok(writer.filter(OtherWriter::is_replicated));
     }
-    match (writer, &row.row_filter) {
-        (None, Some(filter)) => {
-            let has_others = has_rows_outside(session, &row.name, filter).await?;
-            Ok(has_others.then_some(OtherWriter::OutsideFilter))
-        }
-        (writer, _) => Ok(writer),
+    if writer.is_some() {
+        return Ok(writer);
     }
+    find_outside_filter(session, &row.name, row.row_filter.as_deref()).await
 }
 
 /// Gives the copy up and marks the table, which keeps its rows and is replicated again.
@@ -289,7 +250,8 @@ async fn withhold(
     writer: &OtherWriter,
 ) -> Result<LoadOutcome, Failure> {
     mark_withheld(session, &context.stream.name, &row.name, writer).await?;
-    commit(session, WITHHELD, &[&row.id, &row.request]).await?;
+    steps::withhold(session, row).await?;
+    commit(session).await?;
     Ok(LoadOutcome::Withheld)
 }
 
@@ -316,14 +278,6 @@ async fn refuse_acting_keys(session: &Session, plan: &LoadPlan) -> Result<(), Fa
     Ok(())
 }
 
-/// Commits if `update` finds the table's request.
-async fn commit(
-    session: &Session,
-    update: &'static str,
-    parameters: &[&(dyn ToSql + Sync)],
-) -> Result<(), Failure> {
-    if session.query(update, parameters).await?.is_empty() {
-        return Err(Failure::Fenced);
-    }
+async fn commit(session: &Session) -> Result<(), Failure> {
     session.batch_execute("COMMIT").await.map_err(redact)
 }

@@ -13,14 +13,18 @@
 
 use std::time::{Duration, SystemTime};
 
-use tokio_postgres::types::ToSql;
 use walbraid_reader::error::{Cause, Failure};
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::quote;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::table_sync::horizon::{
+    CopyHorizon, MergeFacts, read_merge_facts, stamp_merge,
+};
+use walbraid_subscriber::store::tracking::HAS_SLOT;
+use walbraid_subscriber::store::tracking::versions::{self, RowVersions};
 
 use super::context::LoaderContext;
-use super::horizon::{CopyHorizon, HAS_SLOT};
 use super::load::TableLoad;
 use super::sessions::redact;
 use super::store::SyncRow;
@@ -40,13 +44,6 @@ const UNTRACKED: &str = "a copy may have replaced writes of another node; they a
 const LAPSED: &str = "its deletes were not tracked during a copy, which may have undone some";
 const CONCURRENT: &str = "two streams copied it, and one may have replaced newer writes";
 const REWRITTEN: &str = "it was rewritten during a copy, so its rows were not replaced";
-
-/// Whether another stream's copy of the table overlaps this one, or came before this first copy.
-const OTHER_COPY: &str = "EXISTS (
-    SELECT FROM walbraid.table_sync_writer o
-    WHERE (o.table_schema, o.table_name) = (r.table_schema, r.table_name) AND o.stream <> r.stream
-      AND (o.state <> 'ready' OR o.finished_at >= r.horizon
-           OR r.reason = 'initial' AND o.rows > 0))";
 
 /// How the copy is combined with the rows in the table.
 pub(super) struct CopyMerge {
@@ -119,19 +116,14 @@ impl CopyMerge {
         load: &TableLoad,
         horizon: CopyHorizon,
     ) -> Result<Self, Failure> {
-        let select = format!(
-            "SELECT k.names, k.is_unique, r.requested_at, {HAS_SLOT}, {OTHER_COPY},
-                 walbraid.was_untracked($2::text::regclass, r.horizon)
-             FROM walbraid.table_sync_writer r, walbraid.key_columns($2::text::regclass) k
-             WHERE r.id = $1"
-        );
-        let found = (**session)
-            .query_opt(&select, &[&row.id, &load.plan.name])
-            .await?;
-        let found = found.ok_or(Failure::Fenced)?;
-        let (key, is_unique): (Vec<String>, bool) = (found.try_get(0)?, found.try_get(1)?);
-        let requested_at: SystemTime = found.try_get(2)?;
-        let (has_slot, has_other_copy): (bool, bool) = (found.try_get(3)?, found.try_get(4)?);
+        let MergeFacts {
+            key,
+            is_unique,
+            requested_at,
+            has_slot,
+            has_other_copy,
+            was_untracked,
+        } = read_merge_facts(session, row, &load.plan.name).await?;
 
         let key = Vec::from_iter(key.iter().map(|name| quote::identifier(name)));
         let conflicts = &context.options.conflicts;
@@ -150,7 +142,7 @@ impl CopyMerge {
             None
         } else if horizon.has_peers && !(is_drained && is_settled) {
             Some(UNDRAINED)
-        } else if has_slot && found.try_get(5)? {
+        } else if has_slot && was_untracked {
             Some(LAPSED)
         } else {
             (has_other_copy && has_slot).then_some(CONCURRENT)
@@ -159,7 +151,7 @@ impl CopyMerge {
         let covers_older = !is_addition && horizon.is_drained.is_some();
         Ok(Self {
             horizon,
-            key_hash: can_merge.then(|| key_hash_sql(&key)),
+            key_hash: can_merge.then(|| versions::key_hash_sql(&key)),
             newer_since: if covers_older {
                 horizon.time
             } else {
@@ -191,109 +183,39 @@ impl CopyMerge {
         row: &SyncRow,
         load: &TableLoad,
     ) -> Result<(Option<String>, CopyHorizon), Failure> {
-        let (stream, rows) = (&context.stream.name, &load.plan.own_rows);
-        let found = (**session)
-            .query_one(
-                &self.survey_sql(rows),
-                &[
-                    stream,
-                    &self.newer_since,
-                    &self.unsure_since,
-                    &load.plan.name,
-                ],
-            )
-            .await
-            .map_err(redact)?;
-        let (has_newer, keys): (bool, Option<&str>) = (found.try_get(0)?, found.try_get(1)?);
-        let (has_unsure, is_rewritten): (bool, bool) = (found.try_get(2)?, found.try_get(3)?);
+        let table = RowVersions {
+            stream: &context.stream.name,
+            name: &load.plan.name,
+            own_rows: &load.plan.own_rows,
+        };
+        let hash = self.key_hash.as_deref();
+        let survey = table.survey(session, hash, self.newer_since, self.unsure_since);
+        let found = survey.await.map_err(redact)?;
+        let (has_newer, has_unsure) = (found.has_newer, found.has_unsure);
         let keeps_newer = self.key_hash.is_some() || self.is_addition;
         let doubt = self
             .doubt
             .or(has_unsure.then_some(UNDRAINED))
             .or((has_newer && self.fears_newer).then_some(UNMERGED))
-            .or((is_rewritten && keeps_newer && !self.is_addition).then_some(REWRITTEN));
+            .or((found.is_rewritten && keeps_newer && !self.is_addition).then_some(REWRITTEN));
         mark(session, context, row, doubt).await?;
 
-        // A first copy leaves the rows of one-way streams and subscriptions alone.
-        let replaced = format!(
-            "FROM {rows} AS t WHERE (
-                 SELECT c.roident IN (SELECT roident FROM walbraid.stream_origins WHERE stream = $1)
-                     OR NOT $2 AND (c.timestamp >= $3) IS NOT TRUE
-                         AND ($4 OR coalesce(c.roident, 0) = 0 OR c.roident IN (
-                             SELECT roident FROM walbraid.stream_origins
-                             JOIN walbraid.tracking_writer USING (stream)))
-                 FROM pg_xact_commit_timestamp_origin(t.xmin) c)"
-        );
         let kept_since = Some(self.newer_since).filter(|_| keeps_newer);
         let replaces = row.reason != Reason::Initial;
-        let values: [&(dyn ToSql + Sync); 4] = [stream, &self.is_addition, &kept_since, &replaces];
+        let replaced = table.select_replaced(self.is_addition, kept_since, replaces);
         // A published table without a replica identity refuses even a DELETE of no rows.
-        let (select, delete) = (
-            format!("SELECT {replaced} LIMIT 1"),
-            format!("DELETE {replaced}"),
-        );
-        if session.execute(&select, &values).await? > 0 {
-            session.execute(&delete, &values).await.map_err(redact)?;
+        if replaced.exist(session).await? {
+            replaced.delete(session).await.map_err(redact)?;
         }
 
         let mut horizon = self.horizon;
         let needs_replay = self.key_hash.is_some() && (has_newer || horizon.has_peers);
         horizon.replay_from = needs_replay.then_some(self.newer_since);
-        let finish = format!(
-            "WITH stored AS ({}) SELECT FROM pg_replication_origin_xact_setup('0/0', $2)",
-            row.update("replay_from = $1")
-        );
-        session
-            .execute(&finish, &[&horizon.replay_from, &self.stamp])
-            .await?;
-        let condition = Option::zip(self.key_hash, keys).map(|(hash, keys)| {
-            // The empty key stands for a TRUNCATE.
-            let keys = quote::literal(keys);
-            format!("NOT {keys}::jsonb ?| ARRAY['', {}]", abbreviated(&hash))
-        });
+        stamp_merge(session, row, horizon.replay_from, self.stamp).await?;
+        let condition = Option::zip(hash, found.keys.as_deref())
+            .map(|(hash, keys)| versions::exclude_keys_sql(hash, keys));
         Ok((condition, horizon))
     }
-
-    /// Reads what other nodes have written: whether anything is newer than `$2`, those keys as a
-    /// JSON object, whether anything between `$3` and `$2` exists, and whether the newer rows come
-    /// from a rewrite of the table.
-    fn survey_sql(&self, rows: &str) -> String {
-        let hash = self.key_hash.as_deref().unwrap_or("NULL::bytea");
-        format!(
-            "WITH own AS (SELECT roident FROM walbraid.stream_origins WHERE stream = $1),
-             versions AS NOT MATERIALIZED (
-                 SELECT (SELECT coalesce(c.timestamp, 'epoch')
-                         FROM pg_xact_commit_timestamp_origin(t.xmin) c
-                         WHERE coalesce(c.roident, 0) NOT IN (TABLE own)) AS time,
-                     {hash} AS hash, t.tableoid AS part, t.xmin AS writer
-                 FROM {rows} AS t
-                 UNION ALL
-                 SELECT coalesce(commit_time, pg_xact_commit_timestamp(writer), created_at),
-                     key_hash, NULL, NULL
-                 FROM walbraid.tombstones_writer
-                 WHERE relation = $4::text::regclass AND origin IS DISTINCT FROM $1)
-             SELECT count(*) > 0,
-                 (jsonb_object_agg({}, 0) FILTER (WHERE hash IS NOT NULL))::text,
-                 $3::timestamptz IS NOT NULL AND (
-                     EXISTS (SELECT FROM versions WHERE time >= $3 AND time < $2
-                                                     OR time >= $3 AND $2 = 'epoch')
-                     OR EXISTS (SELECT FROM walbraid.expiry_times WHERE expired_through >= $3)),
-                 coalesce(bool_or(writer = (SELECT xmin FROM pg_class WHERE oid = part)), false)
-             FROM versions WHERE time >= $2::timestamptz",
-            abbreviated("hash")
-        )
-    }
-}
-
-/// The hash that the tombstone of a row with these quoted key columns has.
-fn key_hash_sql(key: &[String]) -> String {
-    let canonical = |column| format!("walbraid.canonical(CASE WHEN true THEN {column} END)");
-    let fields = Vec::from_iter(key.iter().map(canonical)).join(", ");
-    format!("walbraid.key_hash(ROW({fields}))")
-}
-
-fn abbreviated(hash: &str) -> String {
-    format!("encode(substr({hash}, 1, 16), 'hex')")
 }
 
 async fn mark(
@@ -305,6 +227,6 @@ async fn mark(
     let Some(reason) = reason else {
         return Ok(());
     };
-    let mark = Mark::new(row.name.clone(), "overwritten", reason);
+    let mark = Mark::with_cause(row.name.clone(), MarkCause::Overwritten, reason);
     out_of_sync::insert(session, &context.stream.name, &mark).await
 }

@@ -8,7 +8,6 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use tokio_postgres::types::PgLsn;
 use walbraid_apply::engine::ParkedRecord;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::unpack_parked;
@@ -17,26 +16,12 @@ use walbraid_schemas::{Change, Lsn, StopKind, Table};
 use walbraid_subscriber::conflicts::set_handling;
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::store::lanes::state::time_of;
+use walbraid_subscriber::store::parked;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::plan;
 use crate::table_sync::writers::{OtherWriters, list_truncated};
-
-/// The next rows, up to about 2 MB.
-const PAGE: &str = "
-SELECT commit_lsn, position, definition, changes
-FROM (SELECT *, sum(length(changes)) OVER (ORDER BY commit_lsn, position) - length(changes) AS sent
-      FROM (SELECT * FROM walbraid.parked_writer
-            WHERE table_id = $1 AND (commit_lsn, position) > ($2, $3) AND commit_lsn < $4
-            ORDER BY commit_lsn, position LIMIT 2048) page) sized
-WHERE sent < 2000000 ORDER BY commit_lsn, position";
-
-const SIZE: &str = "
-SELECT coalesce(sum(length(changes)), 0) FROM walbraid.parked_writer
-WHERE table_id = $1 AND commit_lsn >= $2 AND commit_lsn < $3";
-
-const DELETE: &str = "DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn < $2";
 
 /// The sessions and settings with which parked changes are read.
 #[derive(Clone, Copy)]
@@ -50,7 +35,7 @@ pub(super) struct ReplayContext<'a> {
 
 /// A place in the parked changes.
 pub(super) struct ParkedCursor {
-    after: (PgLsn, i64),
+    after: (Lsn, i64),
     end: Lsn,
     /// The last row that was read. Only the next one shows whether it ends its transaction.
     held: Option<ParkedRecord>,
@@ -61,7 +46,7 @@ impl ParkedCursor {
     /// Covers the transactions that commit from `start` on and below `end`.
     pub(super) fn new(start: Lsn, end: Lsn) -> Self {
         Self {
-            after: (start.0.into(), -1),
+            after: (start, -1),
             end,
             held: None,
             is_at_end: false,
@@ -100,8 +85,7 @@ impl ParkedChanges {
         if self.replay_from.is_some() {
             return Ok(Lsn(0));
         }
-        let end = PgLsn::from(self.snapshot_lsn.0);
-        session.query(DELETE, &[&self.table_id, &end]).await?;
+        parked::delete_below(session, self.table_id, self.snapshot_lsn).await?;
         Ok(self.snapshot_lsn)
     }
 
@@ -112,11 +96,7 @@ impl ParkedChanges {
         start: Lsn,
         end: Lsn,
     ) -> Result<u64, Failure> {
-        let (start, end) = (PgLsn::from(start.0), PgLsn::from(end.0));
-        let row = session
-            .query_one(SIZE, &[&self.table_id, &start, &end])
-            .await?;
-        Ok(row.try_get::<_, i64>(0)?.unsigned_abs())
+        parked::size_bytes(session, self.table_id, start, end).await
     }
 
     /// The next rows. Marks the table first if their values would lose precision.
@@ -125,21 +105,17 @@ impl ParkedChanges {
         context: ReplayContext<'_>,
         cursor: &mut ParkedCursor,
     ) -> Result<Vec<ParkedRecord>, Failure> {
-        let ((lsn, position), end) = (cursor.after, PgLsn::from(cursor.end.0));
-        let page = context
-            .session
-            .query(PAGE, &[&self.table_id, &lsn, &position, &end])
-            .await?;
+        let page =
+            parked::read_page(context.session, self.table_id, cursor.after, cursor.end).await?;
         cursor.is_at_end = page.is_empty();
         let mut records = Vec::from_iter(cursor.held.take());
         let mut truncated = BTreeSet::new();
         let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
         for row in page {
-            cursor.after = (row.try_get(0)?, row.try_get(1)?);
-            let (commit_lsn, definition) = (Lsn(cursor.after.0.into()), row.try_get(2)?);
-            let packed: Vec<u8> = row.try_get(3)?;
-            let size_bytes = packed.len();
-            let mut parked = unpack_parked(packed.into()).ok_or_else(damaged)?;
+            cursor.after = (row.commit_lsn, row.position);
+            let (commit_lsn, definition) = (row.commit_lsn, row.definition);
+            let size_bytes = row.changes.len();
+            let mut parked = unpack_parked(row.changes.into()).ok_or_else(damaged)?;
             let time = time_of(parked.commit_time_us);
             if commit_lsn < self.snapshot_lsn && Some(time) < self.replay_from {
                 parked.changes.clear();
@@ -195,10 +171,8 @@ async fn map(
     let ReplayContext {
         loader, session, ..
     } = context;
-    let select = "SELECT avro FROM walbraid.parked_definitions_writer
-                  WHERE table_id = $1 AND definition = $2";
-    let rows = session.query(select, &[&table_id, &definition]).await?;
-    let avro = String::from_utf8_lossy(rows.first().ok_or_else(damaged)?.try_get(0)?);
+    let avro = parked::read_definition(session, table_id, definition).await?;
+    let avro = avro.ok_or_else(damaged)?;
     let table = Table::from_avro(&avro).map_err(|_| damaged())?;
     let mapped = plan::map(session, loader, Arc::new(table)).await?;
     set_handling(session, &loader.config, &loader.options, &mapped).await?;

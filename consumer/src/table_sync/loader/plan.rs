@@ -15,6 +15,7 @@ use walbraid_apply::CopyFilter;
 use walbraid_apply::mapping::{Mapped, MappingError, ValueType};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::snapshot::TableCopy;
 use walbraid_schemas::snapshot::binary::{self, ColumnTypes};
 use walbraid_schemas::{StopKind, Table, quote};
@@ -258,7 +259,8 @@ pub(crate) async fn mark_narrowed(
     for place in places {
         let narrowed = NarrowedColumn::new(mapped, place);
         let name = TableName::new(&*mapped.table().schema, &*mapped.table().name);
-        let mark = Mark::new(name, "narrowed", narrowed.reason()).about(narrowed.column());
+        let mark =
+            Mark::with_cause(name, MarkCause::Narrowed, narrowed.reason()).about(narrowed.column());
         out_of_sync::insert(session, stream, &mark).await?;
     }
     Ok(())

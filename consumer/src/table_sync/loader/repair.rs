@@ -1,15 +1,18 @@
 //! Requests automatic copies of marked tables, unless they could delete other writers' rows.
 
 use std::collections::{BTreeMap, HashSet};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::out_of_sync::{self, Mark, REPAIR_HINT};
+use walbraid_subscriber::store::streams;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use crate::table_sync::writers::{self, OtherWriter, OtherWriters, TableContent};
+use crate::table_sync::writers::{
+    self, OtherWriter, OtherWriters, RowHistory, RowOrigin, TableContent,
+};
 use crate::table_sync::{self, Reason};
 
 /// How long a mark may wait for the DDL on the subscriber that would clear it without a copy.
@@ -23,20 +26,14 @@ pub(super) async fn request(
 ) -> Result<bool, Failure> {
     let (stream, options) = (&context.stream.name, &context.options);
     let mut marks = out_of_sync::read(sql, stream).await?;
-    // `setup --copy` filled only the tables that were published then.
-    let added = marks
-        .iter()
-        .filter(|mark| mark.cause == "added" || mark.withheld.is_some());
-    let uncopied: HashSet<TableName> = added.map(|mark| mark.table.clone()).collect();
+    let history = RowHistory::of(&marks);
     marks.retain(|mark| {
         table_sync::is_copied_automatically(mark, options) && !active.contains(&mark.table)
     });
     if marks.is_empty() {
         return Ok(false);
     }
-    let select = "SELECT now(), copied_at IS NOT NULL FROM walbraid.streams WHERE stream = $1";
-    let row = sql.query_one(select, &[stream]).await?;
-    let (now, has_own_copy): (SystemTime, bool) = (row.try_get(0)?, row.try_get(1)?);
+    let (now, has_own_copy) = streams::copies::read_own_copy(sql, stream).await?;
     let mut due: BTreeMap<TableName, Vec<Mark>> = BTreeMap::new();
     for mark in marks.extract_if(.., |mark| {
         !mark.awaits_ddl() || mark.since + DDL_GRACE <= now
@@ -48,7 +45,7 @@ pub(super) async fn request(
     let filled = writers::filled_by(sql, stream).await?;
     let (mut safe, mut doubtful) = (Vec::new(), Vec::new());
     for (table, marks) in due {
-        let is_ours = filled.contains(&table) || has_own_copy && !uncopied.contains(&table);
+        let is_ours = history.find_origin(&table, &filled, has_own_copy) == RowOrigin::Stream;
         let Some(why) = others
             .find(&table, options)
             .or((!is_ours).then_some(OtherWriter::EarlierRows))

@@ -199,3 +199,83 @@ impl SyncTable {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::inventory::TableName;
+    use walbraid_subscriber::store::table_sync::CopyRow;
+
+    use super::*;
+    use crate::table_sync::{OtherWriter, Reason};
+
+    /// A parked table whose snapshot is at LSN 100.
+    fn create_table(state: State) -> SyncTable {
+        let row = CopyRow {
+            id: 1,
+            name: TableName::new("public", "t"),
+            request: Uuid::nil(),
+            reason: Reason::Initial,
+            state,
+            is_parked: true,
+            is_partial: false,
+            copy: None,
+            snapshot_lsn: Some(Lsn(100)),
+            failures: 0,
+            has_backlog: false,
+            has_ddl: false,
+        };
+        SyncTable::new(SyncRow::new(row), false)
+    }
+
+    #[test]
+    fn the_state_decides_between_a_copy_and_a_handover() {
+        use State::{CatchingUp, Copying, Pending};
+        let unchanged: fn(&mut SyncTable) = |_| {};
+        let is_unparked: fn(&mut SyncTable) = |one| one.row.is_parked = false;
+        let awaits_horizon: fn(&mut SyncTable) = |one| one.awaits_horizon = true;
+        let is_obsolete: fn(&mut SyncTable) = |one| one.is_obsolete = true;
+        let is_ahead: fn(&mut SyncTable) = |one| one.row.snapshot_lsn = Some(Lsn(101));
+        let has_ddl: fn(&mut SyncTable) = |one| one.row.has_ddl = true;
+        let has_backlog: fn(&mut SyncTable) = |one| one.row.has_backlog = true;
+        let is_outpaced: fn(&mut SyncTable) = |one| {
+            (one.row.has_backlog, one.is_outpaced) = (true, true);
+        };
+        let is_abandoned: fn(&mut SyncTable) = |one| {
+            (one.row.has_ddl, one.row.snapshot_lsn) = (true, None);
+        };
+        let cases = [
+            (Pending, unchanged, [true, false]),
+            (Pending, is_unparked, [false, false]),
+            (Pending, awaits_horizon, [false, false]),
+            (Copying, unchanged, [true, false]),
+            (Copying, is_obsolete, [false, false]),
+            (CatchingUp, unchanged, [false, true]),
+            (CatchingUp, is_obsolete, [false, false]),
+            (CatchingUp, is_ahead, [false, false]),
+            (CatchingUp, has_ddl, [false, false]),
+            (CatchingUp, has_backlog, [false, false]),
+            (CatchingUp, is_outpaced, [false, true]),
+            (CatchingUp, is_abandoned, [false, true]),
+        ];
+        for (index, (state, change, expected)) in cases.into_iter().enumerate() {
+            let mut table = create_table(state);
+            change(&mut table);
+            let found = [table.needs_copy(), table.can_hand_over(Lsn(100))];
+            assert_eq!(found, expected, "case {index}");
+        }
+    }
+
+    #[test]
+    fn only_a_first_copy_without_other_writers_is_loaded_directly() {
+        for (reason, writer, expected) in [
+            (Reason::Initial, None, true),
+            (Reason::Initial, Some(OtherWriter::TwoWay), false),
+            (Reason::Resync, None, false),
+            (Reason::OutOfSync, None, false),
+        ] {
+            let mut row = create_table(State::Pending).row;
+            (row.reason, row.other_writers) = (reason, writer);
+            assert_eq!(row.loads_directly(), expected, "{row:?}");
+        }
+    }
+}

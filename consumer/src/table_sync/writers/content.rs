@@ -4,6 +4,7 @@ use tokio_postgres::types::Type;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
+use walbraid_subscriber::store::table_sync::filled;
 use walbraid_wire::Sql;
 
 use super::OtherWriter;
@@ -68,10 +69,7 @@ pub(crate) async fn note_if_empty(
     table: &TableName,
 ) -> Result<(), Failure> {
     if let TableContent::Empty { relation } = content(sql, table).await? {
-        let insert = "INSERT INTO walbraid.found_empty_writer VALUES ($1, $2)
-                      ON CONFLICT DO NOTHING";
-        sql.query_typed(insert, &[(&stream, Type::TEXT), (&relation, Type::OID)])
-            .await?;
+        filled::add_empty(sql, stream, relation).await?;
     }
     Ok(())
 }
@@ -124,6 +122,19 @@ pub(super) fn test_rows_outside(relation: &str, condition: &str) -> String {
          END;",
         quote::literal(&select)
     )
+}
+
+/// [`OtherWriter::OutsideFilter`], if the table has a row filter and a row that fails it.
+pub(crate) async fn find_outside_filter(
+    sql: &Sql,
+    table: &TableName,
+    filter: Option<&str>,
+) -> Result<Option<OtherWriter>, Failure> {
+    let Some(filter) = filter else {
+        return Ok(None);
+    };
+    let has_others = has_rows_outside(sql, table, filter).await?;
+    Ok(has_others.then_some(OtherWriter::OutsideFilter))
 }
 
 /// Whether the table exists, and has a row for which `condition` does not hold.

@@ -7,46 +7,11 @@ use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::database::encoding::unescaped;
-use walbraid_subscriber::store::schema::{self, SchemaFeature};
+use walbraid_schemas::stop_text::is_copy_stopped;
 use walbraid_wire::Sql;
 
-use super::request::Reason;
-
-/// The stage that a table's copy has reached.
-#[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-#[non_exhaustive]
-pub enum State {
-    /// The copy has not started.
-    Pending,
-    /// Rows are being loaded.
-    Copying,
-    /// Deferred indexes are being built and parked changes applied.
-    CatchingUp,
-    /// The table is replicated normally.
-    Ready,
-}
-
-impl State {
-    /// The stable name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Pending => "pending",
-            Self::Copying => "copying",
-            Self::CatchingUp => "catching_up",
-            Self::Ready => "ready",
-        }
-    }
-
-    pub(crate) fn named(name: &str) -> Self {
-        match name {
-            "copying" => Self::Copying,
-            "catching_up" => Self::CatchingUp,
-            "ready" => Self::Ready,
-            _ => Self::Pending,
-        }
-    }
-}
+use super::{Reason, State, table_name};
+use crate::store::schema::{self, SchemaFeature};
 
 /// The latest copy of one table.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,15 +41,24 @@ pub struct Progress {
     pub error: Option<String>,
     /// The number of failed attempts.
     pub failures: u32,
+    /// Whether the producer makes no further attempt until it is restarted.
+    #[doc(hidden)]
+    pub is_stopped: bool,
 }
 
+/// Versions 4 and 5 lack `stopped`. It is NULL as well if an older consumer stored the error.
 const SELECT: &str = "
 SELECT table_schema, table_name, state, reason, rows, bytes, rows_total,
        CASE WHEN state = 'copying' AND rows > 0 AND rows_total >= rows
             THEN date_part('epoch', clock_timestamp() - started_at) * (rows_total - rows) / rows
        END,
-       snapshot_lsn, requested_at, finished_at, error, failures
-FROM walbraid.table_sync WHERE stream = $1 ORDER BY 1, 2";
+       snapshot_lsn, requested_at, finished_at, error, failures,
+       CASE WHEN error IS NULL THEN NULL
+            WHEN (to_jsonb(t) ->> 'stopped_request')::uuid = request
+                 AND (to_jsonb(t) ->> 'stopped_failures')::integer = failures
+            THEN (to_jsonb(t) ->> 'stopped')::boolean
+       END
+FROM walbraid.table_sync t WHERE stream = $1 ORDER BY 1, 2";
 
 /// Every table for which a copy was ever requested, ordered by name.
 pub async fn read(sql: &Sql, stream: &str) -> Result<Vec<Progress>, Failure> {
@@ -113,14 +87,31 @@ fn progress(sql: &Sql, row: &Row) -> Result<Progress, Failure> {
         finished_at: row.try_get(10)?,
         error: row.try_get(11)?,
         failures: row.try_get::<_, i32>(12)?.unsigned_abs(),
+        is_stopped: is_stopped(row.try_get(13)?, row.try_get(11)?),
     })
 }
 
-/// The stored table name in the first two columns of `row`.
-pub(crate) fn table_name(sql: &Sql, row: &Row) -> Result<TableName, Failure> {
-    let encoding = sql.server_encoding();
-    Ok(TableName::new(
-        unescaped(encoding, row.try_get(0)?),
-        unescaped(encoding, row.try_get(1)?),
-    ))
+/// Only an error of release 0.3.0 or earlier is classified by its text.
+fn is_stopped(stored: Option<bool>, error: Option<&str>) -> bool {
+    error.is_some_and(|error| stored.unwrap_or_else(|| is_copy_stopped(error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_decides_whether_a_copy_is_stopped_only_in_an_old_row() {
+        let released = "bad bytes. The copy is stopped until the producer is restarted.";
+        for (stored, error, expected) in [
+            (Some(true), Some("reworded"), true),
+            (Some(false), Some(released), false),
+            (Some(true), None, false),
+            (None, Some(released), true),
+            (None, Some("permission denied"), false),
+            (None, None, false),
+        ] {
+            assert_eq!(is_stopped(stored, error), expected, "{stored:?} {error:?}");
+        }
+    }
 }

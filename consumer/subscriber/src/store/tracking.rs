@@ -1,0 +1,51 @@
+//! `walbraid.tracking`: one row for each stream whose tables have their deletes tracked.
+
+pub mod versions;
+
+use std::time::SystemTime;
+
+use walbraid_reader::error::Failure;
+use walbraid_wire::Sql;
+
+use super::schema::{self, SchemaFeature};
+
+/// Whether any stream leaves this database.
+pub const HAS_SLOT: &str = "EXISTS (
+    SELECT FROM pg_replication_slots WHERE database = current_database() AND NOT temporary)";
+
+/// The other two-way streams into this database.
+pub async fn peer_streams(sql: &Sql, stream: &str) -> Result<Vec<String>, Failure> {
+    if !schema::supports(sql, SchemaFeature::Conflicts).await? {
+        return Ok(Vec::new());
+    }
+    let select = "SELECT stream FROM walbraid.tracking_writer
+                  WHERE stream <> $1 AND feedback_slots <> '{}' ORDER BY 1";
+    let rows = sql.query(select, &[&stream]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The streams that leave and enter this database at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Topology {
+    /// The server's time.
+    pub time: SystemTime,
+    /// Whether any stream leaves this database.
+    pub has_slot: bool,
+    /// Whether a node other than the stream's publisher may replicate both ways with this one.
+    pub has_peers: bool,
+}
+
+/// The topology as `stream` sees it.
+pub async fn read_topology(sql: &Sql, stream: &str) -> Result<Topology, Failure> {
+    let select = format!(
+        "SELECT clock_timestamp(), {HAS_SLOT}, EXISTS (
+             SELECT FROM walbraid.tracking_writer
+             WHERE stream <> $1 AND (feedback_slots <> '{{}}' OR {HAS_SLOT}))"
+    );
+    let found = sql.query_one(&select, &[&stream]).await?;
+    Ok(Topology {
+        time: found.try_get(0)?,
+        has_slot: found.try_get(1)?,
+        has_peers: found.try_get(2)?,
+    })
+}
