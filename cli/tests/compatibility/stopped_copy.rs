@@ -1,5 +1,5 @@
-//! A copy that 543fb8a1 stored as stopped stays so, and on version 6 of the subscriber's schema that
-//! fact does not depend on the error's text.
+//! A copy that 543fb8a1 stored as stopped stays so, and on version 6 of the subscriber's schema
+//! that fact does not depend on the error's text.
 
 use uuid::Uuid;
 use walbraid_subscriber::store::schema;
