@@ -1,8 +1,8 @@
-//! A statement that waits for a copy or runs beside the stream, and the form that it is stored in.
+//! A statement that waits for a copy or runs beside the stream, and its stored text.
 //!
-//! The stored text is a comment line with the statement's data as JSON, followed by the SQL. It is
-//! therefore valid SQL as a whole. Releases up to 0.2.0 stored only the SQL, and only such text is
-//! parsed.
+//! The text is a comment line with the statement's data as JSON, followed by the SQL. It is
+//! therefore valid SQL as a whole. Since schema version 6, the data has columns, and the comment
+//! serves release 0.3.0. Releases up to 0.2.0 stored only the SQL, and only such text is parsed.
 
 use std::collections::BTreeSet;
 
@@ -72,6 +72,35 @@ impl DeferredStatement {
         is_among(subject, &self.uses)
     }
 
+    /// The statements that must run before `change`, while their names still hold. Keys come
+    /// first, because a foreign key or a view can need one. Index builds have their own rules.
+    pub fn select_due<Id>(mut pending: Vec<(Id, Self)>, change: &SchemaChange) -> Vec<(Id, Self)> {
+        let is_affected = |one: &Self| {
+            let mut subjects = change.subjects.iter();
+            subjects
+                .any(|subject| !subject.is_new && !subject.is_needed && one.is_affected_by(subject))
+        };
+        let may_need_key = |subject: &ChangeSubject| {
+            matches!(&*subject.kind, "VIEW" | "MATERIALIZED VIEW")
+                || (subject.objects.iter()).any(|one| one.notes.contains_key("references"))
+        };
+        let needs_keys = change.subjects.iter().any(may_need_key)
+            || pending.iter().any(|(_, one)| is_affected(one));
+        pending.retain(|(_, one)| {
+            one.build.is_none() && (one.is_table_key && needs_keys || is_affected(one))
+        });
+        pending.sort_by_key(|(_, one)| !one.is_table_key);
+        pending
+    }
+
+    /// The SQL of stored text.
+    pub fn strip_header(text: &str) -> &str {
+        let parts = text
+            .strip_prefix(HEADER)
+            .and_then(|rest| rest.split_once('\n'));
+        parts.map_or(text, |(_, sql)| sql)
+    }
+
     /// The text to store.
     pub fn encode(&self) -> String {
         let mut data = json!({ "uses": self.uses, "checked_key": self.checked_key });
@@ -81,7 +110,7 @@ impl DeferredStatement {
         format!("{HEADER}{data}\n{}", self.sql)
     }
 
-    /// Reads stored text.
+    /// Reads the text of a row whose data has no columns.
     pub fn decode(text: &str) -> Self {
         let read = || {
             let (data, sql) = text.strip_prefix(HEADER)?.split_once('\n')?;
@@ -137,13 +166,14 @@ pub struct IndexBuild {
     pub follow_ups: Vec<String>,
     /// The quoted index of the table's parent, to which one of those attaches it.
     pub parent: Option<String>,
-    is_unique: bool,
+    /// Whether the index is unique.
+    pub is_unique: bool,
     /// The part of CREATE INDEX that follows the table.
-    definition: String,
+    pub definition: String,
 }
 
 impl IndexBuild {
-    /// The stored text of every index build, and of no other statement, starts with this.
+    /// Before schema version 6, this prefix of the stored text identifies an index build.
     pub const STORED_PREFIX: &str = r#"-- walbraid {"build":"#;
 
     /// The build of `index`, which `change` describes. The caller adds the table's ancestors.
@@ -372,6 +402,50 @@ mod tests {
             let build = unique_build();
             let found = (build.is_affected_by(&change), build.is_dropped_by(&change));
             assert_eq!(found, expected, "{subject}");
+        }
+    }
+
+    #[test]
+    fn a_change_runs_the_keys_and_then_the_statements_that_it_affects() {
+        let using = |name: &str| DeferredStatement {
+            uses: BTreeSet::from([TableName::new("a", name)]),
+            ..DeferredStatement::default()
+        };
+        let key = DeferredStatement {
+            is_table_key: true,
+            ..using("k")
+        };
+        let build = DeferredStatement::decode(&unique_build().encode());
+        let pending = [
+            ("t", using("t")),
+            ("u", using("u")),
+            ("key", key),
+            ("build", build),
+        ];
+        let references = json!([{ "notes": { "references": "a.k" } }]);
+        for (mut subject, expected) in [
+            (json!({ "name": "other" }), ""),
+            (json!({ "name": "t" }), "key t"),
+            (json!({ "name": "k" }), "key"),
+            (json!({ "name": "root" }), "key"),
+            (json!({ "name": "t", "is_new": true }), ""),
+            (json!({ "name": "t", "is_needed": true }), ""),
+            (json!({ "name": "a", "kind": "SCHEMA" }), "key t u"),
+            (
+                json!({ "name": "v", "kind": "VIEW", "is_new": true }),
+                "key",
+            ),
+            (
+                json!({ "name": "n", "is_new": true, "objects": references }),
+                "key",
+            ),
+        ] {
+            subject["schema"] = json!("a");
+            subject["kind"] = subject.get("kind").cloned().unwrap_or(json!("TABLE"));
+            let change = from_value(json!({ "subjects": [&subject] })).expect("it is valid");
+            let due = DeferredStatement::select_due(pending.to_vec(), &change);
+            let names = Vec::from_iter(due.into_iter().map(|(name, _)| name));
+            assert_eq!(names.join(" "), expected, "{subject}");
         }
     }
 

@@ -253,13 +253,8 @@ impl SetupRun<'_> {
             created.map_err(|stop| not_created(object, stop))?;
         }
         for (table, statement) in &batch.deferred {
-            table_sync::defer(
-                subscriber,
-                &self.config.stream,
-                table.as_ref(),
-                &statement.encode(),
-            )
-            .await?;
+            let stream = &self.config.stream;
+            table_sync::defer_statement(subscriber, stream, table.as_ref(), statement).await?;
         }
         guard.restrict(subscriber).await?;
         if self.copies_through_kafka() {

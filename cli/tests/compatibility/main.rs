@@ -5,6 +5,7 @@
 mod api;
 mod capture;
 mod ddl_and_export;
+mod deferred_columns;
 mod features;
 mod interface;
 mod migration;
@@ -12,9 +13,12 @@ mod offered;
 mod restore;
 mod restore_export;
 mod schema_steps;
+mod stopped_copy;
 mod stored;
 mod stored_export;
+mod stored_reports;
 mod stored_states;
+mod stream_ends;
 
 /// A release, by the name of its folder, or one of its fixtures, by the path of a subfolder.
 #[derive(Clone, Copy)]

@@ -35,7 +35,7 @@ pub(super) async fn postpone_check(
             .is_some()
     {
         // Before PostgreSQL 18, a partitioned table cannot have such a key.
-        return table_sync::defer(session, stream, None, &addition.encode()).await;
+        return table_sync::defer_statement(session, stream, None, addition).await;
     }
     let select = "SELECT oid, conrelid, conname::text FROM pg_constraint
                   WHERE conrelid = to_regclass($1) AND conname = (parse_ident($2))[1]::name";
@@ -50,7 +50,7 @@ pub(super) async fn postpone_check(
         literal(row.try_get(2)?)
     );
     let validation = DeferredStatement::unrelated(format!("DO {}", literal(&body)));
-    table_sync::defer(session, stream, None, &validation.encode()).await
+    table_sync::defer_statement(session, stream, None, &validation).await
 }
 
 /// Does that for every valid key from and to `table`. Returns whether it has any.

@@ -15,7 +15,6 @@ use super::describe::quote_table;
 use super::reports::DdlReport;
 use super::schema_change::ChangeApplier;
 use super::steps::{attempt, describe_refusal};
-use crate::table_sync;
 use crate::table_sync::index_builds::{self, PendingIndex};
 
 /// Whether the table `$1` has pages and the name `$2` is free.
@@ -128,7 +127,7 @@ impl ChangeApplier<'_> {
             let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
             build.uses.insert(TableName::new(schema, name));
         }
-        table_sync::defer(session, stream, None, &build.encode()).await?;
+        index_builds::insert(session, stream, &build).await?;
         Ok(true)
     }
 

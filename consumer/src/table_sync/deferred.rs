@@ -1,27 +1,13 @@
 //! Stores DDL that the consumer runs after a copy, or once it has reached an LSN.
 
-use tokio_postgres::types::PgLsn;
 use walbraid_catalog::{DeferredStatement, IndexBuild};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::database::encoding::escaped;
-use walbraid_subscriber::store::schema::{self, SchemaFeature};
+use walbraid_subscriber::store::deferred::{
+    self as store, DeferredFacts, DeferredKind, DeferredRow, NamePair, builds,
+};
 use walbraid_wire::Sql;
-
-use super::index_builds::{cancel_all, interrupt_all, is_build_sql};
-use super::progress::table_name;
-
-/// A subquery: the LSN below which all lanes of stream `$1` have applied or parked everything.
-pub(super) const REACHED_LSN: &str = "(
-    SELECT min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn))
-    FROM walbraid.lanes l JOIN walbraid.streams s USING (stream) WHERE stream = $1)";
-
-/// A condition: the lanes of stream `$1` have reached the LSN of statement `d`. Schema version 4
-/// lacks the column.
-pub(super) fn is_reached_sql() -> String {
-    format!("coalesce((to_jsonb(d) ->> 'after_lsn')::pg_lsn <= {REACHED_LSN}, true)")
-}
 
 /// A statement that has not succeeded yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,13 +35,18 @@ pub async fn defer(
     table: Option<&TableName>,
     statement: &str,
 ) -> Result<(), Failure> {
-    let insert = "INSERT INTO walbraid.deferred_ddl_writer
-                      (stream, table_schema, table_name, statement) VALUES ($1, $2, $3, $4)";
-    let schema = table.map(|table| escaped(sql.server_encoding(), &table.schema));
-    let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
-    sql.execute(insert, &[&stream, &schema, &name, &statement])
-        .await?;
-    Ok(())
+    store::insert(sql, stream, table, statement, None).await
+}
+
+/// Like [`defer`], with the statement's facts. It needs schema version 6.
+pub async fn defer_statement(
+    sql: &Sql,
+    stream: &str,
+    table: Option<&TableName>,
+    statement: &DeferredStatement,
+) -> Result<(), Failure> {
+    let (text, facts) = (statement.encode(), describe_statement(statement));
+    store::insert(sql, stream, table, &text, Some(&facts)).await
 }
 
 /// Stores statements to run once all tables are ready and every lane has reached `lsn`. They must
@@ -66,49 +57,148 @@ pub async fn defer_until(
     lsn: Lsn,
     statements: &[String],
 ) -> Result<(), Failure> {
-    let insert = "INSERT INTO walbraid.deferred_ddl_writer (stream, after_lsn, statement)
-                  SELECT $1, $2, unnest($3::text[])";
-    sql.execute(insert, &[&stream, &PgLsn::from(lsn.0), &statements])
-        .await?;
-    cancel_all(sql, stream).await
+    store::insert_until(sql, stream, lsn, statements).await?;
+    builds::cancel_all(sql, stream).await
 }
 
 /// Deletes the statements that remain. A concurrent index build is only interrupted, because it
 /// does nothing if its index exists by then.
 pub async fn clear_deferred(sql: &Sql, stream: &str) -> Result<(), Failure> {
-    let is_build = is_build_sql();
-    let delete =
-        format!("DELETE FROM walbraid.deferred_ddl_writer WHERE stream = $1 AND NOT {is_build}");
-    sql.execute(&delete, &[&stream]).await?;
-    interrupt_all(sql, stream).await
+    store::delete_statements(sql, stream).await?;
+    builds::interrupt_all(sql, stream).await
 }
 
 /// The statements that remain, in order.
 pub async fn deferred(sql: &Sql, stream: &str) -> Result<Vec<Deferred>, Failure> {
     let mut all = Vec::new();
-    if !schema::supports(sql, SchemaFeature::TableSync).await? {
-        return Ok(all);
-    }
-    let select = "SELECT table_schema, table_name, id, statement, error
-                  FROM walbraid.deferred_ddl WHERE stream = $1 ORDER BY id";
-    for row in sql.query(select, &[&stream]).await? {
-        let schema: Option<&str> = row.try_get(0)?;
+    for row in store::read_all(sql, stream).await? {
         let DeferredStatement {
             sql: text,
             build,
             is_table_key,
             ..
-        } = DeferredStatement::decode(row.try_get(3)?);
-        // An earlier release may have stored an error, which does not keep an index from its build.
-        let error: Option<String> = row.try_get(4)?;
+        } = read_statement(&row);
         all.push(Deferred {
             is_table_key,
-            id: row.try_get(2)?,
-            table: schema.map(|_| table_name(sql, &row)).transpose()?,
+            id: row.id,
+            table: row.table(sql.server_encoding()),
             statement: build.as_ref().map_or(text, IndexBuild::create_sql),
-            error: error.filter(|_| build.is_none()),
+            // An earlier release may have stored an error, which does not prevent a build.
+            error: row.error.filter(|_| build.is_none()),
             index: build.map(|build| build.index),
         });
     }
     Ok(all)
+}
+
+/// The statement of a row. Only a row without facts has its text parsed, and only here.
+pub(crate) fn read_statement(row: &DeferredRow) -> DeferredStatement {
+    match &row.facts {
+        Some(facts) => assemble_statement(&row.statement, facts),
+        None => DeferredStatement::decode(&row.statement),
+    }
+}
+
+fn assemble_statement(text: &str, facts: &DeferredFacts) -> DeferredStatement {
+    let sql = DeferredStatement::strip_header(text);
+    let mut statement = DeferredStatement::unrelated(sql.to_owned());
+    statement.uses.extend(facts.uses.iter().map(join_name));
+    statement.checked_key.clone_from(&facts.checked_key);
+    statement.is_table_key = facts.kind == DeferredKind::TableKey;
+    statement.build = assemble_build(facts).filter(|_| facts.kind == DeferredKind::IndexBuild);
+    statement
+}
+
+fn assemble_build(facts: &DeferredFacts) -> Option<IndexBuild> {
+    let mut build = IndexBuild::default();
+    build.uses.extend(facts.uses.iter().map(join_name));
+    build.index = join_name(facts.index_name.as_ref()?);
+    build.table = join_name(facts.index_table.as_ref()?);
+    build.target = facts.index_target.as_ref().map(join_name);
+    build
+        .definition
+        .clone_from(facts.index_definition.as_ref()?);
+    build.is_unique = facts.is_unique;
+    build.parent.clone_from(&facts.parent_index);
+    build.commit_lsn = facts.commit_lsn?;
+    build.follow_ups.clone_from(&facts.follow_ups);
+    Some(build)
+}
+
+fn describe_statement(statement: &DeferredStatement) -> DeferredFacts {
+    DeferredFacts {
+        kind: if statement.is_table_key {
+            DeferredKind::TableKey
+        } else {
+            DeferredKind::Statement
+        },
+        uses: statement.uses.iter().map(split_name).collect(),
+        checked_key: statement.checked_key.clone(),
+        ..DeferredFacts::default()
+    }
+}
+
+pub(super) fn describe_build(build: &IndexBuild) -> DeferredFacts {
+    DeferredFacts {
+        kind: DeferredKind::IndexBuild,
+        uses: build.uses.iter().map(split_name).collect(),
+        checked_key: None,
+        index_name: Some(split_name(&build.index)),
+        index_table: Some(split_name(&build.table)),
+        index_target: build.target.as_ref().map(split_name),
+        index_definition: Some(build.definition.clone()),
+        is_unique: build.is_unique,
+        parent_index: build.parent.clone(),
+        commit_lsn: Some(build.commit_lsn),
+        follow_ups: build.follow_ups.clone(),
+    }
+}
+
+fn split_name(name: &TableName) -> NamePair {
+    (name.schema.clone(), name.name.clone())
+}
+
+fn join_name((schema, name): &NamePair) -> TableName {
+    TableName::new(schema.as_str(), name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BUILD: &str = concat!(
+        r#"-- walbraid {"build":{"commit_lsn":16,"definition":"(c)","follow_ups":["SELECT"],"#,
+        r#""index":{"name":"i","schema":"a"},"parent":"a.j","table":{"name":"t","schema":"a"},"#,
+        r#""target":{"name":"r","schema":"a"},"unique":true},"checked_key":null,"#,
+        r#""uses":[{"name":"t","schema":"a"}]}"#,
+        "\nSELECT 1"
+    );
+    const TABLE_KEY: &str =
+        "-- walbraid {\"checked_key\":null,\"is_table_key\":true,\"uses\":[]}\nSELECT 1";
+    const FOREIGN_KEY: &str = "ALTER TABLE a.t ADD CONSTRAINT k FOREIGN KEY (c) REFERENCES a.u";
+
+    #[test]
+    fn a_statement_with_facts_is_the_same_whatever_its_text() {
+        for (stored, kind) in [
+            (BUILD, DeferredKind::IndexBuild),
+            (TABLE_KEY, DeferredKind::TableKey),
+            (FOREIGN_KEY, DeferredKind::Statement),
+        ] {
+            let mut expected = DeferredStatement::decode(stored);
+            let facts = match &expected.build {
+                Some(build) => describe_build(build),
+                None => describe_statement(&expected),
+            };
+            assert_eq!(facts.kind, kind, "{stored}");
+            for (text, sql) in [
+                (BUILD, "SELECT 1"),
+                (TABLE_KEY, "SELECT 1"),
+                (FOREIGN_KEY, FOREIGN_KEY),
+                ("ALTER INDEX x.y", "ALTER INDEX x.y"),
+            ] {
+                sql.clone_into(&mut expected.sql);
+                assert_eq!(assemble_statement(text, &facts), expected, "{text}");
+            }
+        }
+    }
 }

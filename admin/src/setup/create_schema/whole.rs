@@ -214,8 +214,8 @@ impl WholeSchemaPlan {
         subscriber.batch_execute("BEGIN").await?;
         for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
             let table = self.loaded_table(servers, source, step);
-            let statement = DeferredStatement::new(step, source).encode();
-            table_sync::defer(subscriber, stream, table.as_ref(), &statement).await?;
+            let statement = DeferredStatement::new(step, source);
+            table_sync::defer_statement(subscriber, stream, table.as_ref(), &statement).await?;
         }
         Ok(subscriber.batch_execute("COMMIT").await?)
     }

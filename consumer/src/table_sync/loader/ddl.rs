@@ -3,18 +3,16 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use walbraid_catalog::DeferredStatement;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::store::deferred::{self, DeferredRow};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::sessions::{SEARCH_PATH_HINT, needs_search_path, redact};
 use super::store::error_text;
-use crate::table_sync::deferred::is_reached_sql;
-use crate::table_sync::index_builds::is_build_sql;
+use crate::table_sync::deferred::read_statement;
 
 /// Lanes queue behind DDL that waits for a lock, so the wait is short. It exceeds the default
 /// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
@@ -63,14 +61,10 @@ impl FailedDdlRetry {
         if !context.options.waits_on_error || !self.is_due && self.due_at.is_some() {
             return Ok(());
         }
-        let next = "SELECT id, statement, error FROM walbraid.deferred_ddl_writer
-                    WHERE stream = $1 AND error IS NOT NULL AND id > $2 ORDER BY id LIMIT 1";
-        let (began, mut id, mut has_failed) = (Instant::now(), 0_i32, false);
-        while let Some(row) = sql.query_opt(next, &[&context.stream.name, &id]).await? {
-            id = row.try_get(0)?;
-            let (statement, error) = (row.try_get(1)?, row.try_get(2)?);
-            has_failed |=
-                !self.is_due || !attempt(sql, context, id, statement, error, false).await?;
+        let (began, mut id, mut has_failed) = (Instant::now(), 0, false);
+        while let Some(row) = deferred::find_failed(sql, &context.stream.name, id).await? {
+            id = row.id;
+            has_failed |= !self.is_due || !attempt(sql, context, &row, false).await?;
         }
         self.attempts = if has_failed {
             self.attempts.saturating_add(1)
@@ -86,10 +80,7 @@ impl FailedDdlRetry {
 
 /// Lets the statements that failed run again.
 pub(super) async fn retry_failed(sql: &Sql, stream: &str) -> Result<(), Failure> {
-    let update = "UPDATE walbraid.deferred_ddl_writer SET error = NULL
-                  WHERE stream = $1 AND error IS NOT NULL";
-    sql.execute(update, &[&stream]).await?;
-    Ok(())
+    deferred::clear_errors(sql, stream).await
 }
 
 /// Runs the statements of `table`, or all. A statement that fails is kept with its error. All
@@ -99,53 +90,28 @@ pub(super) async fn run(
     context: &LoaderContext,
     table: Option<&TableName>,
 ) -> Result<(), Failure> {
-    let (stream, is_reached) = (&context.stream.name, is_reached_sql());
-    let is_build = is_build_sql();
-    let next = format!(
-        "
-        SELECT id, statement FROM walbraid.deferred_ddl_writer d
-        WHERE stream = $1 AND error IS NULL AND {is_reached} AND NOT {is_build}
-          AND ((table_schema, table_name) = ($2::text, $3::text) OR $2 IS NULL AND NOT EXISTS (
-               SELECT FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'))
-        ORDER BY id LIMIT 1"
-    );
-    let schema = table.map(|table| escaped(sql.server_encoding(), &table.schema));
-    let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
-    while let Some(row) = sql.query_opt(&next, &[stream, &schema, &name]).await? {
-        attempt(
-            sql,
-            context,
-            row.try_get(0)?,
-            row.try_get(1)?,
-            None,
-            table.is_some(),
-        )
-        .await?;
+    while let Some(row) = deferred::find_due(sql, &context.stream.name, table).await? {
+        attempt(sql, context, &row, table.is_some()).await?;
     }
     Ok(())
 }
 
-/// Runs a statement once, and returns whether it succeeded. An error other than `known_error` is
-/// logged and stored.
+/// Runs a statement once, and returns whether it succeeded. A new error is logged and stored.
 async fn attempt(
     sql: &Sql,
     context: &LoaderContext,
-    id: i32,
-    statement: &str,
-    known_error: Option<&str>,
+    row: &DeferredRow,
     is_part_of_copy: bool,
 ) -> Result<bool, Failure> {
-    let stored = DeferredStatement::decode(statement);
+    let stored = read_statement(row);
     let statement = stored.sql.as_str();
     let lock = if stored.attaches_index {
         ATTACH_LOCK
     } else {
         ""
     };
-    let batch = format!(
-        "{BEGIN}; {lock} {statement}\n; \
-         DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}; COMMIT"
-    );
+    let delete = deferred::delete_sql(row.id);
+    let batch = format!("{BEGIN}; {lock} {statement}\n; {delete}; COMMIT");
     let Err(error) = sql.batch_execute(&batch).await else {
         return Ok(true);
     };
@@ -176,7 +142,7 @@ async fn attempt(
                 hint.to_owned()
             };
             let error = error_text(sql, &stop.message, Some(&hint));
-            if known_error != Some(&error) {
+            if row.error.as_ref() != Some(&error) {
                 tracing::error!(
                     event = "deferred_ddl_failed",
                     statement,
@@ -184,8 +150,7 @@ async fn attempt(
                     "deferred DDL failed: {}",
                     stop.message
                 );
-                let update = "UPDATE walbraid.deferred_ddl_writer SET error = $2 WHERE id = $1";
-                sql.execute(update, &[&id, &error]).await?;
+                deferred::set_error(sql, row.id, &error).await?;
             }
         }
         other => return Err(other),

@@ -38,6 +38,15 @@ WITH RECURSIVE worker (pid, place) AS (
 SELECT waits.place - 1, coalesce(worker.place, 0) - 1
 FROM waits LEFT JOIN worker USING (pid) WHERE worker.place IS DISTINCT FROM waits.place";
 
+/// A FROM clause for the other sessions that hold or await the advisory lock `(class, key)`.
+pub fn lock_requests(class: i32, key: impl std::fmt::Display) -> String {
+    format!(
+        "pg_locks WHERE locktype = 'advisory' AND classid = {class} AND objid::int8 = {key} \
+         AND objsubid = 2 AND pid <> pg_backend_pid() \
+         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+    )
+}
+
 /// The session, and what is asked on it.
 pub struct LockMonitor {
     options: ConnectOptions,

@@ -1,0 +1,332 @@
+//! `walbraid.deferred_ddl`: the statements that run after a copy, at an LSN, or beside the stream.
+//!
+//! A statement's text starts with a comment that repeats its facts, for a running consumer of
+//! 0.3.0. If a writer stores only that text, a trigger fills the columns from the comment.
+
+pub mod builds;
+
+use serde::{Deserialize, Serialize};
+use tokio_postgres::Row;
+use tokio_postgres::types::{PgLsn, ToSql, Type};
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Lsn, StopKind};
+use walbraid_wire::Sql;
+
+use super::schema::{self, SchemaFeature};
+use crate::database::encoding::{escaped, unescaped};
+
+/// A subquery: the LSN below which all lanes of stream `$1` have applied or parked everything.
+pub(crate) const REACHED_LSN: &str = "(
+    SELECT min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn))
+    FROM walbraid.lanes l JOIN walbraid.streams s USING (stream) WHERE stream = $1)";
+
+/// A query: the tables of stream `$1` whose load a statement waits for.
+pub(crate) const WAITING_TABLES: &str = "
+    SELECT table_schema, table_name FROM walbraid.deferred_ddl_writer
+    WHERE stream = $1 AND error IS NULL AND table_name IS NOT NULL";
+
+/// A condition: stream `$1` has an index to build.
+pub(crate) const HAS_BUILDS: &str = "
+    EXISTS (SELECT FROM walbraid.deferred_ddl_writer WHERE stream = $1 AND kind = 'index build')";
+
+/// A condition: the statement `d` is an index build. It also works before schema version 6.
+const IS_BUILD: &str = r#"coalesce(to_jsonb(d) ->> 'kind' = 'index build',
+    starts_with(d.statement, '-- walbraid {"build":'))"#;
+
+/// The columns of [`DeferredFacts`].
+const FACT_COLUMNS: &str = "kind, uses, checked_key, index_name, index_table, index_target, \
+    index_definition, is_unique, parent_index, commit_lsn, follow_ups";
+
+/// The role of a statement.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub enum DeferredKind {
+    /// Any other statement.
+    #[default]
+    #[serde(rename = "statement")]
+    Statement,
+    /// It adds a table's key.
+    #[serde(rename = "table key")]
+    TableKey,
+    /// It builds an index beside the stream.
+    #[serde(rename = "index build")]
+    IndexBuild,
+}
+
+/// The unquoted schema and name of an object.
+pub type NamePair = (String, String);
+
+/// The columns on which a statement's readers decide.
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct DeferredFacts {
+    /// The statement's role.
+    pub kind: DeferredKind,
+    /// The tables, types and functions that it needs.
+    pub uses: Vec<NamePair>,
+    /// If it adds a foreign key and checks the rows: the quoted table and constraint.
+    pub checked_key: Option<(String, String)>,
+    /// The index. This and the following columns belong to an index build.
+    pub index_name: Option<NamePair>,
+    /// The index's table.
+    pub index_table: Option<NamePair>,
+    /// The table under whose name the rows are published and copied.
+    pub index_target: Option<NamePair>,
+    /// The part of CREATE INDEX that follows the table.
+    pub index_definition: Option<String>,
+    /// Whether the index is unique.
+    pub is_unique: bool,
+    /// The quoted index to which a follow-up attaches it.
+    pub parent_index: Option<String>,
+    /// The publisher's transaction that created the index.
+    pub commit_lsn: Option<Lsn>,
+    /// The statements that run once the index is built.
+    pub follow_ups: Vec<String>,
+}
+
+/// A stored statement. Rows are read as JSON, because earlier schema versions lack columns.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq)]
+pub struct DeferredRow {
+    /// Its id. Statements run in this order.
+    pub id: i32,
+    table_schema: Option<String>,
+    table_name: Option<String>,
+    /// The stored text.
+    pub statement: String,
+    /// Why it failed.
+    pub error: Option<String>,
+    /// `None` if the statement is plain SQL, or the schema is older than version 6.
+    #[serde(flatten)]
+    pub facts: Option<DeferredFacts>,
+}
+
+impl DeferredRow {
+    /// The table whose load it waits for; `None` if it waits until all tables are ready.
+    pub fn table(&self, server_encoding: &str) -> Option<TableName> {
+        let read = |name: &Option<String>| Some(unescaped(server_encoding, name.clone()?));
+        Some(TableName::new(
+            read(&self.table_schema)?,
+            read(&self.table_name)?,
+        ))
+    }
+}
+
+fn read_row(row: &Row) -> Result<DeferredRow, Failure> {
+    serde_json::from_str(row.try_get(0)?).map_err(|error| {
+        let message = format!("cannot read a row of walbraid.deferred_ddl: {error}");
+        Failure::definite(StopKind::SubscriberShape, message)
+    })
+}
+
+/// The rows of `relation` that meet `condition`, in order. At most `limit`, which is SQL.
+async fn select(
+    sql: &Sql,
+    (relation, condition, limit): (&str, &str, &str),
+    parameters: &[(&(dyn ToSql + Sync), Type)],
+) -> Result<Vec<DeferredRow>, Failure> {
+    let select = format!(
+        "SELECT to_jsonb(d)::text FROM (
+             SELECT * FROM walbraid.{relation} d WHERE stream = $1 AND {condition}
+             ORDER BY id LIMIT {limit}) d
+         ORDER BY id"
+    );
+    let rows = sql.query_typed(&select, parameters).await?;
+    rows.iter().map(read_row).collect()
+}
+
+/// A FROM clause for one row with the facts in the parameter `$number`.
+fn facts_sql(number: u32) -> String {
+    format!("jsonb_populate_record(NULL::walbraid.deferred_ddl, ${number}::text::jsonb)")
+}
+
+/// A condition: the statement is no index build, and the lanes of stream `$1` have reached its LSN.
+fn is_due_sql() -> String {
+    format!("kind IS DISTINCT FROM 'index build' AND coalesce(after_lsn <= {REACHED_LSN}, true)")
+}
+
+/// A condition: stream `$1` has a statement for the loader. Failed statements count if `$2`.
+pub(crate) fn has_due_sql() -> String {
+    format!(
+        "EXISTS (SELECT FROM walbraid.deferred_ddl_writer
+                 WHERE stream = $1 AND (error IS NULL OR $2) AND {})",
+        is_due_sql()
+    )
+}
+
+fn escape_table(sql: &Sql, table: Option<&TableName>) -> (Option<String>, Option<String>) {
+    let escape = |name: &str| escaped(sql.server_encoding(), name).into_owned();
+    let names = table.map(|table| (escape(&table.schema), escape(&table.name)));
+    names.unzip()
+}
+
+/// Stores a statement that waits for the load of `table`, or until all tables are ready. With
+/// `facts`, it needs schema version 6.
+pub async fn insert(
+    sql: &Sql,
+    stream: &str,
+    table: Option<&TableName>,
+    statement: &str,
+    facts: Option<&DeferredFacts>,
+) -> Result<(), Failure> {
+    let (schema, name) = escape_table(sql, table);
+    let Some(facts) = facts else {
+        let insert = "INSERT INTO walbraid.deferred_ddl_writer
+                          (stream, table_schema, table_name, statement) VALUES ($1, $2, $3, $4)";
+        sql.execute(insert, &[&stream, &schema, &name, &statement])
+            .await?;
+        return Ok(());
+    };
+    let insert = format!(
+        "INSERT INTO walbraid.deferred_ddl_writer
+             (stream, table_schema, table_name, statement, {FACT_COLUMNS})
+         SELECT $1::text, $2::text, $3::text, $4::text, {FACT_COLUMNS} FROM {}",
+        facts_sql(5)
+    );
+    let facts = serde_json::json!(facts).to_string();
+    sql.execute(&insert, &[&stream, &schema, &name, &statement, &facts])
+        .await?;
+    Ok(())
+}
+
+/// Stores statements that wait until all tables are ready and every lane has reached `lsn`.
+pub async fn insert_until(
+    sql: &Sql,
+    stream: &str,
+    lsn: Lsn,
+    statements: &[String],
+) -> Result<(), Failure> {
+    let insert = "INSERT INTO walbraid.deferred_ddl_writer (stream, after_lsn, statement)
+                  SELECT $1, $2, unnest($3::text[])";
+    sql.execute(insert, &[&stream, &PgLsn::from(lsn.0), &statements])
+        .await?;
+    Ok(())
+}
+
+/// The stream's statements, in order. This works on every schema version, and for a role that may
+/// only read.
+pub async fn read_all(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow>, Failure> {
+    if !schema::supports(sql, SchemaFeature::TableSync).await? {
+        return Ok(Vec::new());
+    }
+    select(
+        sql,
+        ("deferred_ddl", "true", "ALL"),
+        &[(&stream, Type::TEXT)],
+    )
+    .await
+}
+
+/// The statements that do not wait for an LSN, in order.
+pub async fn read_without_lsn(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow>, Failure> {
+    let query = ("deferred_ddl_writer", "after_lsn IS NULL", "ALL");
+    select(sql, query, &[(&stream, Type::TEXT)]).await
+}
+
+/// The next statement to run after the load of `table`. Without a table, it is the next of all
+/// statements, provided that every table is ready.
+pub async fn find_due(
+    sql: &Sql,
+    stream: &str,
+    table: Option<&TableName>,
+) -> Result<Option<DeferredRow>, Failure> {
+    let condition = format!(
+        "error IS NULL AND {}
+         AND ((table_schema, table_name) = ($2, $3) OR $2 IS NULL AND NOT EXISTS (
+              SELECT FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'))",
+        is_due_sql()
+    );
+    let (schema, name) = escape_table(sql, table);
+    let rows = select(
+        sql,
+        ("deferred_ddl_writer", condition.as_str(), "1"),
+        &[
+            (&stream, Type::TEXT),
+            (&schema, Type::TEXT),
+            (&name, Type::TEXT),
+        ],
+    )
+    .await?;
+    Ok(rows.into_iter().next())
+}
+
+/// The first failed statement whose id is above `id`.
+pub async fn find_failed(sql: &Sql, stream: &str, id: i32) -> Result<Option<DeferredRow>, Failure> {
+    let query = ("deferred_ddl_writer", "error IS NOT NULL AND id > $2", "1");
+    let rows = select(sql, query, &[(&stream, Type::TEXT), (&id, Type::INT4)]).await?;
+    Ok(rows.into_iter().next())
+}
+
+/// Stores why a statement failed.
+pub async fn set_error(sql: &Sql, id: i32, error: &str) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.deferred_ddl_writer SET error = $2 WHERE id = $1";
+    sql.execute(update, &[&id, &error]).await?;
+    Ok(())
+}
+
+/// Lets the statements that failed run again.
+pub async fn clear_errors(sql: &Sql, stream: &str) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.deferred_ddl_writer SET error = NULL
+                  WHERE stream = $1 AND error IS NOT NULL";
+    sql.execute(update, &[&stream]).await?;
+    Ok(())
+}
+
+/// The SQL that deletes a statement, for the batch that runs it.
+pub fn delete_sql(id: i32) -> String {
+    format!("DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}")
+}
+
+/// Deletes a statement, and returns it if it was still there.
+pub async fn delete(sql: &Sql, id: i32) -> Result<Option<DeferredRow>, Failure> {
+    let delete = "DELETE FROM walbraid.deferred_ddl_writer d WHERE id = $1
+                  RETURNING to_jsonb(d)::text";
+    let rows = sql.query_typed(delete, &[(&id, Type::INT4)]).await?;
+    rows.first().map(read_row).transpose()
+}
+
+/// Deletes the stream's statements, except its index builds.
+pub async fn delete_statements(sql: &Sql, stream: &str) -> Result<(), Failure> {
+    let delete =
+        format!("DELETE FROM walbraid.deferred_ddl_writer d WHERE stream = $1 AND NOT {IS_BUILD}");
+    sql.execute(&delete, &[&stream]).await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn read(mut columns: Value) -> DeferredRow {
+        (columns["id"], columns["statement"]) = (json!(7), json!("SELECT"));
+        (columns["stream"], columns["error"]) = (json!("s"), Value::Null);
+        serde_json::from_str(&columns.to_string()).expect("the row is complete")
+    }
+
+    #[test]
+    fn only_a_row_with_a_kind_has_facts() {
+        let facts = DeferredFacts {
+            kind: DeferredKind::IndexBuild,
+            uses: vec![("a".to_owned(), "t".to_owned())],
+            commit_lsn: Some(Lsn(16)),
+            ..DeferredFacts::default()
+        };
+        let mut columns = json!(facts);
+        assert_eq!(columns["kind"], "index build");
+        assert_eq!(columns["uses"], json!([["a", "t"]]));
+        assert_eq!(read(columns.clone()).facts, Some(facts));
+        columns["kind"] = Value::Null;
+        assert_eq!(read(columns).facts, None);
+        let of_version_5 = read(json!({ "table_schema": "a", "table_name": "\\u{3a9}" }));
+        assert_eq!(of_version_5.facts, None);
+        assert_eq!(of_version_5.table("LATIN1"), Some(TableName::new("a", "Ω")));
+    }
+
+    #[test]
+    fn every_fact_is_written() {
+        let facts = json!(DeferredFacts::default());
+        let columns = Vec::from_iter(FACT_COLUMNS.split(", "));
+        assert!(columns.iter().all(|column| facts.get(*column).is_some()));
+        assert_eq!(facts.as_object().map(|all| all.len()), Some(columns.len()));
+    }
+}
