@@ -7,6 +7,7 @@
 mod builder;
 mod column_order;
 mod command;
+mod constants;
 mod creation;
 mod deferred;
 mod difference;
@@ -17,6 +18,8 @@ mod plan;
 mod query;
 mod scope;
 mod spelling;
+#[cfg(test)]
+mod tests;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
 #[doc(hidden)]
@@ -25,6 +28,8 @@ pub use command::{
     CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, former_name,
     label_subject, omit_tables,
 };
+#[doc(hidden)]
+pub use constants::{ConstantType, replace_constants};
 #[doc(hidden)]
 pub use creation::{CreationBatch, TableCreation};
 #[doc(hidden)]

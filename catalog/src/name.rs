@@ -21,6 +21,13 @@ fn split_name(text: &str) -> Option<(String, &str)> {
     (!name.is_empty()).then(|| (name.to_owned(), rest))
 }
 
+/// Splits a schema-qualified name off the start of `text`.
+pub(crate) fn split_qualified(text: &str) -> Option<(TableName, &str)> {
+    let (schema, rest) = split_name(text)?;
+    let (name, rest) = split_name(rest.strip_prefix('.')?)?;
+    Some((TableName::new(schema, name), rest))
+}
+
 /// The first schema-qualified name in `text`, and the text after it. String literals are skipped.
 pub(crate) fn find_qualified(mut text: &str) -> Option<(TableName, &str)> {
     loop {

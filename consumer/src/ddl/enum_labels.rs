@@ -3,18 +3,23 @@
 //! Such a row can arrive with either label. The former one is recorded, and mappings replace it. If
 //! it soon names another value, as after a swap, nothing tells the two apart. The tables are then
 //! copied, because a copy's snapshot waits for the open transactions.
+//!
+//! Their schema changes can have former labels too, as in a default. Those are replaced before the
+//! change is planned.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio_postgres::types::Oid;
+use walbraid_catalog::{ConstantType, replace_constants};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::catalog::{LabelResolver, Session};
 use walbraid_subscriber::out_of_sync;
 use walbraid_subscriber::store::former_labels;
 
 use super::describe::quote_table;
 use super::schema_change::ChangeApplier;
-use super::steps::attempt;
 
 /// The tables with a column that can hold a value of one of the types `$1`.
 pub(super) const USERS: &str = "
@@ -29,42 +34,65 @@ WITH RECURSIVE holder (oid) AS (
 SELECT nspname::text, relname::text FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND reltype IN (TABLE holder)";
 
+/// The change with the present label in place of each former one; `None` if no enum has any.
+pub(super) async fn replace_former_labels(
+    session: &Session,
+    change: &SchemaChange,
+) -> Result<Option<SchemaChange>, Failure> {
+    if change.subjects.iter().all(|one| one.objects.is_empty()) {
+        return Ok(None);
+    }
+    let Some(resolver) = LabelResolver::read(session).await? else {
+        return Ok(None);
+    };
+    let (mut change, mut types) = (change.clone(), BTreeSet::new());
+    replace_constants(&mut change, |of, _| {
+        types.insert(of.clone());
+        None
+    });
+    let mut labels = BTreeMap::new();
+    for of in types {
+        let found = match &of {
+            ConstantType::Named { name, is_array } => {
+                resolver.find_in_type(name, *is_array).await?
+            }
+            ConstantType::PartitionKey { table, place } => {
+                resolver.find_in_partition_key(table, *place).await?
+            }
+        };
+        if let Some(found) = found {
+            labels.insert(of, found);
+        }
+    }
+    replace_constants(&mut change, |of, text| labels.get(of)?.replace(text));
+    Ok(Some(change))
+}
+
 impl ChangeApplier<'_> {
     /// Records the labels that the change has renamed, and has ambiguous tables copied.
     pub(super) async fn follow_labels(&mut self) -> Result<(), Failure> {
         let session = self.session;
         let types = self.change.subjects.iter();
         let types = Vec::from_iter(types.filter(|one| one.kind == "TYPE" && !one.is_new));
-        let mut renames = Vec::new();
-        for subject in &types {
-            let labels = subject.renames.iter().filter(|one| one.kind == "VALUE");
-            renames.extend(labels.map(|label| (quote_table(&subject.table_name()), label)));
+        if types.is_empty() {
+            return Ok(());
         }
-        let is_recorded = !types.is_empty() && former_labels::is_available(session).await?
-            || !renames.is_empty() && attempt(session, former_labels::CREATE_SQL).await?.is_none();
-        if is_recorded {
-            for (name, label) in &renames {
-                former_labels::record(session, name, &label.from, &label.to).await?;
+        for subject in types {
+            let name = quote_table(&subject.table_name());
+            for label in subject.renames.iter().filter(|one| one.kind == "VALUE") {
+                former_labels::record(session, &name, &label.from, &label.to).await?;
             }
-            let reused = former_labels::release_reused(session).await?;
-            let reason = "a former label of an enum now names another value";
-            return self.copy_users(&reused, reason).await;
         }
-        for (name, _) in &renames {
-            let select = "SELECT to_regtype($1)::oid";
-            let found: Option<Oid> = session.query_one(select, &[name]).await?.try_get(0)?;
-            let reason = "an enum label was renamed, and `walbraid setup` has not yet created \
-                          walbraid.former_labels";
-            self.copy_users(found.as_slice(), reason).await?;
-        }
-        Ok(())
+        let reused = former_labels::release_reused(session).await?;
+        self.copy_users(&reused).await
     }
 
-    async fn copy_users(&mut self, enums: &[Oid], reason: &'static str) -> Result<(), Failure> {
+    async fn copy_users(&mut self, enums: &[Oid]) -> Result<(), Failure> {
         if enums.is_empty() {
             return Ok(());
         }
         let (session, context) = (self.session, self.context);
+        let reason = "a former label of an enum now names another value";
         let published = out_of_sync::published_tables(session, &context.config.stream).await?;
         let published = BTreeSet::from_iter(published.unwrap_or_default());
         for row in session.query(USERS, &[&enums]).await? {

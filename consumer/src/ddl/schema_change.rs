@@ -8,16 +8,20 @@ use walbraid_schemas::ddl::{
     ChangeSubject, DescriptionReason, PublicationMove, RewriteChecksum, SchemaChange,
 };
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, StopKind, quote};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::deferred;
 
 use super::context::DdlContext;
 use super::copies::{CopyLedger, note_created};
 use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
+use super::enum_labels::replace_former_labels;
 use super::foreign_keys;
 use super::reports::DdlReport;
 use super::steps::attempt;
+use crate::table_sync::read_statement;
 
 /// Both servers describe objects and sum rows with these settings.
 const DDL_SETTINGS: &str =
@@ -42,7 +46,16 @@ pub(super) struct ChangeApplier<'a> {
 }
 
 impl ChangeApplier<'_> {
-    pub(super) async fn apply(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
+    pub(super) async fn apply(self, rules: &SubscriberRules) -> Result<(), Failure> {
+        let relabeled = replace_former_labels(self.session, self.change).await?;
+        let applier = ChangeApplier {
+            change: relabeled.as_ref().unwrap_or(self.change),
+            ..self
+        };
+        applier.apply_change(rules).await
+    }
+
+    async fn apply_change(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
         let (session, change) = (self.session, self.change);
         for command in change.reports.iter().filter(|one| !one.is_described) {
             let reason = command.reason.as_deref();
@@ -102,40 +115,20 @@ impl ChangeApplier<'_> {
                 && find_table(self.session, &table).await?.is_some()
             {
                 let reason = format!("it may have missed a schema change, because {cause}");
-                self.copies.mark(Mark::new(table, "interrupted", reason));
+                self.copies
+                    .mark(Mark::with_cause(table, MarkCause::Interrupted, reason));
             }
         }
         Ok(())
     }
 
     /// Runs the statements that wait for the copy of a changed table, while their names still hold.
-    /// Keys come first, because a foreign key or a view can need one. One that fails keeps waiting.
+    /// One that fails keeps waiting.
     async fn run_deferred(&mut self) -> Result<(), Failure> {
         let (session, stream) = (self.session, &self.context.config.stream);
-        let changed = self.change.subjects.iter();
-        let changed = Vec::from_iter(changed.filter(|one| !one.is_new && !one.is_needed));
-        let select = "SELECT id, statement FROM walbraid.deferred_ddl_writer
-                      WHERE stream = $1 AND after_lsn IS NULL ORDER BY id";
-        let mut pending = Vec::<(i32, DeferredStatement)>::new();
-        for row in session.query(select, &[stream]).await? {
-            pending.push((row.try_get(0)?, DeferredStatement::decode(row.try_get(1)?)));
-        }
-        pending.sort_by_key(|(_, statement)| !statement.is_table_key);
-        let is_affected = |one: &DeferredStatement| changed.iter().any(|s| one.is_affected_by(s));
-        let may_need_key = |subject: &ChangeSubject| {
-            matches!(&*subject.kind, "VIEW" | "MATERIALIZED VIEW")
-                || subject
-                    .objects
-                    .iter()
-                    .any(|one| one.notes.contains_key("references"))
-        };
-        let needs_keys = self.change.subjects.iter().any(may_need_key)
-            || pending.iter().any(|(_, one)| is_affected(one));
-        for (id, statement) in pending {
-            let is_due = statement.is_table_key && needs_keys || is_affected(&statement);
-            if statement.build.is_some() || !is_due {
-                continue;
-            }
+        let rows = deferred::read_without_lsn(session, stream).await?;
+        let pending = Vec::from_iter(rows.iter().map(|row| (row.id, read_statement(row))));
+        for (id, statement) in DeferredStatement::select_due(pending, self.change) {
             match &statement.checked_key {
                 Some((table, key)) => {
                     foreign_keys::postpone_check(session, stream, (table, key), Some(&statement))
@@ -144,8 +137,7 @@ impl ChangeApplier<'_> {
                 None if !self.try_deferred(&statement.sql).await? => continue,
                 None => {}
             }
-            let delete = "DELETE FROM walbraid.deferred_ddl_writer WHERE id = $1";
-            session.query(delete, &[&id]).await?;
+            deferred::delete(session, id).await?;
         }
         Ok(())
     }
@@ -270,7 +262,8 @@ impl ChangeApplier<'_> {
             }
             // The loader finds out whether the subscriber's rows may be replaced.
             let reason = "on the publisher, it may have had rows when it became published";
-            self.copies.mark(Mark::new(name, "added", reason));
+            self.copies
+                .mark(Mark::with_cause(name, MarkCause::Added, reason));
         } else if !subject.is_new && subject.former_target != subject.target {
             let has_moved = *target == name || is_partition(session, &name, target).await?;
             if self.copies.restart(target) || is_created || !has_moved && !subject.is_partitioned {
@@ -296,7 +289,7 @@ impl ChangeApplier<'_> {
         {
             let reason = "on the publisher, it was removed from the publication";
             self.copies
-                .mark(Mark::new(name, "removed", reason).until_removed(relation));
+                .mark(Mark::with_cause(name, MarkCause::Removed, reason).until_removed(relation));
         }
         Ok(())
     }

@@ -26,7 +26,8 @@ pub enum FormerLabels {
 
 impl FormerLabels {
     /// The value with present labels; `None` if it has no former one, or is malformed.
-    fn replace(&self, text: &str) -> Option<String> {
+    #[doc(hidden)]
+    pub fn replace(&self, text: &str) -> Option<String> {
         let (opening, delimiters): (&[char], &[u8]) = match self {
             Self::Enum(labels) => return labels.get(text).cloned(),
             Self::Array(_) => (&['{'], b"{},"),

@@ -12,6 +12,7 @@
 //! No query here may lock a table of the user's. A worker that truncates one holds it until its
 //! transaction has ended, which may wait for just this: what a later part of it says of another.
 
+mod constant_labels;
 mod fingerprint;
 pub(crate) mod former_labels;
 mod fragments;
@@ -37,6 +38,7 @@ use walbraid_schemas::quote;
 
 use self::fragments::{referencing, tree};
 
+pub use constant_labels::LabelResolver;
 pub use fingerprint::fingerprints;
 pub use session::Session;
 

@@ -37,6 +37,36 @@ async fn the_rows_of_an_open_transaction_get_the_renamed_label() {
     pipeline.terminate().await;
 }
 
+#[tokio::test]
+async fn the_schema_changes_of_an_open_transaction_get_the_renamed_label() {
+    let bed = Bed::new().await;
+    bed.both(MOODS).await;
+    bed.both("CREATE TABLE parted (m mood PRIMARY KEY) PARTITION BY LIST (m)")
+        .await;
+    let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+    let (publisher, writer) = (bed.publisher().await, bed.publisher().await);
+    publisher.run("INSERT INTO other VALUES (1)").await;
+    let changes = "BEGIN;
+        ALTER TABLE other ADD m mood DEFAULT 'sad', ADD d known DEFAULT 'sad',
+            ADD a mood[] DEFAULT '{glad,sad}', ADD e entry DEFAULT '(sad,{sad})',
+            ADD note text DEFAULT 'sad';
+        ALTER TABLE t ALTER m SET DEFAULT 'sad';
+        ALTER TABLE t ADD CHECK (m <> 'sad' OR note = 'sad');
+        CREATE INDEX ON t (note) WHERE m = 'sad';
+        CREATE DOMAIN usual AS mood DEFAULT 'sad';
+        CREATE TABLE made (id int PRIMARY KEY, m mood DEFAULT 'sad');
+        CREATE TABLE leaf PARTITION OF parted FOR VALUES IN ('sad');
+        INSERT INTO made VALUES (1)";
+    writer.run(changes).await;
+    publisher
+        .run("ALTER TYPE mood RENAME VALUE 'sad' TO 'it''s blue'")
+        .await;
+    writer.run("COMMIT").await;
+    assert_same(&bed, &pipeline).await;
+    assert_eq!(copied_again(&bed).await, "");
+    pipeline.terminate().await;
+}
+
 mod long {
     use walbraid_tests::log::event;
 
