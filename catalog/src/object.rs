@@ -204,6 +204,16 @@ impl CatalogObject {
         self.notes.get(name).map_or("", String::as_str)
     }
 
+    /// For an extension whose owner is no superuser: `create`, run as that role. No statement
+    /// changes an extension's owner, so callers try this first.
+    #[doc(hidden)]
+    pub fn create_as_owner_sql(&self, create: &str) -> Option<String> {
+        let owner = self.notes.get("creator")?;
+        Some(format!(
+            "SET LOCAL ROLE {owner}; {create}; SET LOCAL role TO DEFAULT"
+        ))
+    }
+
     /// The unquoted name of a table.
     pub fn table_name(&self) -> Option<TableName> {
         let is_table = self.id.kind == ObjectKind::Table;

@@ -26,10 +26,14 @@ pub const ALL_OBJECTS: &str = join_branches!(
 );
 
 /// Like [`ALL_OBJECTS`], without the fact `query` of views. Printing that locks the view's tables
-/// until the end of the transaction.
+/// until the end of the transaction. An extension also gets the note `creator`, which the capture
+/// reports with its subject instead.
 #[doc(hidden)]
 pub fn objects_without_queries() -> String {
-    ALL_OBJECTS.replace("pg_get_viewdef(r.oid)", "NULL::text")
+    let notes = "'version', e.extversion, 'creator', (
+        SELECT quote_ident(rolname) FROM pg_roles WHERE oid = e.extowner AND NOT rolsuper)";
+    let query = ALL_OBJECTS.replace("pg_get_viewdef(r.oid)", "NULL::text");
+    query.replace("'version', e.extversion", notes)
 }
 
 /// Like [`ALL_OBJECTS`], for the objects whose OIDs are in `$2` and for their parts. It leaves out
@@ -142,6 +146,11 @@ mod tests {
     fn describe_column(notes: &[Option<&str>]) -> CatalogObject {
         let names = ("column", "public", "public.t.a");
         CatalogObject::from_row(names, BTreeMap::new(), pair_values(notes)).expect("a known kind")
+    }
+
+    #[test]
+    fn the_comparison_reads_the_creator_of_an_extension() {
+        assert_eq!(objects_without_queries().matches("'creator'").count(), 1);
     }
 
     #[test]

@@ -174,22 +174,14 @@ impl StepExecutor<'_> {
         Ok(emptied)
     }
 
-    /// No statement changes an extension's owner, so that role creates it if it may. Returns
-    /// whether it did.
+    /// Creates an extension as its owner, if that role may. Returns whether it did.
     async fn create_as_owner(&self, step: &MigrationStep) -> Result<bool, tokio_postgres::Error> {
-        if step.object.kind != ObjectKind::Extension || step.action != StepAction::Create {
-            return Ok(false);
-        }
-        let select = "SELECT quote_ident(rolname) FROM pg_extension e
-                      JOIN pg_roles r ON r.oid = extowner
-                      WHERE quote_ident(extname) = $1 AND NOT rolsuper";
-        let (publisher, subscriber) = (&self.servers.publisher, &self.servers.subscriber);
-        let Some(row) = publisher.query_opt(select, &[&step.object.name]).await? else {
+        let created = (self.source.get(&step.object)).filter(|_| step.action == StepAction::Create);
+        let Some(sql) = created.and_then(|one| one.create_as_owner_sql(&step.sql)) else {
             return Ok(false);
         };
-        let (owner, sql): (&str, _) = (row.try_get(0)?, &step.sql);
-        let as_owner =
-            format!("SAVEPOINT as_owner; SET LOCAL ROLE {owner}; {sql}; SET LOCAL role TO DEFAULT");
+        let subscriber = &self.servers.subscriber;
+        let as_owner = format!("SAVEPOINT as_owner; {sql}");
         if subscriber.batch_execute(&as_owner).await.is_ok() {
             return Ok(true);
         }

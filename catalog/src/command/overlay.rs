@@ -411,6 +411,9 @@ impl<'a> CommandPlanner<'a> {
                 }
                 _ => one.parent.map(|_| whole_id(subject)),
             };
+            if object.kind() == ObjectKind::Extension && !subject.is_superuser {
+                (object.notes).insert("creator".to_owned(), identifier(&subject.owner));
+            }
             if self.rules.major < 18 {
                 object.facts.retain(|fact, value| {
                     fact != "not null name" && (&**fact, &**value) != ("not null", "NOT VALID")

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_schemas::ddl::ChangeSubject;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_schemas::{Stop, StopKind};
 
 use super::admission::is_code;
 use super::overlay::SchemaOverlay;
@@ -111,17 +110,8 @@ impl CommandPlanner<'_> {
                 let is_concurrent = self.subjects().any(|subject| subject.is_concurrent);
                 step.concurrent_index = is_concurrent.then(|| object.clone());
             }
-            // No statement changes an extension's owner, so that role creates it if it may.
             (ObjectKind::Extension, StepAction::Create) => {
-                let describes = |subject: &&ChangeSubject| {
-                    let mut objects = subject.objects.iter();
-                    objects.any(|one| one.kind == kind.name() && one.name == object.id.name)
-                };
-                let mut subjects = self.subjects().filter(|one| !one.is_superuser);
-                if let Some(subject) = subjects.find(describes) {
-                    let (owner, sql) = (quote::identifier(&subject.owner), &planned.sql);
-                    let as_owner =
-                        format!("SET LOCAL ROLE {owner}; {sql}; SET LOCAL role TO DEFAULT");
+                if let Some(as_owner) = object.create_as_owner_sql(&planned.sql) {
                     step.statements.insert(0, as_owner);
                 }
             }
