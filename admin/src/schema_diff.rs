@@ -85,6 +85,9 @@ pub struct SchemaComparer {
     pub(crate) owner_policy: OwnerPolicy,
     /// The subscriber's tables that also hold another writer's rows.
     shared: BTreeSet<TableName>,
+    /// The tables and columns that were left out only because another stream has not reported its
+    /// tables, each with that reason.
+    unattributed: BTreeSet<String>,
 }
 
 /// Both descriptions, reduced to what is compared.
@@ -148,12 +151,14 @@ impl SchemaComparer {
             scope,
             owner_policy: OwnerPolicy::Accept,
             shared: BTreeSet::new(),
+            unattributed: BTreeSet::new(),
         })
     }
 
     /// Forgets the publisher's description, and reads again what is published.
     pub(crate) async fn refresh(&mut self, config: &Config) -> Result<(), Stop> {
         self.source = None;
+        self.unattributed.clear();
         (self.published, self.scope) =
             read_scope(config, &self.publisher, &self.subscriber).await?;
         Ok(())
@@ -335,7 +340,8 @@ async fn read_scope(
     Ok((published, scope))
 }
 
-async fn read_tables(
+/// The row filters and column lists of the `replicated` tables, which must be sorted.
+pub(crate) async fn read_tables(
     config: &Config,
     publisher: &Session,
     replicated: &[TableName],

@@ -158,11 +158,6 @@ pub(crate) fn reverse_name(name: &str) -> String {
     }
 }
 
-/// Whether the name is one that `cutover --reverse` gives to the stream that leads back.
-pub(crate) fn is_reverse_name(name: &str) -> bool {
-    name.ends_with(REVERSE_SUFFIX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

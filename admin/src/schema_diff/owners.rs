@@ -6,10 +6,10 @@ use walbraid_catalog::{
     CatalogSchema, ObjectId, ObjectKind, OwnerRules, OwnerSubstitutions, UnassignableRole,
 };
 use walbraid_schemas::Stop;
+use walbraid_subscriber::store::streams;
 
 use super::{SchemaComparer, SchemaComparison};
 use crate::config::Config;
-use crate::config::draft::is_reverse_name;
 use crate::copies::copy_targets::list;
 use crate::session::{OrStop, Session};
 
@@ -50,7 +50,7 @@ impl SchemaComparer {
         let subscriber = (&self.subscriber, "subscriber");
         // The publisher of a reverse stream has the owners that the first stream substituted.
         let mut earlier = OwnerSubstitutions::default();
-        if is_reverse_name(&config.stream) {
+        if streams::is_reversal(&self.subscriber, &config.stream).await? {
             let mut rules = read_rules(subscriber, publisher).await?;
             rules.writers.insert(rules.own_role.clone());
             earlier = rules.substitute(target, source);

@@ -1,7 +1,7 @@
 //! Leaves other writers' tables and columns out of the comparison, so that no plan drops them.
 
-use walbraid_catalog::{CatalogSchema, ObjectKind};
-use walbraid_consumer::table_sync::OtherWriters;
+use walbraid_catalog::{CatalogObject, CatalogSchema, ObjectKind};
+use walbraid_consumer::table_sync::{OtherWriter, OtherWriters};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
@@ -16,7 +16,8 @@ impl SchemaComparer {
         is_filtered || self.shared.contains(table)
     }
 
-    /// Takes out of the scope what only the subscriber has in tables with other writers.
+    /// Takes out of the scope what only the subscriber has in tables with other writers. While
+    /// another stream has not reported its tables, that is any table, so the omissions are listed.
     pub(super) async fn omit_foreign(
         &mut self,
         config: &Config,
@@ -29,14 +30,27 @@ impl SchemaComparer {
             Err(Failure::Definite(stop)) if stop.kind == StopKind::MissingRight => return Ok(()),
             writers => writers?,
         };
+        let explain = |object: &CatalogObject, table: &TableName| {
+            let Some(OtherWriter::UnreportedStream(stream)) = writers.find(table, options) else {
+                return None;
+            };
+            Some(format!(
+                "{}, which only the subscriber has, because stream \"{stream}\" has not reported \
+                 its tables",
+                object.id
+            ))
+        };
         self.shared.clear();
         for table in target.of_kind(ObjectKind::Table) {
             let Some(name) = table.table_name() else {
                 continue;
             };
             if (writers.find(&name, options)).is_some_and(|one| one.forbids_replacement()) {
-                if source.get(&table.id).is_none() {
-                    self.scope.excluded.insert(name.clone());
+                if source.get(&table.id).is_none()
+                    && self.scope.excluded.insert(name.clone())
+                    && self.scope.whole_schemas.contains(&name.schema)
+                {
+                    self.unattributed.extend(explain(table, &name));
                 }
                 self.shared.insert(name);
             }
@@ -48,8 +62,13 @@ impl SchemaComparer {
                 .as_ref()
                 .and_then(|id| target.get(id)?.table_name());
             let shared = table.filter(|name| self.shared.contains(name));
-            if let Some(table) = shared.and_then(|name| self.scope.tables.get_mut(&name)) {
-                (table.unpublished_columns).push(column.note("unquoted").to_owned());
+            if let Some(name) = shared
+                && let Some(table) = self.scope.tables.get_mut(&name)
+                && let unquoted = column.note("unquoted").to_owned()
+                && !table.unpublished_columns.contains(&unquoted)
+            {
+                table.unpublished_columns.push(unquoted);
+                self.unattributed.extend(explain(column, &name));
             }
         }
         Ok(())

@@ -75,6 +75,7 @@ impl SchemaComparer {
                 .describe_accepted_owners()
                 .map(|one| (one, false)),
         );
+        found.extend(self.unattributed.iter().map(|one| (one.clone(), false)));
         let describe = |(name, is_missing)| UncomparedObject { name, is_missing };
         Ok(found.into_iter().map(describe).collect())
     }
