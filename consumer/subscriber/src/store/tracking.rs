@@ -1,5 +1,6 @@
 //! `walbraid.tracking`: one row for each stream whose tables have their deletes tracked.
 
+pub mod feedback;
 pub mod versions;
 
 use std::time::SystemTime;
