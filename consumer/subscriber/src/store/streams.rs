@@ -172,6 +172,20 @@ pub(super) async fn create_in_transaction(
     origins(database, stream, 0).create_anchor(client).await
 }
 
+/// Gives the stream the incarnation and the publisher of `new`, and marks it as being created.
+pub async fn reincarnate(client: &Client, name: &str, new: &Stream) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.streams
+                  SET state = 'creating', incarnation = $2, publisher_system_identifier = $3,
+                      publisher_database = $4
+                  WHERE stream = $1";
+    let incarnation = Uuid::from_bytes(new.incarnation.0);
+    let (identifier, database) = (&new.publisher_system_identifier, &new.publisher_database);
+    client
+        .execute(update, &[&name, &incarnation, identifier, database])
+        .await?;
+    Ok(())
+}
+
 /// The stream of that name, if it is ready.
 pub async fn find(client: &Client, name: &str) -> Result<Option<Stream>, Failure> {
     let found = find_any(client, name).await?;
