@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use walbraid_reader::error::{Failure, Retry, Transient};
 use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
 use walbraid_schemas::Lsn;
-use walbraid_schemas::stop_text::is_copy_stopped;
 
 use crate::context::SessionContext;
 use crate::copies::{CopyExporter, CopyProgress, RowExporter};
@@ -230,7 +229,7 @@ impl<'a> TableReplay<'a> {
             self.context.metrics.retries.inc();
             self.retry_at = Instant::now() + self.retry.failed(failure);
         }
-        let is_stopped = failure.stop.hint.as_deref().is_some_and(is_copy_stopped);
+        let is_stopped = crate::copies::is_stopped(failure);
         state.set_stop(ExportStop::new(&failure.stop, !is_stopped));
     }
 }

@@ -7,24 +7,14 @@ use walbraid_producer::inspect;
 use walbraid_reader::config::Rules;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::lanes::peers;
+use walbraid_subscriber::store::tracking::feedback;
 
 use super::align::ServerPair;
 use crate::session::OrStop;
 use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
 const POLL: Duration = Duration::from_millis(100);
-
-/// The subscriber's identity and slots, and whether its incoming stream exchanges reports.
-const SUBSCRIBER: &str = "
-SELECT walbraid.node_of(NULL), coalesce(array_agg(slot_name::text), '{}'),
-       coalesce(bool_or(slot_name = ANY (
-           SELECT unnest(feedback_slots) FROM walbraid.tracking_writer)), false)
-FROM pg_replication_slots WHERE database = current_database()";
-
-/// The publisher's streams from that subscriber.
-const OPPOSITE: &str = "
-SELECT DISTINCT stream FROM walbraid.lanes JOIN walbraid.streams USING (stream)
-WHERE publisher_system_identifier || '/' || publisher_database = $1 AND slot = ANY ($2)";
 
 /// How the progress of the other streams can be observed.
 pub(super) enum OtherDirections {
@@ -40,21 +30,16 @@ impl OtherDirections {
         if !pair.may_be_two_way() {
             return Ok(Self::Unknown);
         }
-        let row = pair
-            .control
-            .query_one(SUBSCRIBER, &[])
-            .await
-            .or_stop("subscriber")?;
+        let node = feedback::read_local_node(&pair.control).await;
+        let node = node.or_stop("subscriber")?;
         let conflicts = &pair.config.consumer_options.conflicts;
-        if row.get(2) && conflicts.any(Rules::tracks_deletes) {
+        if node.exchanges_reports && conflicts.any(Rules::tracks_deletes) {
             return Ok(Self::Reported);
         }
-        let (node, slots): (String, Vec<String>) = (row.get(0), row.get(1));
         // The publisher may lack the schema, or the role the privilege to read it.
-        Ok(match pair.source.query(OPPOSITE, &[&node, &slots]).await {
-            Ok(rows) if !rows.is_empty() => {
-                Self::Opposite(rows.iter().map(|row| row.get(0)).collect())
-            }
+        let opposite = peers::find_streams_from(&pair.source, &node.name, &node.slots).await;
+        Ok(match opposite {
+            Ok(streams) if !streams.is_empty() => Self::Opposite(streams),
             _ => Self::Unknown,
         })
     }

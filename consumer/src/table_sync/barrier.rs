@@ -12,48 +12,14 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio_postgres::types::PgLsn;
-use walbraid_apply::resolution::FEEDBACK_PREFIX;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::store::lanes::peers;
+use walbraid_subscriber::store::tracking::feedback;
 use walbraid_wire::Sql;
 
 /// A report answers only one request, and may be too early.
 const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Writes a `Message::Request` of the feedback exchange.
-const REQUEST: &str = "
-SELECT pg_logical_emit_message(true, $2::text,
-    json_build_object('request', json_build_object('token', token))::text)
-FROM walbraid.tracking_writer WHERE stream = $1";
-
-/// For each incoming stream: how far this node has applied it, how far its publisher has applied
-/// this node, and how far the publisher of stream `$1` has applied its publisher. The last column
-/// advances while the stream works off changes from before `$2`. Nodes that were cloned from one
-/// backup share a name, so this node is also recognized by its slots.
-const POSITIONS: &str = "
-WITH reports AS (
-    SELECT stream, f.node, f.lsn, f.node = walbraid.node_of(NULL) AND f.slot IN (
-        SELECT slot_name::text FROM pg_replication_slots WHERE database = current_database()
-    ) AS is_local
-    FROM walbraid.tracking_writer,
-        jsonb_to_recordset(feedback) f (node text, slot text, lsn pg_lsn))
-SELECT s.stream,
-    (SELECT min(greatest(flushed_lsn, quiet_until_lsn, s.start_lsn)) FROM walbraid.lanes
-     WHERE stream = s.stream),
-    (SELECT min(lsn) FROM reports WHERE stream = s.stream AND is_local),
-    (SELECT min(lsn) FROM reports
-     WHERE stream = $1 AND NOT is_local AND node = walbraid.node_of(s.stream)),
-    walbraid.node_of(s.stream) = walbraid.node_of($1),
-    (SELECT max(flushed_lsn) FROM walbraid.lanes
-     WHERE stream = s.stream AND applied_commit_time < $2)
-FROM walbraid.streams s JOIN walbraid.tracking_writer USING (stream) ORDER BY 1";
-
-/// A report lists at most 501 tables, by a hash of their names.
-const IS_COPYING: &str = "
-SELECT FROM walbraid.tracking_writer, jsonb_array_elements(feedback) f
-WHERE stream = $1 AND (jsonb_array_length(f -> 'copying') > 500 OR f -> 'copying'
-    ? encode(substr(sha256(convert_to($2::text || '.' || $3::text, 'UTF8')), 1, 4), 'hex'))";
 
 /// One wait. It covers the writes that were committed before its first poll.
 #[derive(Debug)]
@@ -90,12 +56,8 @@ impl PeerBarrier {
             .requested_at
             .is_none_or(|at| at.elapsed() >= REQUEST_INTERVAL)
         {
-            let request = sql
-                .query(REQUEST, &[&self.stream, &FEEDBACK_PREFIX])
-                .await?;
-            if let Some(row) = request.first() {
-                self.start.get_or_insert(row.try_get(0)?);
-            }
+            let requested = feedback::request_reports(sql, &self.stream).await?;
+            self.start = self.start.or(requested);
             self.requested_at = Some(Instant::now());
         }
         let (previous, since) = self.behind.get_or_insert((Vec::new(), Instant::now()));
@@ -103,22 +65,19 @@ impl PeerBarrier {
             return Ok(false);
         }
         let (mut awaited, mut behind) = (None, Vec::new());
-        for row in sql
-            .query(POSITIONS, &[&self.stream, &self.began_at])
-            .await?
-        {
-            let stream: &str = row.try_get(0)?;
-            let [here, of_this_node, at_publisher]: [Option<PgLsn>; 3] =
-                [row.try_get(1)?, row.try_get(2)?, row.try_get(3)?];
+        for row in peers::read_positions(sql, &self.stream, self.began_at).await? {
+            let stream = row.stream.as_str();
+            let (here, of_this_node, at_publisher) = (row.here, row.of_this_node, row.at_publisher);
             if of_this_node < self.start {
-                behind.extend([of_this_node, row.try_get(5)?]);
+                behind.extend([of_this_node, row.backlog]);
                 awaited = Some(format!(
                     "stream \"{stream}\" or its opposite stream has not caught up"
                 ));
                 continue;
             }
             let target = *self.answered.entry(stream.to_owned()).or_insert(here);
-            let is_of_publisher = stream == self.stream || at_publisher.is_none() && row.get(4);
+            let is_of_publisher =
+                stream == self.stream || at_publisher.is_none() && row.has_same_publisher;
             if !is_of_publisher && at_publisher < target {
                 behind.push(at_publisher);
                 awaited.get_or_insert(format!(
@@ -152,11 +111,6 @@ impl PeerBarrier {
         sql: &Sql,
         table: &TableName,
     ) -> Result<bool, Failure> {
-        let [schema, name] =
-            [&table.schema, &table.name].map(|name| escaped(sql.server_encoding(), name));
-        let found = sql
-            .query(IS_COPYING, &[&self.stream, &schema, &name])
-            .await?;
-        Ok(!found.is_empty())
+        feedback::is_publisher_copying(sql, &self.stream, table).await
     }
 }

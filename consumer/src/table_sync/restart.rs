@@ -14,9 +14,9 @@ use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::database::fence::LOCK_CLASS;
 use walbraid_subscriber::database::{holder, side_session};
 use walbraid_subscriber::store::fan_out;
+use walbraid_subscriber::store::lanes::recovery;
 use walbraid_subscriber::store::streams::{self, Stream};
 use walbraid_wire::Sql;
 
@@ -31,13 +31,7 @@ const ANSWER_LIMIT: Option<Duration> = Some(Duration::from_secs(5));
 
 /// Announces a recovery until the session ends. Fails if another one is running.
 pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
-    let may_recover = "SELECT has_table_privilege('walbraid.streams', 'UPDATE')
-                          AND has_table_privilege('walbraid.lanes', 'DELETE')";
-    if !client
-        .query_one(may_recover, &[])
-        .await?
-        .try_get::<_, bool>(0)?
-    {
+    if !recovery::may_replace(client).await? {
         let message = format!("permission denied to restart stream \"{stream}\" on the subscriber");
         let stop = Stop::new(StopKind::MissingRight, message);
         return Err(Failure::Definite(
@@ -76,18 +70,9 @@ pub async fn restart(
     for lane in streams::lanes(sql, name).await? {
         streams::origins(database, old, lane).drop_all(sql).await?;
     }
-    let delete = "WITH lanes AS (DELETE FROM walbraid.lanes WHERE stream = $1 RETURNING id)
-                  DELETE FROM walbraid.progress WHERE lane_id IN (TABLE lanes)";
-    sql.execute(delete, &[name]).await?;
+    recovery::delete_all(sql, name).await?;
     table_sync::reset(sql, name).await?;
-    let update = "UPDATE walbraid.streams
-                  SET state = 'creating', incarnation = $2, publisher_system_identifier = $3,
-                      publisher_database = $4
-                  WHERE stream = $1";
-    let incarnation = uuid::Uuid::from_bytes(new.incarnation.0);
-    let (identifier, database) = (&new.publisher_system_identifier, &new.publisher_database);
-    sql.execute(update, &[name, &incarnation, identifier, database])
-        .await?;
+    streams::reincarnate(sql, name, new).await?;
     fan_out::start(sql, new, positions).await
 }
 
@@ -95,8 +80,6 @@ pub async fn restart(
 async fn fence(client: &Client, stream: &str) -> Result<(), Failure> {
     let terminate = "SELECT pg_terminate_backend(pid, $2) FROM unnest($1::int4[]) pid
                      WHERE pid <> pg_backend_pid()";
-    let lock = "SELECT count(*) FILTER (WHERE NOT pg_try_advisory_xact_lock($1, id)) = 0
-                FROM walbraid.lanes WHERE stream = $2";
     for _ in 0..FENCE_ROUNDS_MAX {
         let holders = holder::holders(client, stream).await?;
         let pids: Vec<i32> = holders.iter().map(|holder| holder.pid).collect();
@@ -104,11 +87,7 @@ async fn fence(client: &Client, stream: &str) -> Result<(), Failure> {
         for timeout_ms in [0_i64, 5_000] {
             client.execute(terminate, &[&pids, &timeout_ms]).await?;
         }
-        if client
-            .query_one(lock, &[&LOCK_CLASS, &stream])
-            .await?
-            .try_get(0)?
-        {
+        if recovery::try_lock_all(client, stream).await? {
             return Ok(());
         }
         tokio::time::sleep(POLL).await;
@@ -172,14 +151,10 @@ pub(crate) struct StreamGeneration {
 
 impl StreamGeneration {
     pub(crate) async fn read(client: &Client, stream: &str) -> Result<Self, Failure> {
-        let sql = "SELECT min(s.created_at), min(l.id) FROM walbraid.streams s
-                   JOIN walbraid.lanes l USING (stream) WHERE stream = $1";
-        let row = client
-            .query_typed_one(sql, &[(&stream, Type::TEXT)])
-            .await?;
+        let (created_at, first_lane_id) = recovery::read_generation(client, stream).await?;
         Ok(Self {
-            created_at: row.get(0),
-            first_lane_id: row.get(1),
+            created_at,
+            first_lane_id,
         })
     }
 

@@ -86,9 +86,6 @@ async fn read_layout(
     retained: &mut BundleState,
     sql: &Sql,
 ) -> Result<StoredLayout, Failure> {
-    if retained.is_merged {
-        layout::require_support(sql).await?;
-    }
     if let Some(wider) = retained.wider.take() {
         layout::add_lanes(sql, &lane.stream.name, wider.lanes, wider.since_lsn).await?;
     }

@@ -12,8 +12,6 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::store::schema::{self, SchemaFeature};
-
 /// `to_jsonb` also works before schema version 4, which adds the column. Anchors use no slot.
 const READ: &str = "
 SELECT l.id, l.updated_at, pg_catalog.to_jsonb(l) ->> 'lane_order',
@@ -65,17 +63,6 @@ pub async fn read(client: &Client, stream: &str) -> Result<StoredLayout, Failure
         origins: row.try_get::<_, i32>(5)?.try_into().unwrap_or_default(),
         max_connections: row.try_get::<_, i32>(6)?.try_into().unwrap_or_default(),
     })
-}
-
-/// Fails unless the subscriber's schema supports several lanes.
-pub async fn require_support(client: &Client) -> Result<(), Failure> {
-    if schema::supports(client, SchemaFeature::Lanes).await? {
-        return Ok(());
-    }
-    let message = "schema \"walbraid\" on the subscriber is too old for several partitions";
-    let hint = "Run `walbraid setup` as the owner of that schema, then restart the consumer.";
-    let stop = Stop::new(StopKind::NotSetUp, message).hint(hint);
-    Err(Failure::Definite(stop))
 }
 
 /// Stores the order in force. The caller owns lane 0.
