@@ -30,6 +30,8 @@ pub enum ErrorCode {
     SchemaConflict,
     /// A record batch of the main topic cannot be read.
     UnreadableBatch,
+    /// Kafka or the registry refused a password or token.
+    RefusedLogin,
 }
 
 impl Error {
@@ -40,11 +42,20 @@ impl Error {
         }
     }
 
+    pub(crate) fn refused_login(stop: Stop) -> Self {
+        Self {
+            code: Some(ErrorCode::RefusedLogin),
+            ..stop.into()
+        }
+    }
+
     /// Treats a refused login as temporary. A running process does so, because its secret may be
     /// in the middle of a rotation.
     #[must_use]
     pub fn retrying_login(mut self) -> Self {
-        self.is_temporary |= is_refused_login(&self.stop);
+        // An error that was built from a bare stop has no code.
+        self.is_temporary |=
+            self.code == Some(ErrorCode::RefusedLogin) || is_refused_login(&self.stop);
         self
     }
 }
@@ -97,6 +108,17 @@ pub fn refusal(code: Code, reason: &str) -> Option<Stop> {
     }
 }
 
+/// Like [`refusal`], but tells a refused login from a refused handshake.
+#[doc(hidden)]
+pub fn classify_refusal(code: Code, reason: &str) -> Option<Error> {
+    let stop = refusal(code, reason)?;
+    Some(if code == Code::SSL {
+        stop.into()
+    } else {
+        Error::refused_login(stop)
+    })
+}
+
 /// Classifies the error of a client call.
 pub fn classify_call(error: &KafkaError, topic: Option<&str>) -> Error {
     let usage = |reason| Stop::new(StopKind::Usage, format!("Kafka client: {reason}")).into();
@@ -115,8 +137,8 @@ pub fn classify_call(error: &KafkaError, topic: Option<&str>) -> Error {
 
 /// Classifies an error code that librdkafka reported with `reason`.
 pub fn classify(code: Code, reason: &str, topic: Option<&str>) -> Error {
-    if let Some(stop) = refusal(code, reason) {
-        return stop.into();
+    if let Some(refused) = classify_refusal(code, reason) {
+        return refused;
     }
     let topic = topic.map_or("the stream's topic".to_owned(), |name| {
         format!("topic \"{name}\"")
@@ -248,8 +270,14 @@ mod tests {
 
     #[test]
     fn a_running_process_retries_a_login_but_not_a_missing_privilege() {
-        let login = classify(Code::Authentication, "SASL authentication error", None);
+        let mut login = classify(Code::Authentication, "SASL authentication error", None);
         assert!(!login.is_temporary);
+        assert!(
+            Error::from(login.stop.clone())
+                .retrying_login()
+                .is_temporary
+        );
+        login.stop.message = "reworded".to_owned();
         assert!(login.retrying_login().is_temporary);
         let privilege = classify(Code::TopicAuthorizationFailed, "", None);
         assert!(!privilege.retrying_login().is_temporary);

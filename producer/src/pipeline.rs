@@ -154,7 +154,11 @@ impl Producer {
             let (cause, stop) = match ended {
                 Ok(ClaimEnd::Settled(_)) => continue,
                 Ok(ClaimEnd::Shutdown) | Err(ProducerFailure::Shutdown) => return Ok(()),
-                Err(ProducerFailure::Definite(stop) | ProducerFailure::StreamLost(stop)) => {
+                Err(
+                    ProducerFailure::Definite(stop)
+                    | ProducerFailure::RefusedLogin(stop)
+                    | ProducerFailure::StreamLost(stop),
+                ) => {
                     return Err(stop);
                 }
                 Err(ProducerFailure::Transient(cause, stop)) => (cause, stop),

@@ -66,9 +66,8 @@ impl RegistryFault {
     pub(super) fn classify(self, target: RequestTarget<'_>) -> Error {
         match self {
             Self::Credentials(AuthError::Failed(reason)) => {
-                unreachable(format!("{REGISTRY_LOGIN}: {reason}"))
-                    .hint(LOGIN_HINT)
-                    .into()
+                let stop = unreachable(format!("{REGISTRY_LOGIN}: {reason}"));
+                Error::refused_login(stop.hint(LOGIN_HINT))
             }
             Self::Credentials(error) => {
                 Error::temporary(unreachable(format!("schema registry: {error}")))
@@ -97,7 +96,11 @@ impl RegistryFault {
                 let message = message.trim_end_matches('.');
                 let detail = format!("The registry reports: {message}.");
                 Error {
-                    code: (status == StatusCode::CONFLICT).then_some(ErrorCode::SchemaConflict),
+                    code: match status {
+                        StatusCode::CONFLICT => Some(ErrorCode::SchemaConflict),
+                        StatusCode::UNAUTHORIZED => Some(ErrorCode::RefusedLogin),
+                        _ => None,
+                    },
                     ..refusal(status, target).detail(detail).into()
                 }
             }

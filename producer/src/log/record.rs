@@ -204,8 +204,9 @@ pub(crate) fn bearable(
     reason: &str,
     topic: &str,
 ) -> Result<(), ProducerFailure> {
-    if let definite @ ProducerFailure::Definite(_) = error::kafka(code, reason, topic) {
-        return Err(definite);
+    let failure = error::kafka(code, reason, topic);
+    if failure.as_definite().is_some() {
+        return Err(failure);
     }
     tracing::debug!("Kafka client: {reason}");
     Ok(())

@@ -17,8 +17,7 @@ use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
 use walbraid_kafka::client::{self, Verbosity};
-use walbraid_kafka::error::{classify_call, refusal};
-use walbraid_schemas::notice::Stop;
+use walbraid_kafka::error::{Error, classify_call, classify_refusal};
 
 use crate::error::Failure;
 
@@ -145,7 +144,7 @@ impl Clients {
 /// that fail for it say only that no broker answers.
 #[derive(Debug, Default)]
 pub struct ReaderContext {
-    refused: Mutex<Option<Stop>>,
+    refused: Mutex<Option<Error>>,
     told_of_foreign: AtomicBool,
     /// Whether a refused login is a temporary failure.
     retries_login: bool,
@@ -170,7 +169,7 @@ impl ReaderContext {
     #[doc(hidden)]
     pub fn failure(&self, error: KafkaError) -> Failure {
         let refused = self.refusal().take();
-        let error = refused.map_or_else(|| classify_call(&error, None), Into::into);
+        let error = refused.unwrap_or_else(|| classify_call(&error, None));
         match self.retries_login {
             true => error.retrying_login().into(),
             false => error.into(),
@@ -188,7 +187,7 @@ impl ReaderContext {
         }
     }
 
-    fn refusal(&self) -> MutexGuard<'_, Option<Stop>> {
+    fn refusal(&self) -> MutexGuard<'_, Option<Error>> {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -199,8 +198,8 @@ impl ClientContext for ReaderContext {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        if let Some(stop) = refusal(client::on_error(&error, reason), reason) {
-            *self.refusal() = Some(stop);
+        if let Some(refused) = classify_refusal(client::on_error(&error, reason), reason) {
+            *self.refusal() = Some(refused);
         }
     }
 }
