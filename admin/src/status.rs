@@ -30,6 +30,7 @@ use walbraid_reader::log::transactions::survey::TopicSurvey;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::Mark;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
+use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
 use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
@@ -57,6 +58,7 @@ pub struct PublisherStatus {
 pub struct SubscriberStatus {
     pub stream: Stream,
     pub(crate) order: LaneOrder,
+    pub(crate) stopped: Vec<StoppedLane>,
     pub marks: Vec<Mark>,
     pub copies: CopyProgress,
     pub reports: Vec<DdlReport>,
@@ -284,7 +286,12 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         drift_failure = DdlReport::read_drift_failure(&session, &stream.name).await?;
         schema_notes = DdlReport::read_notes(&session, &stream.name).await?;
     }
+    let mut stopped = Vec::new();
+    if state.lanes.iter().any(|row| row.stop_kind.is_some()) {
+        stopped = stops::read(&session, &stream.name).await?;
+    }
     let status = SubscriberStatus {
+        stopped,
         drift_failure,
         schema_notes,
         order: status::order(&session, &stream.name).await?,

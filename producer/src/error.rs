@@ -15,7 +15,7 @@
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;
 use walbraid_kafka::error::{ErrorCode, classify, classify_call, is_from_registry};
-use walbraid_schemas::notice::Remedy;
+use walbraid_schemas::notice::{LaneStop, Remedy};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, ServerRole, SqlState};
 
@@ -31,6 +31,8 @@ pub(crate) enum ProducerFailure {
     UnsendableMessage(Stop),
     /// A person must act.
     Definite(Stop),
+    /// Kafka or the registry refused the login. That is definite only before the first one.
+    RefusedLogin(Stop),
     /// Only a new slot gets past this error, although that is not so for others of its kind.
     StreamLost(Stop),
     /// Asked for.
@@ -42,6 +44,7 @@ impl ProducerFailure {
     pub(crate) fn as_definite(&self) -> Option<(&Stop, Remedy)> {
         match self {
             Self::Definite(stop) if !stop.kind.is_loss_of_stream() => Some((stop, Remedy::Other)),
+            Self::RefusedLogin(stop) => Some((stop, Remedy::Other)),
             Self::Definite(stop) | Self::StreamLost(stop) => Some((stop, Remedy::RecreateStream)),
             Self::Transient(..) | Self::UnsendableMessage(_) | Self::Shutdown => None,
         }
@@ -61,9 +64,19 @@ impl From<ProducerFailure> for Stop {
             ProducerFailure::Transient(_, stop)
             | ProducerFailure::UnsendableMessage(stop)
             | ProducerFailure::Definite(stop)
+            | ProducerFailure::RefusedLogin(stop)
             | ProducerFailure::StreamLost(stop) => stop,
             ProducerFailure::Shutdown => Stop::new(StopKind::Internal, "interrupted"),
         }
+    }
+}
+
+impl From<ProducerFailure> for LaneStop {
+    fn from(failure: ProducerFailure) -> LaneStop {
+        let remedy = failure
+            .as_definite()
+            .map_or(Remedy::Other, |(_, remedy)| remedy);
+        LaneStop::with_remedy(failure.into(), remedy)
     }
 }
 
@@ -126,6 +139,8 @@ impl From<walbraid_kafka::Error> for ProducerFailure {
     fn from(error: walbraid_kafka::Error) -> ProducerFailure {
         if error.code == Some(ErrorCode::UnreadableBatch) {
             ProducerFailure::StreamLost(error.stop)
+        } else if !error.is_temporary && error.code == Some(ErrorCode::RefusedLogin) {
+            ProducerFailure::RefusedLogin(error.stop)
         } else if !error.is_temporary {
             ProducerFailure::Definite(error.stop)
         } else if is_from_registry(&error.stop) {
@@ -139,6 +154,11 @@ impl From<walbraid_kafka::Error> for ProducerFailure {
 /// Makes a refused Kafka or registry login transient.
 pub(crate) fn retrying_login(failure: ProducerFailure) -> ProducerFailure {
     match failure {
+        ProducerFailure::RefusedLogin(stop) if is_from_registry(&stop) => {
+            ProducerFailure::Transient(RetryCause::Registry, stop)
+        }
+        ProducerFailure::RefusedLogin(stop) => ProducerFailure::Transient(RetryCause::Kafka, stop),
+        // The error may have passed through a released function, which returns only its stop.
         ProducerFailure::Definite(stop) => {
             walbraid_kafka::Error::from(stop).retrying_login().into()
         }
@@ -322,11 +342,7 @@ mod tests {
     fn a_login_that_was_cut_off_is_tried_again() {
         use RDKafkaErrorCode as Code;
         let check = |failure: ProducerFailure, definite: bool| {
-            assert_eq!(
-                matches!(failure, ProducerFailure::Definite(_)),
-                definite,
-                "{failure:?}"
-            );
+            assert_eq!(failure.as_definite().is_some(), definite, "{failure:?}");
         };
         let cut_off = "SASL PLAIN mechanism handshake failed: Local: Broker transport failure";
         check(kafka(Code::Authentication, cut_off, "t"), false);

@@ -11,7 +11,12 @@
 //! These errors never contain row values or passwords. The caller decides whether a failure is
 //! transient.
 
+mod lane_stop;
+
 use std::fmt;
+
+#[doc(hidden)]
+pub use self::lane_stop::{BatchPosition, FailedTransaction, LaneStop, StopFacts};
 
 /// The hint for a stream that cannot continue.
 pub const RECREATE_STREAM: &str =
@@ -261,11 +266,19 @@ impl Remedy {
         }
     }
 
+    /// The remedy of this name. A later release's is [`Self::Other`].
+    pub fn from_name(name: &[u8]) -> Self {
+        if name == Self::RecreateStream.name().as_bytes() {
+            Self::RecreateStream
+        } else {
+            Self::Other
+        }
+    }
+
     /// The remedy of a notice, given that header. Older producers do not write it.
     pub fn of_notice(notice: &Notice, header: Option<&[u8]>) -> Self {
         match header {
-            Some(name) if name == Self::RecreateStream.name().as_bytes() => Self::RecreateStream,
-            Some(_) => Self::Other,
+            Some(name) => Self::from_name(name),
             None => crate::stop_text::read_remedy(notice.hint.as_deref()),
         }
     }

@@ -1,13 +1,13 @@
 //! The text of a [`Stop`](crate::Stop) as releases have fixed it: the only code that reads it.
 //!
-//! Decide on a stop's kind or on other data wherever possible. A stop, a notice and a lane's row
-//! have no field for anything else, and released functions return them. The phrases below therefore
-//! carry the rest, and must not change: other builds write and read them too.
+//! Decide on a stop's kind, or on the facts of a `LaneStop`. The readers here serve released
+//! functions, which have only a stop, and the rows and notices that earlier releases wrote. The
+//! phrases below must not change, because those releases also read what this one writes.
 //!
 //! [`render_hint`] adapts a hint to the process that shows it. This module is internal.
 
 use crate::Lsn;
-use crate::notice::Remedy;
+use crate::notice::{FailedTransaction, Remedy};
 
 /// Precedes the DETAIL in a lane's row.
 pub const BEFORE_DETAIL: &str = "\nDETAIL:  ";
@@ -26,6 +26,7 @@ const BEFORE_OFFSET: &str = "cannot read the record batch at offset ";
 const BEFORE_PARTITION: &str = " of partition ";
 const BEFORE_TOPIC: &str = " of topic ";
 
+const BEFORE_XID: &str = "\": transaction ";
 const BEFORE_END_LSN: &str = ", finished at ";
 const BEFORE_CAUSE: &str = ", cannot be applied: ";
 
@@ -97,7 +98,7 @@ pub fn split_reason(text: &str) -> (&str, Option<&str>, Option<&str>) {
     (message.unwrap_or(text), detail, hint)
 }
 
-/// The remedy of a lane's row, or of a notice that is older than the header for it.
+/// The remedy of a lane's row or of a notice that is older than the column or header for it.
 pub fn read_remedy(hint: Option<&str>) -> Remedy {
     match hint {
         Some(hint) if hint.contains("walbraid resync --all") => Remedy::RecreateStream,
@@ -142,17 +143,28 @@ pub fn describe_failed_transaction(
     format!("stream \"{stream}\": {transaction}{end}{BEFORE_CAUSE}{cause}")
 }
 
-/// The cause in a message of [`describe_failed_transaction`], or all of any other message.
-pub fn read_cause(message: &str) -> &str {
-    (message.split_once(BEFORE_CAUSE)).map_or(message, |(_, cause)| cause)
+/// The transaction that a message of [`describe_failed_transaction`] or a hint of [`append_skip`]
+/// names.
+pub fn read_failed_transaction(message: &str, hint: Option<&str>) -> Option<FailedTransaction> {
+    let skip = hint.and_then(read_skip);
+    let (xid, commit_lsn, end_lsn, cause) = read_transaction_message(message)
+        .or_else(|| skip.map(|(xid, commit_lsn)| (xid, commit_lsn, None, message)))?;
+    Some(FailedTransaction {
+        xid,
+        commit_lsn,
+        end_lsn,
+        is_skippable: skip.is_some(),
+        cause: cause.to_owned(),
+    })
 }
 
-/// The message as it would be if the transaction's end were not known.
-pub fn remove_end_lsn(message: &str) -> String {
-    let parts = message.split_once(BEFORE_END_LSN);
-    parts
-        .and_then(|(before, rest)| Some(format!("{before},{}", rest.split_once(',')?.1)))
-        .unwrap_or_else(|| message.to_owned())
+fn read_transaction_message(message: &str) -> Option<(u32, Lsn, Option<Lsn>, &str)> {
+    let (name, cause) = message.split_once(BEFORE_CAUSE)?;
+    let (xid, rest) = name.split_once(BEFORE_XID)?.1.split_once(',')?;
+    let (before, end) = rest.rsplit_once(BEFORE_END_LSN).unzip();
+    let commit_lsn = before.unwrap_or(rest).rsplit(' ').next()?.parse().ok()?;
+    let end_lsn = end.and_then(|lsn| lsn.parse().ok());
+    Some((xid.parse().ok()?, commit_lsn, end_lsn, cause))
 }
 
 /// Appends the command that skips a transaction to a hint.
@@ -233,11 +245,26 @@ mod tests {
         assert_eq!(read_batch(&format!("lane 2: {batch}")), Some((2, 7)));
         assert_eq!(read_batch("bad"), None);
 
-        let failed = |end_lsn| describe_failed_transaction("s", "transaction 7", end_lsn, "bad");
-        let ended = "stream \"s\": transaction 7, finished at 0/20, cannot be applied: bad";
+        let name = "transaction 7, committed at 0/10";
+        let failed = |end_lsn| describe_failed_transaction("s", name, end_lsn, "bad");
+        let ended = format!("stream \"s\": {name}, finished at 0/20, cannot be applied: bad");
         assert_eq!(failed(Some(Lsn(32))), ended);
-        assert_eq!(remove_end_lsn(ended), failed(None));
-        assert_eq!([ended, "bad"].map(read_cause), ["bad", "bad"]);
+        let offer = append_skip("", 7, Lsn(16));
+        for (message, hint, end_lsn) in [
+            (ended, None, Some(Lsn(32))),
+            (failed(None), Some(offer.as_str()), None),
+            ("bad".to_owned(), Some(offer.as_str()), None),
+        ] {
+            let expected = FailedTransaction {
+                xid: 7,
+                commit_lsn: Lsn(16),
+                end_lsn,
+                is_skippable: hint.is_some(),
+                cause: "bad".to_owned(),
+            };
+            assert_eq!(read_failed_transaction(&message, hint), Some(expected));
+        }
+        assert_eq!(read_failed_transaction("bad", None), None);
 
         for (hint, remedy) in [
             (Some(RECREATE_STREAM), Remedy::RecreateStream),

@@ -5,18 +5,17 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use walbraid_kafka::topic::UnreadableBatch;
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::log::reader::{self, Found};
 use walbraid_producer::log::topic;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::{facts, publication};
 use walbraid_producer::{inspect, join};
-use walbraid_schemas::notice::Remedy;
-use walbraid_schemas::stop_text::read_remedy;
+use walbraid_schemas::notice::{LaneStop, Remedy};
 use walbraid_schemas::{Body, Stop, StopKind, headers};
 use walbraid_subscriber::database::holder;
 use walbraid_subscriber::store::lanes::status;
+use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
 use walbraid_subscriber::store::streams::Stream;
 
 use super::{APPLICATION, RecoveryAction, RestartPoint};
@@ -39,7 +38,8 @@ pub(crate) async fn diagnose(
     must_restart: bool,
 ) -> Result<Option<RecoveryAction>, Stop> {
     if !config.sides.publisher {
-        return refuse_if_broken(subscriber, stream).await.map(|()| None);
+        let lanes = stops::read(subscriber, &stream.name).await?;
+        return refuse_if_broken(&lanes).map(|()| None);
     }
     let settings = &config.producer.publisher;
     let configured = Stream {
@@ -76,12 +76,8 @@ pub(crate) async fn diagnose(
             .await
             .or_stop("publisher")?;
         let recovery = match examination.run(slot.as_ref()).await {
-            Err(stop) if find_batch(stop.kind, &stop.message).is_some() => {
-                Some(RecoveryAction::EmptyTopic {
-                    cause: stop.message,
-                })
-            }
-            examined => examined?,
+            Ok(recovery) => recovery,
+            Err(error) => Some(recover_from_batch(error)?),
         };
         let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
         let may_improve = match &recovery {
@@ -120,12 +116,12 @@ struct StreamExamination<'a> {
 }
 
 impl StreamExamination<'_> {
-    async fn run(&self, slot: Option<&Slot>) -> Result<Option<RecoveryAction>, Stop> {
+    async fn run(&self, slot: Option<&Slot>) -> Result<Option<RecoveryAction>, LaneStop> {
         let mut producer = fan_out::producer_config(self.config).await;
         let kafka = &self.config.producer.kafka;
         let found = topic::find(kafka).await?;
         let newest = match found {
-            Some(_) => reader::inspect(kafka).await?.newest,
+            Some(_) => reader::inspect_with_remedy(kafka).await?.newest,
             None => None,
         };
         let key = newest.as_ref().and_then(|newest| newest.key.as_deref());
@@ -135,8 +131,8 @@ impl StreamExamination<'_> {
             }
             Some((name, _)) if name != producer.stream => {
                 let message = format!("topic \"{}\" belongs to stream \"{name}\"", kafka.topic);
-                return Err(Stop::new(StopKind::TopicMismatch, message)
-                    .hint("Check the \"kafka\" settings."));
+                let stop = Stop::new(StopKind::TopicMismatch, message);
+                return Err(stop.hint("Check the \"kafka\" settings.").into());
             }
             _ => {}
         }
@@ -165,7 +161,7 @@ impl StreamExamination<'_> {
             return Ok(Some(RecoveryAction::EmptyTopic { cause }));
         }
         let options = resume::producer_options(self.config);
-        if let Some(stop) = slot_position::look_with_options(&producer, &options).await? {
+        if let Some(stop) = slot_position::look_with_remedy(&producer, &options).await? {
             return loss(stop).map(recreate);
         }
         let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
@@ -178,9 +174,9 @@ impl StreamExamination<'_> {
             return Ok(None);
         }
         let Some(confirmed) = slot.and_then(|slot| slot.confirmed_flush_lsn) else {
-            return Err(slot::in_use(&self.stream.slot, None));
+            return Err(slot::in_use(&self.stream.slot, None).into());
         };
-        match join::start_positions(kafka, incarnation, Some(confirmed)).await {
+        match join::start_positions_with_remedy(kafka, incarnation, Some(confirmed)).await {
             Ok((lsn, positions)) => Ok(Some(RecoveryAction::Rejoin(RestartPoint {
                 incarnation,
                 lsn,
@@ -191,23 +187,17 @@ impl StreamExamination<'_> {
     }
 
     /// The error of a consumer that stopped at an unreadable batch, if the topic still holds it.
-    async fn unreadable_batch(&self) -> Result<Option<String>, Stop> {
-        let lanes = status::read(self.subscriber, &self.stream.name).await?;
-        let stops = lanes
-            .into_iter()
-            .filter_map(|lane| Some((StopKind::from_name(&lane.stop_kind?)?, lane.reason?)));
-        for (kind, reason) in stops {
-            let Some(batch) = find_batch(kind, &reason.message) else {
+    async fn unreadable_batch(&self) -> Result<Option<String>, LaneStop> {
+        let lanes = stops::read(self.subscriber, &self.stream.name).await;
+        for lane in lanes.map_err(Stop::from)? {
+            let Some(batch) = lane.facts.batch else {
                 continue;
             };
             let mut kafka = self.config.producer.kafka.clone();
             kafka.lane = batch.partition;
-            if reader::inspect(&kafka)
-                .await?
-                .offsets
-                .contains(&batch.offset)
-            {
-                return Ok(Some(reason.message));
+            let end = reader::inspect_with_remedy(&kafka).await?;
+            if end.offsets.contains(&batch.offset) {
+                return Ok(Some(lane.message().to_owned()));
             }
         }
         Ok(None)
@@ -242,28 +232,34 @@ impl StreamExamination<'_> {
     }
 }
 
-/// The batch that a stop reports as unreadable. The message of another kind of stop can quote a
-/// user's text, which must not empty the topic.
-fn find_batch(kind: StopKind, message: &str) -> Option<UnreadableBatch> {
-    UnreadableBatch::named_in(message).filter(|_| kind == StopKind::Undecodable)
-}
-
-/// The message of an error that a new incarnation fixes. Any other error is returned as it is.
-fn loss(stop: Stop) -> Result<String, Stop> {
-    if stop.kind.is_loss_of_stream() {
-        Ok(stop.message)
+/// Empties the topic if the examination itself met an unreadable batch. No other bytes that it
+/// cannot decode have this remedy. Any other error is returned as it is.
+fn recover_from_batch(LaneStop { stop, facts }: LaneStop) -> Result<RecoveryAction, Stop> {
+    if stop.kind == StopKind::Undecodable && facts.remedy == Remedy::RecreateStream {
+        Ok(RecoveryAction::EmptyTopic {
+            cause: stop.message,
+        })
     } else {
         Err(stop)
     }
 }
 
+/// The message of an error that a new incarnation fixes. Any other error is returned as it is.
+fn loss(error: impl Into<LaneStop>) -> Result<String, LaneStop> {
+    let error: LaneStop = error.into();
+    if error.stop.kind.is_loss_of_stream() {
+        Ok(error.stop.message)
+    } else {
+        Err(error)
+    }
+}
+
 /// Without the publisher, only the errors that the consumer has recorded are known.
-async fn refuse_if_broken(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
-    let lanes = status::read(subscriber, &stream.name).await?;
-    let mut reasons = lanes.into_iter().filter_map(|lane| lane.reason);
-    match reasons.find(|reason| read_remedy(reason.hint.as_deref()) == Remedy::RecreateStream) {
-        Some(reason) => Err(Stop::new(StopKind::Usage, "\"publisher.url\" is not set")
-            .detail(format!("The stream cannot continue: {}.", reason.message))
+fn refuse_if_broken(lanes: &[StoppedLane]) -> Result<(), Stop> {
+    let is_broken = |lane: &&StoppedLane| lane.facts.remedy == Remedy::RecreateStream;
+    match lanes.iter().find(is_broken) {
+        Some(lane) => Err(Stop::new(StopKind::Usage, "\"publisher.url\" is not set")
+            .detail(format!("The stream cannot continue: {}.", lane.message()))
             .hint("Like setup, a recovery needs access to both databases.")),
         None => Ok(()),
     }
@@ -271,15 +267,50 @@ async fn refuse_if_broken(subscriber: &Session, stream: &Stream) -> Result<(), S
 
 #[cfg(test)]
 mod tests {
+    use walbraid_schemas::RECREATE_STREAM;
     use walbraid_schemas::stop_text::describe_batch;
+    use walbraid_subscriber::store::lanes::reason::Reason;
 
     use super::*;
+    use crate::stream_state::tests::stopped;
+
+    /// A stop in the released words that once decided, and the same stop in other words.
+    fn list_wordings(kind: StopKind) -> [Stop; 2] {
+        let released = Stop::new(kind, describe_batch("t", 2, 7, "it is corrupt"));
+        [released.hint(RECREATE_STREAM), Stop::new(kind, "reworded")]
+    }
 
     #[test]
-    fn only_a_stop_at_a_batch_names_one() {
-        let message = describe_batch("t", 2, 7, "it is corrupt");
-        let batch = find_batch(StopKind::Undecodable, &message).unwrap();
-        assert_eq!((batch.partition, batch.offset), (2, 7));
-        assert_eq!(find_batch(StopKind::RowRefused, &message), None);
+    fn the_recovery_follows_from_kind_and_remedy_under_any_wording() {
+        for (kind, remedy, expected) in [
+            (StopKind::Undecodable, Remedy::RecreateStream, "empty"),
+            (StopKind::Undecodable, Remedy::Other, "fail"),
+            (StopKind::ChainBreak, Remedy::RecreateStream, "recreate"),
+            (StopKind::SlotMissing, Remedy::RecreateStream, "recreate"),
+            (StopKind::Publication, Remedy::RecreateStream, "fail"),
+            (StopKind::KafkaUnreachable, Remedy::Other, "fail"),
+        ] {
+            for stop in list_wordings(kind) {
+                let error = LaneStop::with_remedy(stop, remedy);
+                let found = match loss(error.clone()).map_err(recover_from_batch) {
+                    Ok(_) => "recreate",
+                    Err(Ok(RecoveryAction::EmptyTopic { .. })) => "empty",
+                    Err(_) => "fail",
+                };
+                assert_eq!(found, expected, "{error:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn without_the_publisher_the_stored_remedy_decides_under_any_wording() {
+        for (remedy, is_refused) in [(Remedy::RecreateStream, true), (Remedy::Other, false)] {
+            for stop in list_wordings(StopKind::Prepared) {
+                let (mut row, facts) = (stopped(0, 1), remedy.into());
+                row.reason = Some(Reason::from(&stop));
+                let refusal = refuse_if_broken(&[StoppedLane { row, facts }]);
+                assert_eq!(refusal.is_err(), is_refused, "{remedy:?} {stop}");
+            }
+        }
     }
 }

@@ -4,8 +4,8 @@
 //! no problem was found. Lag alone is no problem, because only the user knows its limit.
 
 use indicatif::HumanBytes;
-use walbraid_schemas::stop_text::read_cause;
 use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_subscriber::store::lanes::stops::StoppedLane;
 
 use super::lane::LaneReport;
 use super::report::StreamReport;
@@ -50,6 +50,8 @@ pub struct StreamProblem {
     pub title: String,
     /// `None` if the title says it all, or another part of the report has the details.
     pub reason: Option<Reason>,
+    /// If a transaction has failed, the reason's message without the transaction.
+    cause: Option<String>,
 }
 
 impl StreamProblem {
@@ -58,7 +60,8 @@ impl StreamProblem {
         let Some(reason) = &self.reason else {
             return self.title.clone();
         };
-        let message = read_cause(reason.message.lines().next().unwrap_or_default());
+        let cause = self.cause.as_ref().unwrap_or(&reason.message);
+        let message = cause.lines().next().unwrap_or_default();
         match message.char_indices().nth(SUMMARY_CHARS_MAX) {
             Some((end, _)) => format!("{}: {}...", self.title, &message[..end]),
             None => format!("{}: {message}", self.title),
@@ -79,6 +82,9 @@ impl StreamVerdict {
     pub fn judge(report: &StreamReport<'_>) -> Self {
         let mut verdict = Self::default();
         verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
+        if let Some(subscriber) = &report.subscriber {
+            verdict.note_causes(&subscriber.stopped);
+        }
         verdict.judge_servers(report);
         if report.config.consumer_options.is_delayed() {
             let delay = describe_delay(report.config.consumer_options.delay);
@@ -133,7 +139,19 @@ impl StreamVerdict {
             kind,
             title,
             reason,
+            cause: None,
         });
+    }
+
+    /// Gives the problems of lanes that stopped at a transaction their causes.
+    fn note_causes(&mut self, stopped: &[StoppedLane]) {
+        for problem in &mut self.problems {
+            let lane = stopped
+                .iter()
+                .find(|lane| lane.row.reason == problem.reason);
+            let failed = lane.and_then(|lane| lane.facts.transaction.as_ref());
+            problem.cause = failed.map(|failed| failed.cause.clone());
+        }
     }
 
     fn judge_lanes(&mut self, lanes: &[LaneReport], has_subscriber: bool) {
@@ -310,7 +328,8 @@ pub fn describe_activity(lanes: &[LaneReport]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::{Stop, StopKind};
+    use walbraid_schemas::notice::{FailedTransaction, LaneStop};
+    use walbraid_schemas::{Lsn, Stop, StopKind};
     use walbraid_wire::Environment;
 
     use super::*;
@@ -431,6 +450,25 @@ mod tests {
                 "the producer is down: no producer is running",
             ],
         );
+    }
+
+    #[test]
+    fn a_failed_transaction_is_summarized_by_its_stored_cause() {
+        let mut lane = lane();
+        stop(&mut lane, "any words");
+        let failed = FailedTransaction {
+            xid: 7,
+            commit_lsn: Lsn(16),
+            end_lsn: None,
+            is_skippable: true,
+            cause: "null value".to_owned(),
+        };
+        let facts = LaneStop::at_transaction(Stop::new(StopKind::RowRefused, ""), failed).facts;
+        let (row, mut verdict) = (lane.row.clone(), StreamVerdict::default());
+        verdict.judge_lanes(&[lane], true);
+        verdict.note_causes(&[StoppedLane { row, facts }]);
+        let summary = verdict.explain();
+        assert_eq!(summary.as_deref(), Some("lane 0 is stopped: null value"));
     }
 
     #[test]

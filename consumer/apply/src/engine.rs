@@ -42,7 +42,7 @@ mod wide;
 
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::notice::{LaneStop, Stop, StopKind};
 
 pub use self::config::{Config, SPARE_MS};
 pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
@@ -103,6 +103,7 @@ pub struct Engine {
     crew: WorkerPoolSize,
     frontier: Frontier,
     log_end: Option<LogEnd>,
+    located_stop: Option<LaneStop>,
     retry: Option<UnitRetry>,
     /// What waits was mapped to tables that have changed since.
     outdated: bool,
@@ -146,6 +147,7 @@ impl Engine {
             crew: WorkerPoolSize::default(),
             frontier: Frontier::new(&position),
             log_end: None,
+            located_stop: None,
             retry: None,
             outdated: false,
             outdated_until: Lsn(0),

@@ -9,6 +9,8 @@
 //! only says what its SQLSTATE means in that case.
 
 #[doc(hidden)]
+pub mod known_stops;
+#[doc(hidden)]
 pub mod repair;
 
 use std::sync::{Arc, Mutex, PoisonError};

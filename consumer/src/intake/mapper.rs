@@ -29,6 +29,7 @@ use walbraid_apply::engine::InputRecord;
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::protocol::event::Stored;
 use walbraid_apply::transaction::record::Record;
+use walbraid_reader::error::known_stops::KnownStops;
 use walbraid_reader::error::{Failure, Trouble};
 use walbraid_reader::log::fetch::Fetch;
 use walbraid_reader::log::record::{FetchedBatch, FetchedRecord, undecodable};
@@ -94,6 +95,8 @@ pub(crate) struct RecordMapper {
     pub(crate) ddl: Option<DdlIntake>,
     /// Set if sequences are replicated.
     pub(crate) sequences: Option<SequenceWriter>,
+    /// Receives the facts of a stop at a transaction with schema changes.
+    pub(crate) stops: KnownStops,
     tables: Tables,
     marks: MarkWriter,
     topic: String,
@@ -117,6 +120,7 @@ impl RecordMapper {
             admission,
             ddl: None,
             sequences: None,
+            stops: KnownStops::default(),
             marks: MarkWriter::new(marks),
             topic: topic.to_owned(),
             position: None,

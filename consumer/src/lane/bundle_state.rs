@@ -78,6 +78,7 @@ impl BundleState {
         let mut mapper = RecordMapper::new(topic, tables, catalog, admission, marks);
         let intake = || DdlIntake::new(lane.ddl(), lane.stream.start_lsn);
         mapper.ddl = lane.options.replicates_ddl.then(intake);
+        mapper.stops = lane.held.known.clone();
         mapper.sequences = SequenceWriter::new(&lane.options, &lane.metrics);
         Ok(Self {
             epoch: if lane.is_promotion() {

@@ -514,7 +514,12 @@ impl Epoch<'_> {
             Action::Report(Report::Singly { .. })
                 if self.retained.stop_retry.failure().is_some() => {}
             Action::Report(report) => reporting::log_report(&report),
-            Action::Stop(stop) => self.end = Some(self.stopped(*stop)),
+            Action::Stop(stop) => {
+                if let Some(located) = self.engine.take_located_stop() {
+                    self.lane.held.known.note(located);
+                }
+                self.end = Some(self.stopped(*stop));
+            }
         }
     }
 

@@ -24,10 +24,11 @@ use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::config::Ack;
 use walbraid_reader::error::{Cause, Failure, in_time};
-use walbraid_schemas::{Lsn, Stop};
-use walbraid_subscriber::database::fence::Ownership;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::notice::LaneStop;
 use walbraid_subscriber::database::flush::flush_wal;
-use walbraid_subscriber::store::lanes::state::LaneRow;
+use walbraid_subscriber::store::lanes::progress;
+use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
 
 use crate::lane::held_states::HeldStates;
 use crate::lane::maintenance::{Maintenance, MaintenanceTask};
@@ -82,7 +83,7 @@ pub(super) struct Flusher {
     pub(super) bundle: Option<BundleRows>,
     pub(super) held: HeldStates,
     /// The error that this epoch retries.
-    pub(super) retried: Option<Stop>,
+    pub(super) retried: Option<LaneStop>,
     pub(super) ack: Ack,
     pub(super) interval: Duration,
     /// What is durable.
@@ -140,10 +141,7 @@ impl Flusher {
                     }
                 }
                 FlusherWakeup::End => {
-                    let (row, bundle) = (self.row.borrow().clone(), self.bundle.as_ref());
-                    self.maintenance
-                        .record_failure(&self.session, &row, bundle, self.retried.as_ref())
-                        .await?;
+                    self.record_failure().await?;
                     self.acknowledge().await?;
                     self.write_row().await?;
                     return self.maintenance.finish(&self.session).await;
@@ -165,6 +163,21 @@ impl Flusher {
                 }
             }
         }
+    }
+
+    /// If a transaction has stopped the engine, records it under its own lane.
+    async fn record_failure(&mut self) -> Result<(), Failure> {
+        let row = self.row.borrow().clone();
+        let LaneState::Stopped(stop) = &row.state else {
+            return Ok(());
+        };
+        let stop = self.held.known.find(stop);
+        let bundle = self.bundle.as_ref();
+        let lane = bundle.and_then(|bundle| bundle.ledger.lane_after(row.applied_lsn));
+        let lane = lane.unwrap_or(self.session.lane);
+        self.maintenance
+            .record_failure(&self.session, &stop, lane, self.retried.as_ref())
+            .await
     }
 
     /// Lets the offsets of a merged bundle follow the flush.
@@ -225,13 +238,7 @@ impl Flusher {
     /// A synchronous commit behind the flushed ones returns when stand-bys have them all. False if
     /// they had not after a while, or soon after the end of the lane's run.
     async fn wait_for_standbys(&self) -> Result<bool, Failure> {
-        let Ownership { lane_id, epoch, .. } = self.session.ownership;
-        let commit = format!(
-            "BEGIN; SET LOCAL synchronous_commit = on; \
-             UPDATE walbraid.lanes SET updated_at = pg_catalog.clock_timestamp() \
-             WHERE id = {lane_id} AND epoch = {epoch}; COMMIT"
-        );
-        let commit = self.session.sql.batch_execute(&commit);
+        let commit = progress::commit_synchronously(&self.session.sql, &self.session.ownership);
         tokio::pin!(commit);
         let ended = tokio::select! {
             ended = &mut commit => Some(ended),
@@ -280,10 +287,6 @@ impl Flusher {
         if self.flushed <= self.swept || self.swept_at.elapsed() < interval {
             return Ok(());
         }
-        let sql = "DELETE FROM walbraid.progress WHERE ctid = ANY (ARRAY (
-                SELECT ctid FROM walbraid.progress
-                WHERE end_lsn < ($2::pg_lsn[])[array_position($1::int4[], lane_id)] LIMIT $3))
-             AND end_lsn < ($2::pg_lsn[])[array_position($1::int4[], lane_id)]";
         let flushed = self.flushed;
         let (lane_id, below): (Vec<i32>, Vec<PgLsn>) = match &self.bundle {
             Some(bundle) => (bundle.ledger.lanes().iter())
@@ -295,14 +298,7 @@ impl Flusher {
             ),
         };
         for _ in 0..SWEEP_PIECES {
-            let rows = SWEEP_ROWS;
-            let answer = async {
-                Ok(self
-                    .session
-                    .sql
-                    .execute(sql, &[&lane_id, &below, &rows])
-                    .await?)
-            };
+            let answer = progress::delete_below(&self.session.sql, &lane_id, &below, SWEEP_ROWS);
             match in_time(self.session.answer_limit, answer).await {
                 Ok(deleted) if deleted < SWEEP_ROWS as u64 => {
                     self.swept = flushed;
@@ -340,7 +336,9 @@ impl Flusher {
                 Some(bundle) => bundle.write(sql, &row, &self.held, self.flushed).await,
                 None => {
                     (row.state, row.since) = self.held.resolve(*lane, &row);
-                    row.write(sql, ownership, self.flushed).await
+                    let facts = self.held.find_facts(&row.state);
+                    row.write_with_facts(sql, ownership, self.flushed, facts.as_ref())
+                        .await
                 }
             }
         };

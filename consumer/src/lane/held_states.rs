@@ -11,11 +11,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use walbraid_schemas::stop_text::remove_end_lsn;
+use walbraid_reader::error::known_stops::KnownStops;
+use walbraid_schemas::notice::{LaneStop, StopFacts};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::database::encoding::legible;
 use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
-use walbraid_subscriber::store::lanes::status::LaneStatus;
+use walbraid_subscriber::store::lanes::stops::StoppedLane;
 
 /// Interrupted epochs in a row after which the next one is not expected to work.
 const INTERRUPTIONS_MIN: u32 = 2;
@@ -23,7 +24,7 @@ const INTERRUPTIONS_MIN: u32 = 2;
 /// The stop of one lane.
 struct HeldStop {
     lane: u32,
-    stop: Stop,
+    stop: LaneStop,
     since: SystemTime,
     /// Anything that is applied beyond this is past the error.
     position: Lsn,
@@ -49,33 +50,34 @@ struct HeldEntries {
 
 /// The unresolved errors of a bundle's lanes. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct HeldStates(Arc<Mutex<HeldEntries>>);
+pub(crate) struct HeldStates {
+    entries: Arc<Mutex<HeldEntries>>,
+    /// The facts of the bundle's stops, noted where they arose.
+    pub(super) known: KnownStops,
+}
 
 impl HeldStates {
     fn lock(&self) -> MutexGuard<'_, HeldEntries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes over the stops that earlier owners left in these rows.
     pub(super) fn adopt(
         &self,
-        rows: Vec<LaneStatus>,
+        rows: Vec<StoppedLane>,
         encoding: &str,
         is_retried: impl Fn(StopKind) -> bool,
     ) {
-        let stops = rows.into_iter().filter_map(|row| {
+        let stops = rows.into_iter().filter_map(|stopped| {
+            let row = &stopped.row;
+            let (lane, since) = (row.lane, row.since);
             let position = row.reached_lsn().max(row.applied_lsn);
-            let kind = row.stop_kind.as_deref().filter(|_| !row.is_of_producer());
-            let (kind, reason) = (StopKind::from_name(kind?)?, row.reason?);
+            let stop = stopped.into_consumer_stop()?;
+            let kind = self.known.note(stop.clone()).kind;
             Some(HeldStop {
-                lane: row.lane,
-                stop: Stop {
-                    kind,
-                    message: reason.message,
-                    detail: reason.detail,
-                    hint: reason.hint,
-                },
-                since: row.since,
+                lane,
+                stop,
+                since,
                 position,
                 is_retried: is_retried(kind),
             })
@@ -88,11 +90,14 @@ impl HeldStates {
     /// Notes that `lanes` stopped with everything up to `applied` committed.
     pub(super) fn stop(&self, lanes: &[u32], stop: &Stop, applied: Lsn, is_retried: bool) {
         self.pass(applied);
+        let stop = &self.known.find(stop);
         let entries = &mut *self.lock();
-        let stored = |stop: &Stop| {
+        let stored = |stop: &LaneStop| {
+            let (kind, transaction, cause) = stop.identify();
             (
-                stop.kind,
-                legible(&entries.encoding, remove_end_lsn(&stop.message)),
+                kind,
+                transaction,
+                legible(&entries.encoding, cause.to_owned()),
             )
         };
         let now = SystemTime::now();
@@ -159,6 +164,15 @@ impl HeldStates {
         )
     }
 
+    /// The facts to store with a state, if it is a stop.
+    pub(super) fn find_facts(&self, state: &LaneState) -> Option<StopFacts> {
+        match state {
+            LaneState::Stopped(stop) => Some(self.known.find(stop).facts),
+            LaneState::ProducerStopped(notice) => self.known.find_notice(notice),
+            LaneState::Idle | LaneState::Running | LaneState::Retrying { .. } => None,
+        }
+    }
+
     /// The state to show for `lane` and its start, if the epoch's own is that of `row`.
     pub(super) fn resolve(&self, lane: u32, row: &LaneRow) -> (LaneState, SystemTime) {
         let entries = self.lock();
@@ -168,7 +182,7 @@ impl HeldStates {
         match (&row.state, held, interruptions) {
             (LaneState::Stopped(_), Some(held), _) => (row.state.clone(), held.since),
             (_, Some(held), _) if held.is_retried => {
-                (LaneState::Stopped(held.stop.clone()), held.since)
+                (LaneState::Stopped(held.stop.stop.clone()), held.since)
             }
             (LaneState::Running, _, Some(InterruptedEpochs { reason, since, .. })) => {
                 let reason = reason.clone();
@@ -182,7 +196,8 @@ impl HeldStates {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_reader::error::repair::is_same_error;
+    use walbraid_schemas::notice::{FailedTransaction, Remedy};
+    use walbraid_subscriber::store::lanes::status::LaneStatus;
 
     use super::*;
 
@@ -205,6 +220,10 @@ mod tests {
 
     /// Lane 1 has long been stopped at LSN 10.
     fn adopted(is_retried: bool) -> (HeldStates, Stop) {
+        adopted_with(Remedy::Other.into(), is_retried)
+    }
+
+    fn adopted_with(facts: StopFacts, is_retried: bool) -> (HeldStates, Stop) {
         let stop = Stop::new(StopKind::RowRefused, "table \"é\" refuses it");
         let row = LaneStatus {
             lane: 1,
@@ -223,7 +242,7 @@ mod tests {
             age: Duration::ZERO,
         };
         let held = HeldStates::default();
-        held.adopt(vec![row], "LATIN2", |_| is_retried);
+        held.adopt(vec![StoppedLane { row, facts }], "LATIN2", |_| is_retried);
         (held, stop)
     }
 
@@ -255,14 +274,34 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_the_same_whether_or_not_the_end_of_its_transaction_was_read() {
-        let stop = |end: &str, cause: &str| {
-            let message = format!("transaction 7{end}, cannot be applied: {cause}");
-            Stop::new(StopKind::RowRefused, message)
+    fn a_stop_at_a_transaction_keeps_its_start_and_its_facts_under_another_message() {
+        let locate = |xid, end_lsn, cause: &str| {
+            let failed = FailedTransaction {
+                xid,
+                commit_lsn: Lsn(16),
+                end_lsn,
+                is_skippable: true,
+                cause: cause.to_owned(),
+            };
+            LaneStop::at_transaction(Stop::new(StopKind::RowRefused, "reworded"), failed)
         };
-        let complete = stop(", finished at 0/20", "a");
-        assert!(is_same_error(&complete, &stop("", "a")));
-        assert!(!is_same_error(&complete, &stop(", finished at 0/20", "b")));
+        let stored = locate(7, Some(Lsn(32)), "a").facts;
+        for (located, is_kept) in [
+            (locate(7, None, "a"), true),
+            (locate(8, None, "a"), false),
+            (locate(7, None, "b"), false),
+        ] {
+            let (held, _) = adopted_with(stored.clone(), true);
+            let earlier = Stop::new(StopKind::RowRefused, "table \"?\" refuses it");
+            assert_eq!(
+                held.find_facts(&LaneState::Stopped(earlier)),
+                Some(stored.clone())
+            );
+            let stop = held.known.note(located.clone());
+            held.stop(&[1], &stop, Lsn(5), true);
+            let (_, since) = shown(&held, 1, LaneState::Stopped(stop));
+            assert_eq!(since == LONG_AGO, is_kept, "{located:?}");
+        }
     }
 
     #[test]

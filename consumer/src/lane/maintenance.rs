@@ -5,15 +5,15 @@
 
 use walbraid_reader::error::repair::is_same_error;
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::Lsn;
+use walbraid_schemas::notice::LaneStop;
 use walbraid_subscriber::conflicts::ConflictRecorder;
 use walbraid_subscriber::diagnostics::explain::ExplainWriter;
 use walbraid_subscriber::diagnostics::recording::requests::RecordingRequests;
 use walbraid_subscriber::prepared::store::watch::StoreWatch;
-use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
+use walbraid_subscriber::store::lanes::state::LaneRow;
 use walbraid_subscriber::store::lanes::status;
 
-use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
 use crate::table_sync::gate::GateWatch;
 
@@ -83,23 +83,16 @@ impl Maintenance {
         in_time(limit, self.recordings.look(sql, &session.ownership)).await
     }
 
-    /// Records the transaction that stopped the engine, under its own lane.
+    /// Records the transaction that stopped `lane`, if one did.
     pub(super) async fn record_failure(
         &mut self,
         session: &SideSession,
-        row: &LaneRow,
-        bundle: Option<&BundleRows>,
-        retried: Option<&Stop>,
+        stop: &LaneStop,
+        lane: u32,
+        retried: Option<&LaneStop>,
     ) -> Result<(), Failure> {
-        let lane = bundle.and_then(|bundle| bundle.ledger.lane_after(row.applied_lsn));
-        let is_retry = match (&row.state, retried) {
-            (LaneState::Stopped(stop), Some(retried)) => is_same_error(stop, retried),
-            _ => false,
-        };
-        let lane = lane.unwrap_or(session.lane);
-        let recorded = self
-            .conflicts
-            .finish(&session.sql, &row.state, lane, is_retry);
+        let is_retry = retried.is_some_and(|retried| is_same_error(stop, retried));
+        let recorded = self.conflicts.finish(&session.sql, stop, lane, is_retry);
         in_time(session.answer_limit, recorded).await
     }
 

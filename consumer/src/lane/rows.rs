@@ -1,29 +1,14 @@
 //! Writes the rows and metrics of all lanes of a merged bundle.
 
-use tokio_postgres::types::PgLsn;
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::lane_progress::{LaneProgress, LaneProgressMap};
 use walbraid_schemas::Lsn;
-use walbraid_subscriber::database::encoding::legible;
-use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState, time_of};
+use walbraid_subscriber::store::lanes::bundle::{BundleUpdate, ShownState};
+use walbraid_subscriber::store::lanes::state::LaneRow;
 use walbraid_wire::Sql;
 
 use crate::lane::held_states::HeldStates;
-
-/// A new epoch keeps `quiet_until_lsn` until it applies something, because it starts reading at the
-/// lowest position of its lanes.
-const UPDATE: &str = "
-UPDATE walbraid.lanes l
-SET state = p.state, since = p.since, reason = p.reason, stop_kind = p.stop_kind,
-    member = $6, bundle = $7, applied_lsn = p.lsn, flushed_lsn = p.lsn,
-    quiet_until_lsn = greatest(p.lsn, $8::pg_lsn, CASE WHEN NOT $9::bool THEN quiet_until_lsn END),
-    applied_commit_time = coalesce(p.commit_time, applied_commit_time),
-    transactions_applied = p.transactions, updated_at = pg_catalog.clock_timestamp()
-FROM unnest($2::text[], $3::timestamptz[], $4::text[], $5::text[],
-            $10::int4[], $11::pg_lsn[], $12::timestamptz[], $13::int8[])
-    AS p (state, since, reason, stop_kind, id, lsn, commit_time, transactions)
-WHERE l.id = p.id AND l.owner = $1";
 
 /// The writer of a bundle's rows.
 pub(crate) struct BundleRows {
@@ -43,47 +28,28 @@ impl BundleRows {
         self.ledger.flushed(flushed);
         let lanes = self.ledger.lanes();
         let has_applied = self.ledger.has_advanced();
-        let (states, since): (Vec<_>, Vec<_>) = lanes
-            .iter()
-            .map(|lane| held.resolve(lane.number, row))
-            .unzip();
-        let reason = |state: &LaneState| {
-            let large = row.large.clone().filter(|_| *state == LaneState::Running);
-            let text = state.reason().map(|reason| reason.text()).or(large);
-            text.map(|text| legible(sql.server_encoding(), text))
-        };
+        let states = Vec::from_iter(lanes.iter().map(|lane| {
+            let (state, since) = held.resolve(lane.number, row);
+            let facts = held.find_facts(&state);
+            ShownState {
+                state,
+                since,
+                facts,
+            }
+        }));
         let quiet = row.quiet_until_lsn.filter(|_| flushed >= row.applied_lsn);
         let reached = self.ledger.oldest_pending().max(quiet).unwrap_or(flushed);
         update_metrics(&lanes, reached);
-        let written = sql
-            .execute(
-                UPDATE,
-                &[
-                    &self.owner,
-                    &Vec::from_iter(states.iter().map(LaneState::name)),
-                    &since,
-                    &Vec::from_iter(states.iter().map(reason)),
-                    &Vec::from_iter(states.iter().map(LaneState::stop_kind)),
-                    &row.member,
-                    &lanes.first().map(|lane| lane.number.cast_signed()),
-                    &PgLsn::from(reached.max(flushed).0),
-                    &has_applied,
-                    &column(&lanes, |lane| lane.lane_id),
-                    &column(&lanes, |lane| PgLsn::from(lane.position.end_lsn.0)),
-                    &column(&lanes, |lane| lane.commit_time_us.map(time_of)),
-                    &column(&lanes, |lane| lane.transactions),
-                ],
-            )
-            .await?;
-        match written == lanes.len() as u64 {
-            true => Ok(()),
-            false => Err(Failure::Fenced),
-        }
+        let update = BundleUpdate {
+            owner: self.owner,
+            row,
+            lanes: &lanes,
+            states: &states,
+            reached_lsn: reached.max(flushed),
+            has_applied,
+        };
+        update.write(sql).await
     }
-}
-
-fn column<T>(lanes: &[LaneProgress], value: fn(&LaneProgress) -> T) -> Vec<T> {
-    lanes.iter().map(value).collect()
 }
 
 /// The engine reports its lag under the bundle's first lane. The other lanes share that lag. The

@@ -15,10 +15,11 @@ use walbraid_apply::engine::Status;
 use walbraid_reader::config::application_name;
 use walbraid_reader::error::repair::{FIXED_AFTER_IDLE, RepairAttempts};
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_schemas::notice::LaneStop;
 use walbraid_schemas::stop_text::{HintContext, render_hint};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::{holder, side_session};
-use walbraid_subscriber::store::lanes::status;
+use walbraid_subscriber::store::lanes::stops;
 use walbraid_subscriber::store::schema;
 use walbraid_wire::Sql;
 
@@ -59,9 +60,9 @@ pub(super) fn without_restart(stop: &Stop) -> Stop {
 /// Reads the stops that earlier owners left. The takeover reports whatever makes this fail.
 pub(super) async fn adopt_stops(lane: &LaneContext, sql: &Sql) {
     let limit = lane.config.subscriber.answer_limit();
-    let rows = in_time(limit, status::read(sql, &lane.stream.name)).await;
+    let rows = in_time(limit, stops::read(sql, &lane.stream.name)).await;
     let mut rows = rows.unwrap_or_default();
-    rows.retain(|row| lane.bundle.lanes.contains(&row.lane));
+    rows.retain(|one| lane.bundle.lanes.contains(&one.row.lane));
     let encoding = sql.server_encoding();
     lane.held
         .adopt(rows, encoding, |kind| is_retried(lane, kind));
@@ -88,8 +89,10 @@ pub(super) struct StopRetry {
 
 impl StopRetry {
     /// The error at which the bundle stopped, until an attempt gets past it.
-    pub(super) fn failure(&self) -> Option<&Stop> {
-        self.awaited.as_ref().map(|awaited| &awaited.attempts.stop)
+    pub(super) fn failure(&self) -> Option<LaneStop> {
+        self.awaited
+            .as_ref()
+            .map(|awaited| awaited.attempts.error())
     }
 
     /// Notes that an epoch starts.
@@ -133,7 +136,8 @@ impl StopRetry {
     ) -> Result<(), Stop> {
         let earlier = self.awaited.take();
         let before = earlier.as_ref().map(|earlier| &earlier.attempts);
-        let attempts = RepairAttempts::count_failure(before, without_restart(error));
+        let error = lane.held.known.find(&without_restart(error));
+        let attempts = RepairAttempts::count_failure(before, error);
         let pause = attempts.choose_pause(took);
         if attempts.is_new() {
             log_stop(lane, &attempts.stop);

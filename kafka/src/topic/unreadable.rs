@@ -40,7 +40,7 @@ impl UnreadableBatch {
         ))
     }
 
-    /// The batch that the message of such a stop names. The subscriber stores only the text.
+    /// The batch that the message of such a stop names.
     pub fn named_in(message: &str) -> Option<Self> {
         let (partition, offset) = stop_text::read_batch(message)?;
         Some(Self { partition, offset })

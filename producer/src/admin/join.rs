@@ -2,6 +2,7 @@
 
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::notice::LaneStop;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
 
 use super::setup::first_record;
@@ -68,6 +69,16 @@ pub async fn start_positions(
     incarnation: Incarnation,
     confirmed: Option<Lsn>,
 ) -> Result<(Lsn, Vec<Position>), Stop> {
+    Ok(start_positions_with_remedy(kafka, incarnation, confirmed).await?)
+}
+
+/// Like [`start_positions`], and an error has its remedy.
+#[doc(hidden)]
+pub async fn start_positions_with_remedy(
+    kafka: &Kafka,
+    incarnation: Incarnation,
+    confirmed: Option<Lsn>,
+) -> Result<(Lsn, Vec<Position>), LaneStop> {
     let partitions = topic::inspect(kafka)
         .await?
         .map_or(0, |topic| topic.partitions);
@@ -92,7 +103,7 @@ pub async fn start_positions(
                 positions.push(position);
             }
             None if offsets?.start > 0 => {
-                return Err(truncated(kafka, confirmed));
+                return Err(truncated(kafka, confirmed).into());
             }
             // The partition is unused, or the consumer adds it when the stream reaches its start.
             _ => break,
@@ -100,7 +111,7 @@ pub async fn start_positions(
     }
     match start {
         Some(start) if !positions.is_empty() => Ok((start, positions)),
-        _ => Err(truncated(kafka, confirmed)),
+        _ => Err(truncated(kafka, confirmed).into()),
     }
 }
 

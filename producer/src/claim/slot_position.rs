@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::notice::LaneStop;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
@@ -33,6 +34,15 @@ pub async fn look(config: &Config) -> Result<Option<Stop>, Stop> {
 
 /// Like [`look`], for a producer that would run with `options`.
 pub async fn look_with_options(config: &Config, options: &Options) -> Result<Option<Stop>, Stop> {
+    Ok(look_with_remedy(config, options).await?.map(Stop::from))
+}
+
+/// Like [`look_with_options`], and a refusal has its remedy.
+#[doc(hidden)]
+pub async fn look_with_remedy(
+    config: &Config,
+    options: &Options,
+) -> Result<Option<LaneStop>, Stop> {
     let reader = LaneReader::new(&config.kafka)?;
     let looked = compare(config, options, &reader).await;
     reader.close().await;
@@ -181,8 +191,11 @@ impl SlotPosition<'_> {
                 timelines: self.timelines,
             };
             let mut location = position.locate(&reader, &before, offsets.end).await;
-            if let Err(ProducerFailure::Definite(stop) | ProducerFailure::StreamLost(stop)) =
-                &mut location
+            if let Err(
+                ProducerFailure::Definite(stop)
+                | ProducerFailure::RefusedLogin(stop)
+                | ProducerFailure::StreamLost(stop),
+            ) = &mut location
                 && lane > 0
             {
                 stop.message = format!("lane {lane}: {}", stop.message);

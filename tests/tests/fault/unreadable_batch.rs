@@ -68,6 +68,12 @@ mod long {
             "{error}"
         );
 
+        // The recovery finds the batch in the row's columns, whatever the text says.
+        let reword = "UPDATE walbraid.lanes SET reason = 'reworded' WHERE state = 'stopped'
+                      RETURNING concat_ws(' ', stop_remedy, stop_partition, stop_offset)";
+        let stored = bed.subscriber().await.rows(reword).await;
+        let expected = format!("recreate-stream {lane} {offset}");
+        assert_eq!(stored[0], [Some(expected)]);
         pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
         if stops_producer {
             pipeline.start_producer();

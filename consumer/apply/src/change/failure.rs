@@ -4,7 +4,7 @@
 //! No row values: the server's DETAIL is left out where it quotes rows or keys, and so is the value
 //! that a data exception quotes in the message itself.
 
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::notice::{FailedTransaction, LaneStop, Stop, StopKind};
 use walbraid_schemas::stop_text::describe_failed_transaction;
 
 use crate::change::binding::BuildError;
@@ -107,7 +107,12 @@ impl Failure {
 
     /// The stop that the failure of this transaction is.
     pub fn stop(&self, kind: StopKind, stream: &str, transaction: &Transaction) -> Stop {
-        let stop = match self {
+        locate(self.describe(kind), stream, transaction).stop
+    }
+
+    /// The stop, without the transaction.
+    pub(crate) fn describe(&self, kind: StopKind) -> Stop {
+        match self {
             Self::Server {
                 error, relation, ..
             } => error.stop(kind, relation.as_deref()),
@@ -120,8 +125,7 @@ impl Failure {
                 None => Stop::new(kind, self.message()),
             },
             Self::Build { error, .. } => error.stop(),
-        };
-        locate(stop, stream, transaction)
+        }
     }
 }
 
@@ -331,10 +335,17 @@ fn quotes_rows(sqlstate: &str) -> bool {
 }
 
 /// Says in a stop which transaction of which stream it is about.
-pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> Stop {
+pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> LaneStop {
     let end_lsn = transaction.ending.as_ref().map(|ending| ending.end_lsn);
     let message = describe_failed_transaction(stream, &transaction.name(), end_lsn, &stop.message);
-    Stop { message, ..stop }
+    let failed = FailedTransaction {
+        xid: transaction.xid,
+        commit_lsn: transaction.commit_lsn,
+        end_lsn,
+        is_skippable: false,
+        cause: stop.message.clone(),
+    };
+    LaneStop::at_transaction(Stop { message, ..stop }, failed)
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 
 use walbraid_schemas::envelope::LinkKind;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::notice::{LaneStop, Stop, StopKind};
 
 use super::Engine;
 use crate::change::batch::Sharing;
-use crate::change::failure::Failure;
+use crate::change::failure::{Failure, locate};
 use crate::resolution::offer_skip;
 use crate::transaction::unit::{Transaction, Unit};
 
@@ -28,28 +28,41 @@ impl Engine {
             .filter(|until| first.commit_lsn <= *until)
     }
 
-    /// The error that `describe` gives for a transaction, with the offer to skip it. A parked
+    /// The last stop that the engine has built for a transaction, with the facts for which
+    /// `Action::Stop` has no field.
+    #[doc(hidden)]
+    pub fn take_located_stop(&mut self) -> Option<LaneStop> {
+        self.located_stop.take()
+    }
+
+    /// Keeps the facts for [`Engine::take_located_stop`].
+    pub(super) fn note_stop(&mut self, located: LaneStop) -> Stop {
+        self.located_stop.insert(located).stop.clone()
+    }
+
+    /// The stop for a transaction that fails with `cause`, with the offer to skip it. A parked
     /// transaction cannot be skipped, and has no end LSN to report.
-    pub(super) fn stop_at(
-        &self,
-        transaction: &Transaction,
-        describe: impl FnOnce(&Transaction) -> Stop,
-    ) -> Stop {
+    pub(super) fn stop_at(&self, transaction: &Transaction, cause: Stop) -> LaneStop {
+        let stream = &self.config.stream;
         if self.is_replay {
-            return describe(&Transaction {
+            let parked = Transaction {
                 ending: None,
                 ..transaction.clone()
-            });
+            };
+            return locate(cause, stream, &parked);
         }
-        let stop = describe(transaction);
         let has_rows = matches!(
             transaction.kind,
             LinkKind::Transaction | LinkKind::CommitPrepared
         );
-        match self.pending.examine_until.is_some() && has_rows && stop.kind != StopKind::Prepared {
-            true => offer_skip(stop, transaction.xid, transaction.commit_lsn),
-            false => stop,
+        let is_skippable =
+            self.pending.examine_until.is_some() && has_rows && cause.kind != StopKind::Prepared;
+        let mut located = locate(cause, stream, transaction);
+        if is_skippable && let Some(failed) = &mut located.facts.transaction {
+            failed.is_skippable = true;
+            located.stop = offer_skip(located.stop, failed.xid, failed.commit_lsn);
         }
+        located
     }
 
     /// Turns detection on for the unit's next attempt, and returns whether that changes anything.

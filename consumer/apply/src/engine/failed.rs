@@ -30,7 +30,7 @@ use walbraid_schemas::notice::StopKind;
 use super::Engine;
 use super::outcome::FailedUnit;
 use crate::change::binding::BuildError;
-use crate::change::failure::{Failure, locate};
+use crate::change::failure::Failure;
 use crate::mapping::MappingError;
 use crate::protocol::action::{Action, Report, TakeOver};
 use crate::schedule::retry_rule::{self, Cause, Verdict};
@@ -226,9 +226,8 @@ impl Engine {
         let Some(transaction) = fallen.unit.transactions.first() else {
             return;
         };
-        let stop = self.stop_at(transaction, |one| {
-            failure.stop(kind, &self.config.stream, one)
-        });
+        let located = self.stop_at(transaction, failure.describe(kind));
+        let stop = self.note_stop(located);
         self.stop(stop, actions);
     }
 
@@ -243,16 +242,12 @@ impl Engine {
             self.read_shape_for(commit_lsn, actions);
             return;
         }
-        let stop = match self
-            .pending
-            .head()
-            .and_then(|(unit, _)| unit.transactions.first())
-        {
-            Some(transaction) => self.stop_at(transaction, |one| {
-                locate(error.stop(), &self.config.stream, one)
-            }),
-            None => error.stop(),
+        let head = self.pending.head();
+        let located = match head.and_then(|(unit, _)| unit.transactions.first()) {
+            Some(transaction) => self.stop_at(transaction, error.stop()),
+            None => error.stop().into(),
         };
+        let stop = self.note_stop(located);
         self.stop(stop, actions);
     }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::notice::{Remedy, Stop, StopKind};
 
 use super::held::{HeldInput, LogEnd};
 use super::{Engine, EnginePhase};
@@ -146,7 +146,9 @@ impl Engine {
                 "The store was modified externally, or the topic no longer contains the PREPARE. \
              {RECREATE_STREAM}"
             ));
-        let stop = locate(stop, &self.config.stream, transaction);
+        let mut located = locate(stop, &self.config.stream, transaction);
+        located.facts.remedy = Remedy::RecreateStream;
+        let stop = self.note_stop(located);
         self.log_end.get_or_insert(LogEnd::Stop(stop));
     }
 }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use walbraid_schemas::Stop;
 use walbraid_schemas::backoff::BackOff;
-use walbraid_schemas::stop_text::remove_end_lsn;
+use walbraid_schemas::notice::{LaneStop, Stop, StopFacts};
 
 /// The pauses between attempts. `walbraid wait` allows 10 s for one that follows a repair.
 const BACK_OFF: BackOff = BackOff {
@@ -19,24 +18,33 @@ const SLOW_PAUSE_MAX: Duration = Duration::from_secs(60);
 pub const FIXED_AFTER_IDLE: Duration = Duration::from_secs(5);
 
 /// Whether two attempts met the same error.
-pub fn is_same_error(one: &Stop, other: &Stop) -> bool {
-    (one.kind, &one.detail, &one.hint) == (other.kind, &other.detail, &other.hint)
-        && remove_end_lsn(&one.message) == remove_end_lsn(&other.message)
+pub fn is_same_error(one: &LaneStop, other: &LaneStop) -> bool {
+    (&one.stop.detail, &one.stop.hint) == (&other.stop.detail, &other.stop.hint)
+        && one.identify() == other.identify()
 }
 
 /// The consecutive attempts that failed with one error.
 #[derive(Clone, Debug)]
 pub struct RepairAttempts {
     pub stop: Stop,
+    facts: StopFacts,
     count: u32,
 }
 
 impl RepairAttempts {
     /// Counts an attempt that failed with `stop`. Another error starts a new count.
-    pub fn count_failure(earlier: Option<&Self>, stop: Stop) -> Self {
-        let repeated = earlier.filter(|earlier| is_same_error(&earlier.stop, &stop));
+    pub fn count_failure(earlier: Option<&Self>, stop: impl Into<LaneStop>) -> Self {
+        let located: LaneStop = stop.into();
+        let repeated = earlier.filter(|earlier| is_same_error(&earlier.error(), &located));
         let count = repeated.map_or(1, |earlier| earlier.count.saturating_add(1));
-        Self { stop, count }
+        let LaneStop { stop, facts } = located;
+        Self { stop, facts, count }
+    }
+
+    /// The stop with its facts.
+    pub fn error(&self) -> LaneStop {
+        let (stop, facts) = (self.stop.clone(), self.facts.clone());
+        LaneStop { stop, facts }
     }
 
     /// Whether the error is new, and so has to be logged.
@@ -57,9 +65,32 @@ impl RepairAttempts {
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::StopKind;
+    use walbraid_schemas::notice::FailedTransaction;
+    use walbraid_schemas::{Lsn, StopKind};
 
     use super::*;
+
+    #[test]
+    fn errors_at_transactions_are_compared_by_their_facts_and_not_by_their_messages() {
+        let stop = |message: &str, xid, end_lsn, cause: &str| {
+            let failed = FailedTransaction {
+                xid,
+                commit_lsn: Lsn(16),
+                end_lsn,
+                is_skippable: true,
+                cause: cause.to_owned(),
+            };
+            LaneStop::at_transaction(Stop::new(StopKind::RowRefused, message), failed)
+        };
+        let first = stop("one", 7, Some(Lsn(32)), "a");
+        for (other, is_same) in [
+            (stop("reworded", 7, None, "a"), true),
+            (stop("one", 8, Some(Lsn(32)), "a"), false),
+            (stop("one", 7, Some(Lsn(32)), "b"), false),
+        ] {
+            assert_eq!(is_same_error(&first, &other), is_same, "{other:?}");
+        }
+    }
 
     #[test]
     fn pauses_grow_with_a_repeated_error_and_with_slow_attempts() {

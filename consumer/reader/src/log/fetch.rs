@@ -34,6 +34,7 @@ pub use self::decisions::CommitDecision;
 use self::partition::PartitionSource;
 use self::switch::ClientSwitch;
 use crate::error::Failure;
+use crate::error::known_stops::KnownStops;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::{self, StreamRecordFilter};
 use crate::log::locate;
@@ -81,6 +82,7 @@ pub struct Reader {
     clients: Clients,
     topic: String,
     partition: i32,
+    stops: KnownStops,
 }
 
 /// A running fetch.
@@ -136,7 +138,16 @@ impl Reader {
             clients,
             topic,
             partition,
+            stops: KnownStops::default(),
         })
+    }
+
+    /// Makes its fetches note the facts of their stops and notices in `stops`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stops(mut self, stops: KnownStops) -> Self {
+        self.stops = stops;
+        self
     }
 
     /// Fetches the records of one incarnation from `offset`, until the stream has several lanes.
@@ -155,7 +166,7 @@ impl Reader {
             consumer: Arc::clone(&self.consumer),
             topic: self.topic.clone(),
             partition: self.partition,
-            filter: StreamRecordFilter::new(incarnation, offset),
+            filter: StreamRecordFilter::new(incarnation, offset, &self.stops),
             ends_at_lanes: incarnation.is_some(),
             needs_merge: false,
         };

@@ -7,9 +7,14 @@
 use bytes::Bytes;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
+use walbraid_kafka::client::read_headers;
 use walbraid_kafka::topic::{UnreadableBatch, check_version};
 use walbraid_schemas::envelope::{self, Envelope};
-use walbraid_schemas::{Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
+use walbraid_schemas::notice::{BatchPosition, LaneStop, Remedy};
+use walbraid_schemas::{Body, Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
+
+use crate::error::known_stops::KnownStops;
+use crate::log::record::FetchedRecord;
 
 /// The filter of one read of the topic.
 #[derive(Debug)]
@@ -23,17 +28,23 @@ pub(crate) struct StreamRecordFilter {
     /// The offset after the last record of any kind.
     next_offset: i64,
     unsupported: Option<Stop>,
+    stops: KnownStops,
 }
 
 impl StreamRecordFilter {
-    /// A filter for a read that starts at `offset`.
-    pub(crate) fn new(incarnation: Option<Incarnation>, offset: i64) -> StreamRecordFilter {
+    /// A filter for a read that starts at `offset`. It notes the facts of stops in `stops`.
+    pub(crate) fn new(
+        incarnation: Option<Incarnation>,
+        offset: i64,
+        stops: &KnownStops,
+    ) -> StreamRecordFilter {
         StreamRecordFilter {
             own: incarnation.map(|own| (own, headers::key("", own))),
             absent_from: offset,
             other: None,
             next_offset: offset,
             unsupported: None,
+            stops: stops.clone(),
         }
     }
 
@@ -75,8 +86,22 @@ impl StreamRecordFilter {
 
     /// Whether a poll's error reports an unreadable batch. If so, [`Self::error`] names it.
     pub(crate) fn is_unreadable(&mut self, error: &KafkaError, topic: &str, lane: i32) -> bool {
-        self.unsupported = UnreadableBatch::stop(error, topic, lane, self.next_offset);
+        let (partition, offset) = (lane, self.next_offset);
+        let batch = BatchPosition { partition, offset };
+        let stop = UnreadableBatch::stop(error, topic, partition, offset);
+        self.unsupported = stop.map(|stop| self.stops.note(LaneStop::at_batch(stop, batch)));
         self.unsupported.is_some()
+    }
+
+    /// If the record is a notice, notes the remedy from its header.
+    pub(crate) fn note_remedy(&self, message: &BorrowedMessage<'_>, record: &FetchedRecord) {
+        if let Ok(envelope) = &record.envelope
+            && let Body::Notice(notice) = &envelope.body
+        {
+            let header = read_headers(message).find(|(name, _)| *name == headers::REMEDY);
+            let remedy = Remedy::of_notice(notice, header.map(|(_, value)| value));
+            self.stops.note_notice(notice, remedy);
+        }
     }
 
     /// Why reading must stop: an unreadable record, or a topic that now holds another incarnation

@@ -30,6 +30,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::chain::{Position, Verdict};
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part};
+use walbraid_schemas::notice::{FailedTransaction, LaneStop};
 
 use super::outlet::MapperOutlet;
 use super::{MapperOutput, RecordMapper};
@@ -145,7 +146,15 @@ impl RecordMapper {
                 let stop = stop.detail(format!(
                     "{detail}Nothing of transaction {xid}, committed at {commit_lsn}, was applied."
                 ));
-                Err(Failure::Definite(offer_skip(stop, xid, commit_lsn)))
+                let failed = FailedTransaction {
+                    xid,
+                    commit_lsn,
+                    end_lsn: None,
+                    is_skippable: true,
+                    cause: stop.message.clone(),
+                };
+                let located = LaneStop::at_transaction(offer_skip(stop, xid, commit_lsn), failed);
+                Err(Failure::Definite(self.stops.note(located)))
             }
             (failure @ (Failure::Shutdown | Failure::Definite(_)), _) => Err(failure),
             (failure, _) => Err(end_epoch(Some(failure), outlet).await),

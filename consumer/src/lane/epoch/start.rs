@@ -59,7 +59,10 @@ pub(super) async fn tell_row(lane: &LaneContext, failure: &Failure, sql: Sql) {
                 }
                 false => LaneState::Stopped(stop.clone()),
             };
-            state.write(&sql, lane.owner, &lane.member).await?;
+            let facts = lane.held.find_facts(&state);
+            state
+                .write(&sql, lane.owner, &lane.member, facts.as_ref())
+                .await?;
         }
         Ok::<_, Failure>(sql.close().await?)
     };
@@ -123,7 +126,7 @@ impl<'a> Epoch<'a> {
             },
             bundle: bundle_rows(lane, owned),
             held: lane.held.clone(),
-            retried: retained.stop_retry.failure().cloned(),
+            retried: retained.stop_retry.failure(),
             ack: lane.config.apply.ack,
             interval: Duration::from_millis(lane.flush_interval_ms()),
             flushed: taken.applied_lsn,
@@ -135,9 +138,7 @@ impl<'a> Epoch<'a> {
             swept_at: Instant::now(),
         };
         let mut engine = resume_engine(lane, retained, taken, &pool);
-        if flusher.maintenance.conflicts.is_available {
-            engine.detect_conflicts();
-        }
+        engine.detect_conflicts();
         let inputs = FlusherInputs {
             applied,
             row,
@@ -228,9 +229,7 @@ async fn start_conflicts(
     let (config, limit) = (&lane.config, lane.config.subscriber.answer_limit());
     let recorder = ConflictRecorder::start(sql, config, &lane.options, lane.number, &lane.metrics);
     let recorder = in_time(limit, recorder).await?;
-    if recorder.is_available
-        && let Some(mapper) = &mut retained.mapper
-    {
+    if let Some(mapper) = &mut retained.mapper {
         let skips = in_time(limit, requested_skips(sql, &config.stream)).await?;
         mapper.catalog.detect_conflicts(config.clone());
         mapper.admission.set_skips(skips);
@@ -292,6 +291,7 @@ async fn open(
         Some(_) => Reader::open_merged(&lane.clients, topic, &lane.bundle.lanes)?,
         None => Reader::open_running(&lane.clients, topic, lane.partition())?,
     };
+    let reader = reader.with_stops(lane.held.known.clone());
     let workers = lane.config.apply.workers.initial();
     let config = PoolConfig {
         config: &lane.config,

@@ -26,6 +26,7 @@ use super::{
     RecordSource, run,
 };
 use crate::error::Failure;
+use crate::error::known_stops::KnownStops;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::StreamRecordFilter;
 use crate::log::lane_progress::LaneProgressMap;
@@ -152,6 +153,7 @@ impl Reader {
             gate: ReleaseGate::new(rule),
             polled: 0,
             end: None,
+            stops: self.stops.clone(),
         };
         source.merge.assume_complete(rule.complete_lsn);
         let switch = self.client_switch(starts.len());
@@ -211,6 +213,7 @@ struct MergeSource {
     polled: u64,
     /// The last batch, once reading cannot continue.
     end: Option<FetchedBatch>,
+    stops: KnownStops,
 }
 
 fn read_clock_us() -> i64 {
@@ -293,7 +296,11 @@ impl MergeSource {
         let input = |(&lane, queue): (&LaneStart, _)| MergedLane {
             lane,
             queue,
-            filter: StreamRecordFilter::new(Some(lane.position.incarnation), lane.start.offset),
+            filter: StreamRecordFilter::new(
+                Some(lane.position.incarnation),
+                lane.start.offset,
+                &self.stops,
+            ),
             fallback: SeekFallback::default(),
             must_seek_back: false,
         };
@@ -399,6 +406,7 @@ impl MergeSource {
                     break;
                 }
                 let mut record = FetchedRecord::from_message(&message);
+                filter.note_remedy(&message, &record);
                 if !record.inventory_chunks.is_empty() || !record.sequence_headers.is_empty() {
                     let written_ms = message.timestamp().to_millis().unwrap_or_default();
                     self.gate
@@ -471,7 +479,8 @@ impl MergeSource {
         let offset = Offset::Offset(start.offset);
         self.consumer
             .seek(&self.topic, partition, offset, TIMEOUT)?;
-        input.filter = StreamRecordFilter::new(Some(position.incarnation), start.offset);
+        input.filter =
+            StreamRecordFilter::new(Some(position.incarnation), start.offset, &self.stops);
         (input.fallback, input.must_seek_back) = (fallback, false);
         input.lane.has_skipped = false;
         self.merge.restart(number, start.in_chain());

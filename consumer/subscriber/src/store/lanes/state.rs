@@ -2,16 +2,17 @@
 
 use std::time::{Duration, SystemTime};
 
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Notice, Stop};
+use walbraid_schemas::notice::{Notice, Stop, StopFacts};
 use walbraid_wire::Sql;
 
 use crate::database::encoding::legible;
 use crate::database::fence::Ownership;
 use crate::store::lanes::reason::Reason;
+use crate::store::lanes::stops;
 
 /// The name of [`LaneState::ProducerStopped`].
 pub(crate) const PRODUCER_STOPPED: &str = "producer-stopped";
@@ -69,17 +70,27 @@ impl LaneState {
     /// Writes the state alone into the row of the lane that this owner has raised the epoch of.
     /// `since` stays if the row has that state and reason already.
     #[doc(hidden)]
-    pub async fn write(&self, sql: &Sql, owner: Uuid, member: &str) -> Result<(), Failure> {
+    pub async fn write(
+        &self,
+        sql: &Sql,
+        owner: Uuid,
+        member: &str,
+        facts: Option<&StopFacts>,
+    ) -> Result<(), Failure> {
         let reason = self.reason().map(|reason| reason.text());
         let reason = reason.map(|text| legible(sql.server_encoding(), text));
-        let update = "UPDATE walbraid.lanes \
-                   SET state = $2, reason = $3, stop_kind = $4, member = $5, \
-                       since = CASE WHEN state = $2 AND reason = $3 THEN since \
-                                    ELSE pg_catalog.clock_timestamp() END, \
-                       updated_at = pg_catalog.clock_timestamp() \
-                   WHERE owner = $1";
+        let since = "CASE WHEN state = $2 AND reason = $3 THEN since \
+                     ELSE pg_catalog.statement_timestamp() END";
+        let update = format!(
+            "UPDATE walbraid.lanes
+             SET state = $2, reason = $3, stop_kind = $4, member = $5, since = {since}, {},
+                 updated_at = pg_catalog.clock_timestamp()
+             WHERE owner = $1",
+            stops::assign_sql("$6", since)
+        );
         let (name, kind) = (self.name(), self.stop_kind());
-        sql.execute(update, &[&owner, &name, &reason, &kind, &member])
+        let facts = stops::encode(facts, sql.server_encoding());
+        sql.execute(&update, &[&owner, &name, &reason, &kind, &member, &facts])
             .await?;
         Ok(())
     }
@@ -115,12 +126,35 @@ impl LaneRow {
         }
     }
 
-    /// Writes the row, if the lane is still this owner's.
+    /// Writes the row, if the lane is still this owner's. A stop is stored only as text.
     pub async fn write(
         &self,
         sql: &Sql,
         ownership: &Ownership,
         flushed_lsn: Lsn,
+    ) -> Result<(), Failure> {
+        self.update(sql, ownership, flushed_lsn, None).await
+    }
+
+    /// Like [`Self::write`], with the facts of a stop. Needs version 6 of the schema.
+    #[doc(hidden)]
+    pub async fn write_with_facts(
+        &self,
+        sql: &Sql,
+        ownership: &Ownership,
+        flushed_lsn: Lsn,
+        facts: Option<&StopFacts>,
+    ) -> Result<(), Failure> {
+        let facts = stops::encode(facts, sql.server_encoding());
+        self.update(sql, ownership, flushed_lsn, Some(facts)).await
+    }
+
+    async fn update(
+        &self,
+        sql: &Sql,
+        ownership: &Ownership,
+        flushed_lsn: Lsn,
+        facts: Option<String>,
     ) -> Result<(), Failure> {
         // What is quiet is so only behind what is durable.
         let quiet = self
@@ -131,26 +165,31 @@ impl LaneRow {
         let reason = reason.or_else(|| large.filter(|_| self.state == LaneState::Running));
         let reason = reason.map(|text| legible(sql.server_encoding(), text));
         let commit_time = self.applied_commit_time_us.map(time_of);
-        let written = sql
-            .execute(
-                UPDATE,
-                &[
-                    &ownership.lane_id,
-                    &ownership.epoch,
-                    &ownership.owner,
-                    &self.state.name(),
-                    &self.since,
-                    &reason,
-                    &self.state.stop_kind(),
-                    &PgLsn::from(self.applied_lsn.0),
-                    &PgLsn::from(flushed_lsn.0),
-                    &quiet.map(|lsn| PgLsn::from(lsn.0)),
-                    &commit_time,
-                    &self.transactions_applied,
-                    &self.member,
-                ],
-            )
-            .await?;
+        let (name, kind) = (self.state.name(), self.state.stop_kind());
+        let [applied, flushed] = [self.applied_lsn.0, flushed_lsn.0].map(PgLsn::from);
+        let quiet = quiet.map(|lsn| PgLsn::from(lsn.0));
+        let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![
+            &ownership.lane_id,
+            &ownership.epoch,
+            &ownership.owner,
+            &name,
+            &self.since,
+            &reason,
+            &kind,
+            &applied,
+            &flushed,
+            &quiet,
+            &commit_time,
+            &self.transactions_applied,
+            &self.member,
+        ];
+        let mut update = UPDATE.to_owned();
+        if let Some(facts) = &facts {
+            update = format!("{update}, {}", stops::assign_sql("$14", "$5"));
+            parameters.push(facts);
+        }
+        update.push_str(" WHERE id = $1 AND epoch = $2 AND owner = $3");
+        let written = sql.execute(&update, &parameters).await?;
         if written == 1 {
             Ok(())
         } else {
@@ -168,8 +207,7 @@ SET state = $4, since = $5, reason = $6, stop_kind = $7, applied_lsn = $8, flush
                            WHEN flushed_lsn = $9::pg_lsn THEN greatest(quiet_until_lsn, $9::pg_lsn)
                            ELSE $9::pg_lsn END,
     applied_commit_time = coalesce($11, applied_commit_time),
-    transactions_applied = $12, member = $13, updated_at = pg_catalog.clock_timestamp()
-WHERE id = $1 AND epoch = $2 AND owner = $3";
+    transactions_applied = $12, member = $13, updated_at = pg_catalog.clock_timestamp()";
 
 /// Now, in microseconds since 1970-01-01 UTC.
 pub fn unix_us() -> i64 {

@@ -58,18 +58,21 @@ impl LaneStatus {
     }
 }
 
+/// The columns that `lane_status` reads, from the lanes `l` and their stream `s`.
+pub(super) const COLUMNS: &str = "
+l.lane, l.state, l.since, l.reason, l.stop_kind, coalesce(l.applied_lsn, s.start_lsn),
+coalesce(l.flushed_lsn, s.start_lsn), coalesce(l.quiet_until_lsn, l.flushed_lsn, s.start_lsn),
+l.applied_commit_time, l.transactions_applied, l.member,
+extract(epoch FROM pg_catalog.clock_timestamp() - l.updated_at)::float8";
+
 /// The lanes of a stream, in the order of their numbers.
 pub async fn read(client: &Client, stream: &str) -> Result<Vec<LaneStatus>, Failure> {
-    let sql = "SELECT l.lane, l.state, l.since, l.reason, l.stop_kind, \
-                      coalesce(l.applied_lsn, s.start_lsn), \
-                      coalesce(l.flushed_lsn, s.start_lsn), \
-                      coalesce(l.quiet_until_lsn, l.flushed_lsn, s.start_lsn), \
-                      l.applied_commit_time, l.transactions_applied, l.member, \
-                      extract(epoch FROM pg_catalog.clock_timestamp() - l.updated_at)::float8 \
-               FROM walbraid.lanes l JOIN walbraid.streams s USING (stream) \
-               WHERE l.stream = $1 ORDER BY l.lane";
+    let sql = format!(
+        "SELECT {COLUMNS} FROM walbraid.lanes l JOIN walbraid.streams s USING (stream)
+         WHERE l.stream = $1 ORDER BY l.lane"
+    );
     client
-        .query_typed(sql, &[(&stream, Type::TEXT)])
+        .query_typed(&sql, &[(&stream, Type::TEXT)])
         .await?
         .iter()
         .map(lane_status)
@@ -146,7 +149,7 @@ pub async fn prepared(client: &Sql, stream: &str, lane: u32) -> Result<PreparedS
     Ok(status)
 }
 
-fn lane_status(row: &Row) -> Result<LaneStatus, Failure> {
+pub(super) fn lane_status(row: &Row) -> Result<LaneStatus, Failure> {
     let lsn = |index: usize| Ok::<_, Failure>(Lsn(row.try_get::<_, PgLsn>(index)?.into()));
     Ok(LaneStatus {
         lane: row.try_get::<_, i32>(0)?.try_into().unwrap_or_default(),
