@@ -12,7 +12,6 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::store::promotions;
 use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{self, Stream};
 
@@ -51,7 +50,7 @@ pub async fn migrate_schema(
     if stream.is_some() {
         let reason = "It would bring the publisher's changes early, including a mistaken one.";
         delay::refuse_delayed(config, "change the schema of", reason)?;
-        promotions::refuse_promoted(&servers.subscriber, &config.stream).await?;
+        streams::refuse_ended(&servers.subscriber, &config.stream).await?;
     }
     let (comparison, replicated) =
         ReplicatedDdl::compare(config, &mut servers, stream.is_some(), options.timeout).await?;

@@ -14,6 +14,7 @@ mod restore;
 mod restore_export;
 mod schema_steps;
 mod stopped_copy;
+mod stopped_lane;
 mod stored;
 mod stored_export;
 mod stored_reports;

@@ -6,6 +6,7 @@ pub mod ddl_state;
 pub mod deferred;
 pub mod fan_out;
 pub mod former_labels;
+pub(crate) mod inventories;
 pub mod lanes;
 pub mod marks;
 pub mod parked;

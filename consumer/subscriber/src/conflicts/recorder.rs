@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
-use walbraid_apply::resolution::skippable;
 use walbraid_reader::config::{Config, ConflictType, Options, Rules};
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_reader::metrics::LaneMetrics;
+use walbraid_schemas::notice::LaneStop;
 use walbraid_wire::Sql;
 
 use super::feedback::FeedbackExchange;
@@ -15,7 +15,6 @@ use super::records;
 use super::skip::SkipRequest;
 use super::tombstones::{self, TombstonePruner};
 use super::triggers::TriggerWatcher;
-use crate::store::lanes::state::LaneState;
 
 /// Ticks between two prunings of the conflict records.
 const PRUNE_TICKS: u32 = 10;
@@ -104,19 +103,16 @@ impl ConflictRecorder {
     pub async fn finish(
         &mut self,
         sql: &Sql,
-        state: &LaneState,
+        stop: &LaneStop,
         lane: u32,
         is_retry: bool,
     ) -> Result<(), Failure> {
-        let LaneState::Stopped(stop) = state else {
-            return Ok(());
-        };
-        let Some((xid, commit_lsn)) = skippable(stop) else {
+        let Some((xid, commit_lsn)) = stop.find_skippable() else {
             return Ok(());
         };
         let skip = SkipRequest { xid, commit_lsn };
         let offered = skip
-            .offer(sql, &self.config.stream, lane, &stop.message)
+            .offer(sql, &self.config.stream, lane, &stop.stop.message)
             .await;
         self.tolerate(offered)?;
         let Some((conflict, record)) = self.inbox.take_unresolved(commit_lsn).filter(|_| !is_retry)

@@ -24,10 +24,7 @@ const OLDEST_USABLE: i32 = 3;
 pub enum SchemaFeature {
     Conflicts,
     Ddl,
-    /// The columns for kinds and causes, which earlier versions keep in text.
-    Facts,
     Holds,
-    Lanes,
     OutOfSync,
     TableSync,
     TrackingGaps,
@@ -37,9 +34,8 @@ impl SchemaFeature {
     /// The first version that has the feature.
     fn required_version(self) -> i32 {
         match self {
-            Self::Conflicts | Self::Holds | Self::Lanes | Self::OutOfSync | Self::TableSync => 4,
+            Self::Conflicts | Self::Holds | Self::OutOfSync | Self::TableSync => 4,
             Self::Ddl | Self::TrackingGaps => 5,
-            Self::Facts => 6,
         }
     }
 }

@@ -11,8 +11,8 @@ DECLARE
     relations text := (
         SELECT string_agg(found::text, ', ' ORDER BY place)
         FROM unnest(ARRAY[
-            'table_sync_writer', 'deferred_ddl_writer', 'out_of_sync_writer', 'inventories_writer',
-            'ddl_reports_writer', 'former_labels_writer', 'promotions', 'lanes', 'streams'
+            'table_sync_writer', 'deferred_ddl_writer', 'ddl_reports_writer',
+            'former_labels_writer', 'promotions', 'lanes', 'streams'
         ]) WITH ORDINALITY AS wanted (name, place), to_regclass('walbraid.' || name) AS found);
 BEGIN
     IF NOT pg_has_role(owner, 'USAGE') THEN
