@@ -33,7 +33,6 @@ use crate::cutover::materialized_views::{self, ViewList};
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
 use crate::options::promotion::PromoteArgs;
-use crate::session::OrStop;
 use crate::startup::refusal::PATIENCE;
 
 const APPLICATION: &str = "walbraid promote";
@@ -278,11 +277,7 @@ impl PromoteCommand<'_> {
 
     async fn set_synchronous_commit(&self, value: &str) -> Result<(), Stop> {
         let set = format!("SET synchronous_commit = {value}");
-        self.stream
-            .sql
-            .batch_execute(&set)
-            .await
-            .or_stop("subscriber")
+        self.stream.sql.run(&set).await
     }
 }
 

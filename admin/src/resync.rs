@@ -18,7 +18,7 @@ use crate::options::ResyncArgs;
 use crate::publisher::capture::{self, CAPTURE_NAME};
 use crate::recovery::{self, RecoveryAction};
 use crate::schema::restore::{self, SchemaRestorer};
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, Session};
 use crate::startup::reversed;
 use crate::subscriber::unknown_stream;
 use crate::writers::{self, SharedTable};
@@ -196,17 +196,13 @@ async fn request(
     shared: &[SharedTable],
 ) -> Result<(), Stop> {
     subscriber
-        .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
-        .await
-        .or_stop("subscriber")?;
+        .run("BEGIN; SET LOCAL synchronous_commit = on")
+        .await?;
     table_sync::request(subscriber, stream, tables, Reason::Resync).await?;
     for (table, writer) in shared {
         table_sync::mark_withheld(subscriber, stream, table, writer).await?;
     }
-    subscriber
-        .batch_execute("COMMIT")
-        .await
-        .or_stop("subscriber")
+    subscriber.run("COMMIT").await
 }
 
 /// The tables to copy. Without `publisher.url`, names are looked up in the producer's last report.
@@ -266,9 +262,7 @@ async fn partitions(
         JOIN pg_class ac ON ac.oid = a.relid
         JOIN pg_namespace an ON an.oid = ac.relnamespace
         ORDER BY 1, 2";
-    let rows = copy_targets::query(publisher, ANCESTORS, replicated)
-        .await
-        .or_stop("publisher")?;
+    let rows = copy_targets::query(publisher, ANCESTORS, replicated).await?;
     let table = |row: &tokio_postgres::Row, at: usize| {
         TableName::new(row.get::<_, &str>(at), row.get::<_, &str>(at + 1))
     };

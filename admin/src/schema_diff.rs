@@ -133,14 +133,8 @@ impl SchemaComparer {
         // Each version has its own keywords, which a name must be quoted for.
         let quotes_all = publisher.server_version().major != subscriber.server_version().major;
         let settings = format!("{SETTINGS}; SET quote_all_identifiers = {quotes_all}");
-        publisher
-            .batch_execute(&settings)
-            .await
-            .or_stop("publisher")?;
-        subscriber
-            .batch_execute(&settings)
-            .await
-            .or_stop("subscriber")?;
+        publisher.run(&settings).await?;
+        subscriber.run(&settings).await?;
         require_publications(config, &publisher).await?;
         let (published, scope) = read_scope(config, &publisher, &subscriber).await?;
         Ok(Self {
@@ -263,8 +257,7 @@ impl SchemaComparer {
         let batch = format!("BEGIN; {probe}; ROLLBACK");
         let messages = match self.subscriber.simple_query(&batch).await {
             Err(error) if error.as_db_error().is_some() => {
-                let rolled_back = self.subscriber.batch_execute("ROLLBACK").await;
-                rolled_back.or_stop("subscriber")?;
+                self.subscriber.run("ROLLBACK").await?;
                 if error.code().is_some_and(|one| INTERRUPTIONS.contains(one)) {
                     return Err(error).or_stop("subscriber");
                 }
@@ -283,13 +276,9 @@ impl SchemaComparer {
         let select = "SELECT role FROM unnest($1::text[]) role WHERE to_regrole(role) IS NULL";
         let rows = self
             .subscriber
-            .query(select, &[&Vec::from_iter(roles)])
-            .await;
-        let missing: Vec<String> = rows
-            .or_stop("subscriber")?
-            .iter()
-            .map(|row| row.get(0))
-            .collect();
+            .fetch_all(select, &[&Vec::from_iter(roles)])
+            .await?;
+        let missing: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -326,16 +315,18 @@ async fn read_scope(
     let mut scope = SchemaScope::default();
     scope.tables = read_tables(config, publisher, &published.tables).await?;
     let publications = &config.producer.publisher.publications;
-    let excepted = publisher.query(EXCEPTED_TABLES, &[publications]).await;
-    for row in excepted.or_stop("publisher")? {
+    for row in publisher
+        .fetch_all(EXCEPTED_TABLES, &[publications])
+        .await?
+    {
         let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
         scope.excluded.insert(name);
     }
     let reader = publisher
-        .query_one("SELECT quote_ident(current_user)", &[])
-        .await;
-    scope.reader = reader.or_stop("publisher")?.get(0);
-    let writers = subscriber.query(WRITERS, &[]).await.or_stop("subscriber")?;
+        .fetch_one("SELECT quote_ident(current_user)", &[])
+        .await?;
+    scope.reader = reader.get(0);
+    let writers = subscriber.fetch_all(WRITERS, &[]).await?;
     scope.writers = writers.iter().map(|row| row.get(0)).collect();
     Ok((published, scope))
 }
@@ -348,10 +339,10 @@ pub(crate) async fn read_tables(
 ) -> Result<BTreeMap<TableName, ReplicatedTable>, Stop> {
     let select = PARTIAL_TABLES.replace("%s", PUBLICATION_TABLES);
     let rows = publisher
-        .query(&select, &[&config.producer.publisher.publications])
-        .await;
+        .fetch_all(&select, &[&config.producer.publisher.publications])
+        .await?;
     let mut tables = BTreeMap::new();
-    for row in rows.or_stop("publisher")? {
+    for row in rows {
         let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
         if replicated.binary_search(&name).is_ok() {
             let mut table = ReplicatedTable::default();

@@ -44,8 +44,7 @@ pub(crate) async fn run_script(publisher: &Session, script: &str) -> Result<Opti
     let transaction = format!("BEGIN READ WRITE;\n{script}\nCOMMIT");
     let refusal = read_refusal(publisher.batch_execute(&transaction).await)?;
     if refusal.is_some() {
-        let rollback = publisher.batch_execute("ROLLBACK").await;
-        rollback.or_stop("publisher")?;
+        publisher.run("ROLLBACK").await?;
     }
     Ok(refusal)
 }

@@ -4,15 +4,99 @@
 //! functions, operators and types of the same names in a schema that the search path puts first. A
 //! command that asks once does not retry: what is transient to a pipeline is an answer here.
 
+use std::ops::Deref;
+
+use tokio_postgres::Row;
+use tokio_postgres::types::ToSql;
 use walbraid_producer::source::facts::{self, LOCK_LIMIT};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
-use walbraid_wire::{Connection, Error, Replication, ServerRole, Sql, Startup};
+use walbraid_wire::{ConnectOptions, Connection, Error, Replication, ServerRole, Sql, Startup};
 
 use crate::config::Config;
 
-/// A session.
-pub type Session = Sql;
+/// A session that knows its server. Its own methods fail with a stop that names that server. The
+/// client's methods, which it also has, return the server's error.
+#[derive(Debug)]
+pub struct Session {
+    sql: Sql,
+    server: &'static str,
+}
+
+impl Session {
+    pub(crate) async fn connect(
+        server: &'static str,
+        options: &ConnectOptions,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, Stop> {
+        let sql = walbraid_wire::sql(options, settings)
+            .await
+            .or_stop(server)?;
+        Ok(Self { sql, server })
+    }
+
+    /// The server's name in messages.
+    pub fn server(&self) -> &'static str {
+        self.server
+    }
+
+    /// Runs statements that have no parameters, and discards their rows.
+    pub async fn run(&self, statements: &str) -> Result<(), Stop> {
+        self.sql
+            .batch_execute(statements)
+            .await
+            .or_stop(self.server)
+    }
+
+    /// All rows of a query.
+    pub async fn fetch_all(
+        &self,
+        select: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Stop> {
+        self.sql.query(select, values).await.or_stop(self.server)
+    }
+
+    /// The row of a query that returns exactly one.
+    pub async fn fetch_one(
+        &self,
+        select: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Row, Stop> {
+        self.sql
+            .query_one(select, values)
+            .await
+            .or_stop(self.server)
+    }
+
+    /// The row of a query that returns at most one.
+    pub async fn fetch_optional(
+        &self,
+        select: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Option<Row>, Stop> {
+        self.sql
+            .query_opt(select, values)
+            .await
+            .or_stop(self.server)
+    }
+
+    pub(crate) async fn close(self) -> Result<(), Stop> {
+        self.sql.close().await.or_stop(self.server)
+    }
+
+    pub(crate) fn into_sql(self) -> Sql {
+        self.sql
+    }
+}
+
+impl Deref for Session {
+    type Target = Sql;
+
+    fn deref(&self) -> &Sql {
+        &self.sql
+    }
+}
 
 const SETTINGS: &[(&str, &str)] = &[
     ("client_encoding", "UTF8"),
@@ -43,9 +127,7 @@ pub async fn publisher(config: &Config, application: &str) -> Result<Session, St
     configured(config.sides.publisher, "publisher")?;
     let options = config.producer.publisher.connect.clone();
     let options = options.with_default_application_name(application);
-    walbraid_wire::sql(&options, SETTINGS)
-        .await
-        .map_err(|error| stop("publisher", &error))
+    Session::connect("publisher", &options, SETTINGS).await
 }
 
 /// The same, for what a stand-by in its place would answer otherwise, or not at all.
@@ -64,9 +146,7 @@ pub async fn subscriber(config: &Config, application: &str) -> Result<Session, S
         .connect
         .clone()
         .with_default_application_name(application);
-    walbraid_wire::sql(&options, SETTINGS)
-        .await
-        .map_err(|error| stop("subscriber", &error))
+    Session::connect("subscriber", &options, SETTINGS).await
 }
 
 /// A session with the subscriber that writes where sessions are read-only by default, as those that
@@ -74,19 +154,16 @@ pub async fn subscriber(config: &Config, application: &str) -> Result<Session, S
 pub async fn writing_subscriber(config: &Config, application: &str) -> Result<Session, Stop> {
     let session = subscriber(config, application).await?;
     session
-        .batch_execute("SET default_transaction_read_only = off")
-        .await
-        .or_stop("subscriber")?;
+        .run("SET default_transaction_read_only = off")
+        .await?;
     Ok(session)
 }
 
 /// The default time zone of the subscriber's database and role, which the other sessions override.
 pub(crate) async fn subscriber_zone(config: &Config) -> Result<String, Stop> {
-    let session = walbraid_wire::sql(&config.consumer.subscriber.connect, &[]).await;
-    let session = session.or_stop("subscriber")?;
-    let row = session.query_one("SHOW TimeZone", &[]).await;
-    let zone = row.or_stop("subscriber")?.get(0);
-    session.close().await.or_stop("subscriber")?;
+    let session = Session::connect("subscriber", &config.consumer.subscriber.connect, &[]).await?;
+    let zone = session.fetch_one("SHOW TimeZone", &[]).await?.get(0);
+    session.close().await?;
     Ok(zone)
 }
 
@@ -95,7 +172,8 @@ pub(crate) fn stop(server: &str, error: &Error) -> Stop {
     error.to_stop(server, ServerRole::Administered)
 }
 
-/// Turns the errors of a client into stops that name their server.
+/// Turns the errors of a client into stops that name their server. It serves the calls that are not
+/// a [`Session`]'s own methods, and the places that give the server another name.
 pub trait OrStop<T> {
     /// The value, or the stop.
     fn or_stop(self, server: &str) -> Result<T, Stop>;

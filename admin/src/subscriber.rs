@@ -71,8 +71,7 @@ pub(crate) async fn look(
 
 /// Fails if another role has created schema `walbraid`, and has not shared it with this one.
 pub(crate) async fn refuse_foreign_schema(session: &Session) -> Result<(), Stop> {
-    let found = session.query_opt(FOREIGN_SCHEMA, &[]).await;
-    let Some(row) = found.or_stop("subscriber")? else {
+    let Some(row) = session.fetch_optional(FOREIGN_SCHEMA, &[]).await? else {
         return Ok(());
     };
     let (role, owner): (&str, &str) = (row.get(0), row.get(1));

@@ -7,7 +7,7 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 use super::{NOT_THERE, access, unchecked};
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, Session};
 use crate::subscriber::SetUp;
 
 const APPLICATION: &str = "walbraid check";
@@ -62,12 +62,12 @@ async fn databases(
 ) -> Result<(), Stop> {
     let subscriber = session::subscriber(config, APPLICATION).await.ok();
     if let Some(subscriber) = &subscriber {
-        findings.push(connections(config, subscriber, "subscriber").await?);
+        findings.push(connections(config, subscriber).await?);
     }
     let Ok(publisher) = session::publisher(config, APPLICATION).await else {
         return Ok(());
     };
-    findings.push(connections(config, &publisher, "publisher").await?);
+    findings.push(connections(config, &publisher).await?);
     findings.push(temporary_slot(config, &publisher).await?);
     let tables = copy_targets::replicated(config, &publisher).await?;
     findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
@@ -80,13 +80,9 @@ async fn databases(
     Ok(())
 }
 
-async fn connections(config: &Config, session: &Session, server: &str) -> Result<Finding, Stop> {
-    let subject = format!("{server}: connections for copies");
-    let free: i64 = session
-        .query_one(FREE_CONNECTIONS, &[])
-        .await
-        .or_stop(server)?
-        .get(0);
+async fn connections(config: &Config, session: &Session) -> Result<Finding, Stop> {
+    let subject = format!("{}: connections for copies", session.server());
+    let free: i64 = session.fetch_one(FREE_CONNECTIONS, &[]).await?.get(0);
     let needed = config.consumer_options.snapshot.workers as i64 + 1;
     let message = format!("{} free, {needed} needed", free.max(0));
     Ok(match free >= needed {
@@ -101,9 +97,8 @@ async fn connections(config: &Config, session: &Session, server: &str) -> Result
 
 async fn temporary_slot(config: &Config, publisher: &Session) -> Result<Finding, Stop> {
     let free = publisher
-        .query_one(FREE_SLOTS, &[&config.producer.publisher.slot])
-        .await
-        .or_stop("publisher")?;
+        .fetch_one(FREE_SLOTS, &[&config.producer.publisher.slot])
+        .await?;
     let mut settings = ["max_replication_slots", "max_wal_senders"]
         .into_iter()
         .enumerate();

@@ -116,8 +116,7 @@ async fn check_publisher(
         ));
     }
     let trusted = &config.consumer_options.trusted_roles;
-    let unknown = publisher.query(UNKNOWN_ROLES, &[trusted]).await;
-    let unknown = unknown.or_stop("publisher")?;
+    let unknown = publisher.fetch_all(UNKNOWN_ROLES, &[trusted]).await?;
     if !unknown.is_empty() {
         let names = Vec::from_iter(unknown.iter().map(|row| row.get::<_, &str>(0))).join(", ");
         findings.push(Finding::warning(
@@ -165,6 +164,7 @@ impl MissingDdlPrivileges {
         }
         let names = tables.iter().map(|table| (&table.schema, &table.name));
         let (schemas, names): (Vec<_>, Vec<_>) = names.unzip();
+        // For a reverse stream, this session was opened as the publisher's.
         let rows = subscriber
             .query(MISSING_PRIVILEGES, &[&schemas, &names])
             .await;
@@ -192,22 +192,19 @@ async fn check_privileges(
 ) -> Result<Vec<Finding>, Stop> {
     let missing = MissingDdlPrivileges::read(config, publisher, subscriber).await?;
     let mut findings = [missing.ownership, missing.grants].concat();
-    let role = subscriber.query_one(ESCAPES_ROW_SECURITY, &[]).await;
-    let role = role.or_stop("subscriber")?;
+    let role = subscriber.fetch_one(ESCAPES_ROW_SECURITY, &[]).await?;
     let mut note = "";
     if !role.get::<_, bool>(0) {
         note = "FORCE ROW LEVEL SECURITY would need BYPASSRLS";
         if let Some(publisher) = publisher
-            && let row = publisher.query_one(USES_ROW_SECURITY, &[]).await
-            && row.or_stop("publisher")?.get(0)
+            && publisher.fetch_one(USES_ROW_SECURITY, &[]).await?.get(0)
         {
             let message = "the publisher uses row-level security, and the role lacks BYPASSRLS";
             let hint = "Without it, FORCE ROW LEVEL SECURITY on the publisher stops the stream.";
             findings.push(Finding::warning(PRIVILEGES, message, hint).sql(role.get::<_, &str>(1)));
         }
     }
-    let temporary = subscriber.query_one(MAY_COMPARE_SPELLINGS, &[]).await;
-    let temporary = temporary.or_stop("subscriber")?;
+    let temporary = subscriber.fetch_one(MAY_COMPARE_SPELLINGS, &[]).await?;
     if !temporary.get::<_, bool>(0) {
         let message = "the role lacks TEMPORARY on the database";
         let hint = "Without it, two spellings of the same expression count as schema drift.";

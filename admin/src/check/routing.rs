@@ -3,7 +3,7 @@
 use walbraid_schemas::finding::Finding;
 
 use crate::config::Config;
-use crate::session::{self, OrStop};
+use crate::session;
 
 const SUBJECT: &str = "publisher: routing key";
 
@@ -30,11 +30,7 @@ pub(super) async fn findings(config: &Config) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     for (table, column) in keys {
-        let message = match publisher
-            .query_one(EXISTS, &[&table, &column])
-            .await
-            .or_stop("publisher")
-        {
+        let message = match publisher.fetch_one(EXISTS, &[&table, &column]).await {
             Err(cause) => return vec![super::unchecked(SUBJECT, &cause)],
             Ok(row) if row.get(0) => continue,
             Ok(_) if table.is_empty() => {

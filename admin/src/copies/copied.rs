@@ -30,14 +30,8 @@ pub(crate) async fn warn(
 ) -> Result<(), Stop> {
     // A policy that hides rows is an error then.
     const SEE_ALL: &str = "SET row_security = off";
-    publisher
-        .batch_execute(SEE_ALL)
-        .await
-        .or_stop("publisher")?;
-    subscriber
-        .batch_execute(SEE_ALL)
-        .await
-        .or_stop("subscriber")?;
+    publisher.run(SEE_ALL).await?;
+    subscriber.run(SEE_ALL).await?;
     let (mut differ, mut uncounted) = (0, Vec::new());
     for table in published(config, publisher).await? {
         if config.consumer_options.excludes(&table.0, &table.1) {

@@ -11,7 +11,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::config::Config;
 use crate::copies::copied;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 use crate::text::count_of;
 
 /// How many names a message lists.
@@ -124,17 +124,15 @@ pub(crate) async fn query(
     session: &Session,
     sql: &str,
     tables: &[TableName],
-) -> Result<Vec<Row>, tokio_postgres::Error> {
+) -> Result<Vec<Row>, Stop> {
     let (schemas, names): (Vec<_>, Vec<_>) =
         tables.iter().map(|one| (&one.schema, &one.name)).unzip();
-    session.query(sql, &[&schemas, &names]).await
+    session.fetch_all(sql, &[&schemas, &names]).await
 }
 
 /// Whether each table is partitioned on the subscriber; `None` if it does not exist.
 async fn kinds(subscriber: &Session, tables: &[TableName]) -> Result<Vec<Option<bool>>, Stop> {
-    let rows = query(subscriber, RELATIONS, tables)
-        .await
-        .or_stop("subscriber")?;
+    let rows = query(subscriber, RELATIONS, tables).await?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
@@ -174,9 +172,8 @@ pub(crate) async fn require_existing(
 pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) -> Result<(), Stop> {
     // A policy must not make a table look empty.
     subscriber
-        .batch_execute("SET row_security = off; SET jit = off")
-        .await
-        .or_stop("subscriber")?;
+        .run("SET row_security = off; SET jit = off")
+        .await?;
     let probe = |(place, (table, partitioned)): (usize, (&TableName, Option<bool>))| {
         let only = if partitioned? { "" } else { "ONLY" };
         let name = quote::qualified(&table.schema, &table.name);
@@ -187,9 +184,8 @@ pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) ->
     let mut filled = Vec::new();
     for batch in probes.chunks(PROBED_MAX) {
         let rows = subscriber
-            .query(&batch.join(" UNION ALL "), &[])
-            .await
-            .or_stop("subscriber")?;
+            .fetch_all(&batch.join(" UNION ALL "), &[])
+            .await?;
         filled.extend(
             rows.iter()
                 .map(|row| &tables[row.get::<_, i32>(0) as usize]),
@@ -254,9 +250,7 @@ pub(crate) async fn unreadable(
         )
         .sql_list("GRANT SELECT ON", &quote::qualified(schema, name), &grantee)
     };
-    let rows = query(publisher, UNREADABLE, tables)
-        .await
-        .or_stop("publisher")?;
+    let rows = query(publisher, UNREADABLE, tables).await?;
     Ok(rows.iter().map(finding).collect())
 }
 

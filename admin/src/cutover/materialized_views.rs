@@ -59,14 +59,12 @@ pub(crate) struct ViewList(Vec<Row>);
 impl ViewList {
     /// The publisher's populated views.
     pub(super) async fn of_publisher(publisher: &Session, scope: &[Oid]) -> Result<Self, Stop> {
-        let views = publisher.query(VIEWS, &[&scope, &false]).await;
-        views.or_stop("publisher").map(Self)
+        Ok(Self(publisher.fetch_all(VIEWS, &[&scope, &false]).await?))
     }
 
     /// All of the subscriber's views. It is not known which were populated on the publisher.
     pub(crate) async fn of_subscriber(subscriber: &Session, scope: &[Oid]) -> Result<Self, Stop> {
-        let views = subscriber.query(VIEWS, &[&scope, &true]).await;
-        views.or_stop("subscriber").map(Self)
+        Ok(Self(subscriber.fetch_all(VIEWS, &[&scope, &true]).await?))
     }
 
     /// Whether it has the view with this type and identity, as an event trigger gives them.
@@ -98,8 +96,7 @@ pub(crate) async fn refresh(
         if config.consumer_options.excludes(schema, name) {
             continue;
         }
-        let target = subscriber.query_opt(TARGET, &[&schema, &name]).await;
-        let problem = match target.or_stop("subscriber")? {
+        let problem = match subscriber.fetch_optional(TARGET, &[&schema, &name]).await? {
             None if view.get(2) => {
                 Some("does not exist on the subscriber. Run `walbraid schema apply`.".to_owned())
             }
@@ -175,8 +172,7 @@ async fn refresh_all(config: &Config, views: &[&Row]) -> Result<Vec<RefreshOutco
 async fn execute(config: &Config, view: &Row) -> Result<RefreshOutcome, Stop> {
     let connect = config.consumer.subscriber.connect.clone();
     let connect = connect.with_default_application_name("walbraid refresh");
-    let session = walbraid_wire::sql(&connect, SETTINGS).await;
-    let session = session.or_stop("subscriber")?;
+    let session = Session::connect("subscriber", &connect, SETTINGS).await?;
     let name = quote::qualified(view.get(0), view.get(1));
     let refresh = format!("REFRESH MATERIALIZED VIEW {name}");
     let result = session
@@ -198,15 +194,9 @@ async fn execute(config: &Config, view: &Row) -> Result<RefreshOutcome, Stop> {
         return Ok(RefreshOutcome::Refused(problem, lacks_data));
     }
     result.or_stop("subscriber")?;
-    let read = session
-        .query(READ_VIEWS, &[&name])
-        .await
-        .or_stop("subscriber")?;
-    session
-        .batch_execute("COMMIT")
-        .await
-        .or_stop("subscriber")?;
-    session.close().await.or_stop("subscriber")?;
+    let read = session.fetch_all(READ_VIEWS, &[&name]).await?;
+    session.run("COMMIT").await?;
+    session.close().await?;
     Ok(RefreshOutcome::Done(
         read.iter().map(|row| row.get(0)).collect(),
     ))

@@ -1,13 +1,12 @@
 //! Finds the OIDs of the tables and materialized views that a cutover is responsible for.
 
-use tokio_postgres::Error;
 use tokio_postgres::types::Oid;
 use walbraid_catalog::{CatalogSchema, ObjectKind};
 use walbraid_schemas::Stop;
 
 use crate::publisher::scope::PublishedScope;
 use crate::schema_diff::{SchemaComparer, SchemaComparison};
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// Unlike a cast to `regclass`, this needs no privilege on the schemas.
 const OIDS: &str = "
@@ -26,20 +25,18 @@ impl<'a> CutoverScope<'a> {
         servers: &'a SchemaComparer,
         comparison: &SchemaComparison,
     ) -> Result<Self, Stop> {
-        let on_publisher = find_oids(&servers.publisher, &comparison.source).await;
-        let on_subscriber = find_oids(&servers.subscriber, &comparison.target).await;
         Ok(Self {
             published: &servers.published,
-            on_publisher: on_publisher.or_stop("publisher")?,
-            on_subscriber: on_subscriber.or_stop("subscriber")?,
+            on_publisher: find_oids(&servers.publisher, &comparison.source).await?,
+            on_subscriber: find_oids(&servers.subscriber, &comparison.target).await?,
         })
     }
 }
 
-async fn find_oids(session: &Session, schema: &CatalogSchema) -> Result<Vec<Oid>, Error> {
+async fn find_oids(session: &Session, schema: &CatalogSchema) -> Result<Vec<Oid>, Stop> {
     let kinds = [ObjectKind::Table, ObjectKind::MaterializedView];
     let relations = kinds.into_iter().flat_map(|kind| schema.of_kind(kind));
     let names = Vec::from_iter(relations.map(|one| one.id.name.as_str()));
-    let rows = session.query(OIDS, &[&names]).await?;
-    rows.iter().map(|row| row.try_get(0)).collect()
+    let rows = session.fetch_all(OIDS, &[&names]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
 }

@@ -11,7 +11,7 @@ use crate::copies::copy_targets::list;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema_diff::SchemaComparer;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// The roles that own objects or hold privileges in this database, with their members.
 /// Administrators and walbraid's roles differ between servers on purpose. The latter are `$1`, and
@@ -73,14 +73,8 @@ pub(super) async fn obstacles(
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
-    let source = publisher
-        .query_one(SESSION, &[])
-        .await
-        .or_stop("publisher")?;
-    let target = subscriber
-        .query_one(SESSION, &[])
-        .await
-        .or_stop("subscriber")?;
+    let source = publisher.fetch_one(SESSION, &[]).await?;
+    let target = subscriber.fetch_one(SESSION, &[]).await?;
     if !source.get::<_, bool>(2) && target.get(2) {
         operator.report(
             "note      every role may connect to the subscriber's database, but not to the \
@@ -88,11 +82,11 @@ pub(super) async fn obstacles(
         );
     }
     let own: Vec<&str> = vec![source.get(0), target.get(0)];
-    let wanted = publisher.query(APPLICATION_ROLES, &[&own]).await;
-    let wanted = Vec::from_iter(wanted.or_stop("publisher")?.iter().map(read_login));
+    let wanted = publisher.fetch_all(APPLICATION_ROLES, &[&own]).await?;
+    let wanted = Vec::from_iter(wanted.iter().map(read_login));
     let names = Vec::from_iter(wanted.iter().map(|(name, _)| name));
-    let present = subscriber.query(LOGINS, &[&names]).await;
-    let present = Vec::from_iter(present.or_stop("subscriber")?.iter().map(read_login));
+    let present = subscriber.fetch_all(LOGINS, &[&names]).await?;
+    let present = Vec::from_iter(present.iter().map(read_login));
     for (server, own, other) in [
         ("publisher", &wanted, &present),
         ("subscriber", &present, &wanted),
@@ -107,10 +101,10 @@ pub(super) async fn obstacles(
     }
     let shared = Vec::from_iter(present.iter().map(|(name, _)| name));
     let database: &str = target.get(1);
-    let read = async |server: &Session| server.query(FACTS, &[&database, &shared]).await;
-    let has = read(subscriber).await.or_stop("subscriber")?;
+    let read = async |server: &Session| server.fetch_all(FACTS, &[&database, &shared]).await;
+    let has = read(subscriber).await?;
     let mut found = Vec::new();
-    for row in read(publisher).await.or_stop("publisher")? {
+    for row in read(publisher).await? {
         let (name, fact, sql): (&str, &str, &str) = (row.get(0), row.get(1), row.get(2));
         let value: &str = row.get(3);
         if has

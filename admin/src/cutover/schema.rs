@@ -13,7 +13,6 @@ use crate::ddl::reports;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema_diff::{SchemaComparer, SchemaComparison};
-use crate::session::OrStop;
 
 const OTHER_TABLES: &str = "
 SELECT n.nspname::text, c.relname::text
@@ -81,9 +80,8 @@ pub(super) async fn obstacles(
     }
     let rows = servers
         .publisher
-        .query(OTHER_TABLES, &[&scope.on_publisher])
-        .await
-        .or_stop("publisher")?;
+        .fetch_all(OTHER_TABLES, &[&scope.on_publisher])
+        .await?;
     let name = |row: &Row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
     let others = Vec::from_iter(rows.iter().map(name));
     if !others.is_empty() {

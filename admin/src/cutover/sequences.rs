@@ -55,10 +55,7 @@ pub(super) async fn advance(
         is_rehearsal,
         statements: Cell::new(0),
     };
-    let durable = subscriber
-        .batch_execute("SET synchronous_commit = on")
-        .await;
-    durable.or_stop("subscriber")?;
+    subscriber.run("SET synchronous_commit = on").await?;
     let mut obstacles = Vec::new();
     let mut without_source = BTreeMap::from_iter(targets.iter().map(|one| (one.oid, one)));
     let mut unreadable = Vec::new();

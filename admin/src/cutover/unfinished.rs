@@ -10,7 +10,7 @@ use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 use crate::subscriber::out_of_sync;
 
 const INVALID_INDEXES: &str = "
@@ -43,12 +43,8 @@ pub(crate) async fn find_invalid_indexes(
     subscriber: &Session,
     relations: &[Oid],
 ) -> Result<Vec<CutoverObstacle>, Stop> {
-    let indexes = subscriber.query(INVALID_INDEXES, &[&relations]).await;
-    Ok(indexes
-        .or_stop("subscriber")?
-        .iter()
-        .map(invalid_index)
-        .collect())
+    let indexes = subscriber.fetch_all(INVALID_INDEXES, &[&relations]).await?;
+    Ok(indexes.iter().map(invalid_index).collect())
 }
 
 pub(crate) fn describe_deferred(deferred: &Deferred, remedy: &str) -> CutoverObstacle {

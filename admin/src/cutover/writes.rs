@@ -41,9 +41,8 @@ pub(super) async fn uncommitted(
     let tables = tables.map(|one| (&*one.schema, &*one.name)).chain(shadow);
     let (schemas, names): (Vec<_>, Vec<_>) = tables.unzip();
     let rows = publisher
-        .query(UNCOMMITTED, &[&schemas, &names])
-        .await
-        .or_stop("publisher")?;
+        .fetch_all(UNCOMMITTED, &[&schemas, &names])
+        .await?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 

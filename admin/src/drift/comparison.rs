@@ -71,14 +71,10 @@ impl DriftComparison {
         let before = read_subscriber_state(config, &servers.subscriber).await?;
         let mut guards = JoinSet::new();
         let guard = session::publisher(config, APPLICATION).await?;
-        let pid = limit_session(&servers.publisher)
-            .await
-            .or_stop("publisher")?;
+        let pid = limit_session(&servers.publisher).await?;
         guards.spawn(give_way(guard, pid));
         let guard = session::subscriber(config, APPLICATION).await?;
-        let pid = limit_session(&servers.subscriber)
-            .await
-            .or_stop("subscriber")?;
+        let pid = limit_session(&servers.subscriber).await?;
         guards.spawn(give_way(guard, pid));
         // What is published must be read after `before`, like the definitions.
         servers.refresh(config).await?;
@@ -90,7 +86,7 @@ impl DriftComparison {
         let lanes = StreamState::read_lanes(subscriber, &config.stream).await?;
         let target = WalTarget::read(publisher, &lanes).await?;
         let copies = CopyProgress::read(subscriber, &config.stream).await?;
-        let roles = publisher.query(ROLES, &[]).await.or_stop("publisher")?;
+        let roles = publisher.fetch_all(ROLES, &[]).await?;
         let rules = DriftRules {
             options: &config.consumer_options,
             reports,
@@ -156,10 +152,10 @@ async fn read_subscriber_state(
 }
 
 /// Returns the session's process id.
-async fn limit_session(session: &Session) -> Result<i32, tokio_postgres::Error> {
-    session.batch_execute(LIMITS).await?;
-    let row = session.query_one("SELECT pg_backend_pid()", &[]).await?;
-    row.try_get(0)
+async fn limit_session(session: &Session) -> Result<i32, Stop> {
+    session.run(LIMITS).await?;
+    let row = session.fetch_one("SELECT pg_backend_pid()", &[]).await?;
+    Ok(row.get(0))
 }
 
 /// Ends the session of process `pid` once another waits for it.

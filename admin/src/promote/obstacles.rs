@@ -14,7 +14,7 @@ use crate::cutover::unfinished::{describe_deferred, find_invalid_indexes};
 use crate::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
 use crate::ddl::reports;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 use crate::text::count_of;
 
 /// Why the subscriber is not the publisher as it was at the wanted commit.
@@ -91,7 +91,7 @@ pub(super) async fn find_stored(
             text,
         ));
     }
-    found.extend(find_unreplicated(sql, scope).await.or_stop("subscriber")?);
+    found.extend(find_unreplicated(sql, scope).await?);
     Ok(found)
 }
 
@@ -121,10 +121,10 @@ fn describe_copy(copy: &Progress, ended: Option<&[EndedCopy]>) -> CutoverObstacl
 async fn find_unreplicated(
     sql: &Session,
     scope: &PromotionScope,
-) -> Result<Vec<CutoverObstacle>, tokio_postgres::Error> {
+) -> Result<Vec<CutoverObstacle>, Stop> {
     let mut found = Vec::new();
     if sql
-        .query_one(LARGE_OBJECTS, &[&scope.relations])
+        .fetch_one(LARGE_OBJECTS, &[&scope.relations])
         .await?
         .get(1)
     {
@@ -132,7 +132,7 @@ async fn find_unreplicated(
                     application uses them, restore them from a backup.";
         found.push(CutoverObstacle::new(ObstacleKind::LargeObjects, "", text));
     }
-    for row in sql.query(UNLOGGED, &[&scope.relations]).await? {
+    for row in sql.fetch_all(UNLOGGED, &[&scope.relations]).await? {
         let name = quote::readable(row.get(0), row.get(1));
         let text = format!("the rows of unlogged table {name} were not replicated.");
         found.push(CutoverObstacle::new(ObstacleKind::Unlogged, name, text));

@@ -9,7 +9,6 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::out_of_sync::{known_members, published_tables};
 
 use super::history::SubscriberStream;
-use crate::session::OrStop;
 
 /// The tables with the names in `$1` and `$2` or the OIDs in `$3`, or all if `$4`. Their partition
 /// roots and the materialized views of their schemas count too.
@@ -51,10 +50,10 @@ impl PromotionScope {
         let members = known_members(sql, &config.stream).await?;
         let oids = Vec::from_iter(members.into_iter().map(|(_, oid)| oid));
         let rows = sql
-            .query(RELATIONS, &[&schemas, &names, &oids, &is_unknown])
-            .await;
+            .fetch_all(RELATIONS, &[&schemas, &names, &oids, &is_unknown])
+            .await?;
         let mut scope = Self::default();
-        for row in rows.or_stop("subscriber")? {
+        for row in rows {
             let (schema, name, is_table): (&str, &str, bool) = (row.get(1), row.get(2), row.get(3));
             if !config.consumer_options.excludes(schema, name) {
                 scope.relations.push(row.get(0));

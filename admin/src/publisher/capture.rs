@@ -172,8 +172,8 @@ pub async fn write_administrator_script(
 }
 
 async fn read_role(publisher: &Session) -> Result<String, Stop> {
-    let role = publisher.query_one("SELECT current_user", &[]).await;
-    Ok(role.or_stop("publisher")?.get(0))
+    let role = publisher.fetch_one("SELECT current_user", &[]).await?;
+    Ok(role.get(0))
 }
 
 /// Installs the capture, or repairs every defect, and returns whether it did.

@@ -10,7 +10,7 @@ use walbraid_schemas::quote::literal;
 use crate::config::Config;
 use crate::script::locks::{self, TableLock};
 use crate::script::{attempt, do_block, text_array};
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// The subject of a lock wait while a block creates a publication or installs the capture.
 pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
@@ -247,7 +247,7 @@ pub(crate) async fn set_full(config: &Config, publisher: &Session) -> Result<usi
         "SELECT FROM ({}) t WHERE {IS_PENDING} OR omitting_publications IS NOT NULL",
         describe_published(&config.producer.publisher.publications)
     );
-    let before = publisher.query(&select, &[]).await.or_stop("publisher")?;
+    let before = publisher.fetch_all(&select, &[]).await?;
     if before.is_empty() {
         return Ok(0);
     }
@@ -258,7 +258,7 @@ pub(crate) async fn set_full(config: &Config, publisher: &Session) -> Result<usi
             "could not set REPLICA IDENTITY FULL on the published tables without a key: {refusal}"
         );
     }
-    let after = publisher.query(&select, &[]).await.or_stop("publisher")?;
+    let after = publisher.fetch_all(&select, &[]).await?;
     Ok(before.len().saturating_sub(after.len()))
 }
 
@@ -280,8 +280,7 @@ pub(crate) async fn list_replaced(publisher: &Session, is_full: bool) -> Result<
         "SELECT name::text FROM ({}) t WHERE is_full = $1",
         describe_replaced()
     );
-    let rows = publisher.query(&select, &[&is_full]).await;
-    let rows = rows.or_stop("publisher")?;
+    let rows = publisher.fetch_all(&select, &[&is_full]).await?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 

@@ -7,7 +7,7 @@ use walbraid_schemas::names::OWN_SCHEMA;
 
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// Holds the functions that prepare a subscriber as the publisher of a reverse stream.
 pub(crate) const REVERSE_SCHEMA: &str = "walbraid_reverse";
@@ -32,12 +32,11 @@ pub(crate) struct PublishedScope {
 impl PublishedScope {
     pub(crate) async fn read(config: &Config, publisher: &Session) -> Result<Self, Stop> {
         let publications = &config.producer.publisher.publications;
-        let row = publisher.query_one(HAS_ALL_TABLES, &[publications]).await;
-        let row = row.or_stop("publisher")?;
+        let row = publisher.fetch_one(HAS_ALL_TABLES, &[publications]).await?;
         let mut schemas = Vec::new();
         if row.get(1) {
-            let rows = publisher.query(SCHEMAS, &[publications]).await;
-            schemas.extend(rows.or_stop("publisher")?.iter().map(|row| row.get(0)));
+            let rows = publisher.fetch_all(SCHEMAS, &[publications]).await?;
+            schemas.extend(rows.iter().map(|row| row.get(0)));
         }
         Ok(Self {
             tables: copy_targets::replicated(config, publisher).await?,

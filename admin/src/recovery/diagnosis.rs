@@ -99,10 +99,7 @@ pub(crate) async fn diagnose(
             ));
         }
         // New WAL makes an idle producer write. It then either refills the topic or exits.
-        publisher
-            .batch_execute("SELECT pg_current_xact_id()")
-            .await
-            .or_stop("publisher")?;
+        publisher.run("SELECT pg_current_xact_id()").await?;
         tokio::time::sleep(PRODUCER_POLL).await;
     }
 }

@@ -24,7 +24,6 @@ use crate::ddl::reports;
 use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
 use crate::schema_diff::{CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison};
-use crate::session::OrStop;
 use crate::subscriber::{delay, out_of_sync};
 use crate::writers;
 
@@ -267,10 +266,7 @@ impl ApplyCommand<'_> {
         };
         let statements = Vec::from_iter(steps.iter().map(deferred_sql));
         let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
-        let durable = subscriber
-            .batch_execute("SET synchronous_commit = on")
-            .await;
-        durable.or_stop("subscriber")?;
+        subscriber.run("SET synchronous_commit = on").await?;
         Ok(table_sync::defer_until(subscriber, stream, backlog.end, &statements).await?)
     }
 

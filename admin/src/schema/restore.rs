@@ -135,7 +135,7 @@ impl<'a> SchemaRestorer<'a> {
             for rename in LabelRename::find_all(&self.comparison) {
                 let sql = rename.to_sql();
                 self.operator.show_statement(&sql);
-                subscriber.batch_execute(&sql).await.or_stop("subscriber")?;
+                subscriber.run(&sql).await?;
             }
         }
         self.compare_again().await?;

@@ -109,10 +109,7 @@ impl StepExecutor<'_> {
             copied.extend(self.tables_to_copy(step).await?);
         }
         for attempt in 1.. {
-            subscriber
-                .batch_execute(BEGIN)
-                .await
-                .or_stop("subscriber")?;
+            subscriber.run(BEGIN).await?;
             let (step, error) = match self.try_batch(batch).await {
                 Ok(emptied) => {
                     copied.extend(emptied);
@@ -131,10 +128,7 @@ impl StepExecutor<'_> {
             }
         }
         self.request(&copied).await?;
-        subscriber
-            .batch_execute("COMMIT")
-            .await
-            .or_stop("subscriber")?;
+        subscriber.run("COMMIT").await?;
         Ok(Ok(copied))
     }
 

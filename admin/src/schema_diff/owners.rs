@@ -11,7 +11,7 @@ use walbraid_subscriber::store::streams;
 use super::{SchemaComparer, SchemaComparison};
 use crate::config::Config;
 use crate::copies::copy_targets::list;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// From PostgreSQL 16, only a membership with the SET option lets a role give objects away.
 const ROLES: &str = "
@@ -46,11 +46,10 @@ impl SchemaComparer {
         if self.owner_policy == OwnerPolicy::Exact {
             return Ok(OwnerSubstitutions::default());
         }
-        let publisher = (&self.publisher, "publisher");
-        let subscriber = (&self.subscriber, "subscriber");
+        let (publisher, subscriber) = (&self.publisher, &self.subscriber);
         // The publisher of a reverse stream has the owners that the first stream substituted.
         let mut earlier = OwnerSubstitutions::default();
-        if streams::is_reversal(&self.subscriber, &config.stream).await? {
+        if streams::is_reversal(subscriber, &config.stream).await? {
             let mut rules = read_rules(subscriber, publisher).await?;
             rules.writers.insert(rules.own_role.clone());
             earlier = rules.substitute(target, source);
@@ -67,13 +66,10 @@ impl SchemaComparer {
 }
 
 /// The rules for the objects that are created on the second server as they are on the first.
-async fn read_rules(
-    (origin, origin_name): (&Session, &str),
-    (copy, copy_name): (&Session, &str),
-) -> Result<OwnerRules, Stop> {
+async fn read_rules(origin: &Session, copy: &Session) -> Result<OwnerRules, Stop> {
     let mut rules = OwnerRules::default();
     let (mut assignable, mut is_superuser) = (HashMap::new(), false);
-    for row in copy.query(ROLES, &[]).await.or_stop(copy_name)? {
+    for row in copy.fetch_all(ROLES, &[]).await? {
         let (name, is_assignable): (String, bool) = (row.get("name"), row.get("is_assignable"));
         if row.get("is_own") {
             (rules.own_role, is_superuser) = (name.clone(), row.get("is_superuser"));
@@ -83,7 +79,7 @@ async fn read_rules(
         }
         assignable.insert(name, is_assignable);
     }
-    for row in origin.query(ROLES, &[]).await.or_stop(origin_name)? {
+    for row in origin.fetch_all(ROLES, &[]).await? {
         let name: String = row.get("name");
         let role = UnassignableRole {
             is_superuser: row.get("is_superuser"),
@@ -95,7 +91,7 @@ async fn read_rules(
             rules.unassignable.insert(name, role);
         }
     }
-    for row in origin.query(DEFINERS, &[]).await.or_stop(origin_name)? {
+    for row in origin.fetch_all(DEFINERS, &[]).await? {
         let id = ObjectId::new(ObjectKind::Routine, row.get::<_, String>(0));
         rules.definers.insert(id);
     }

@@ -7,7 +7,7 @@ use walbraid_catalog::ObjectKind;
 use walbraid_schemas::Stop;
 
 use super::{SchemaComparer, SchemaComparison};
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// The verdict of a comparison that found no difference, but left objects out.
 pub const PARTLY_EQUAL: &str = "The compared objects are equal, but those above were not compared.";
@@ -61,10 +61,10 @@ impl SchemaComparer {
         comparison: &SchemaComparison,
     ) -> Result<Vec<UncomparedObject>, Stop> {
         let mut found = BTreeMap::new();
-        for name in (self.read_unknown(&self.publisher, "publisher", comparison)).await? {
+        for name in self.read_unknown(&self.publisher, comparison).await? {
             found.insert(name, true);
         }
-        for name in (self.read_unknown(&self.subscriber, "subscriber", comparison)).await? {
+        for name in self.read_unknown(&self.subscriber, comparison).await? {
             found.insert(name, false);
         }
         for table in comparison.source.list_reordered_tables(&comparison.target) {
@@ -84,7 +84,6 @@ impl SchemaComparer {
     async fn read_unknown(
         &self,
         session: &Session,
-        server: &'static str,
         comparison: &SchemaComparison,
     ) -> Result<Vec<String>, Stop> {
         let whole = &self.scope.whole_schemas;
@@ -95,7 +94,7 @@ impl SchemaComparer {
                 whole.contains(schema) || tables.any(|table| table.schema == schema)
             }
         };
-        let rows = session.query(UNKNOWN_OBJECTS, &[]).await.or_stop(server)?;
+        let rows = session.fetch_all(UNKNOWN_OBJECTS, &[]).await?;
         let rows = rows.iter().filter(|row| is_in_scope(row.get(1)));
         Ok(rows.map(|row| row.get(0)).collect())
     }

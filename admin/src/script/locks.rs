@@ -12,7 +12,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::quote::literal;
 
 use super::{PIN_SEARCH_PATH, do_block, dollar_quote, read_refusal};
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 const FIRST_WAIT_MS: u32 = 100;
 const WAIT_STEP_MS: u32 = 25;
@@ -206,10 +206,10 @@ pub(crate) fn procedure(body: &str) -> String {
 
 /// Runs a block that commits. If the role lacks a privilege, the result is the server's message.
 pub(crate) async fn run_procedure(publisher: &Session, body: &str) -> Result<Option<String>, Stop> {
-    let writable = publisher.batch_execute("SET default_transaction_read_only = off");
-    writable.await.or_stop("publisher")?;
+    publisher
+        .run("SET default_transaction_read_only = off")
+        .await?;
     let refusal = read_refusal(publisher.batch_execute(&do_block(body)).await)?;
-    let reset = publisher.batch_execute("RESET default_transaction_read_only");
-    reset.await.or_stop("publisher")?;
+    publisher.run("RESET default_transaction_read_only").await?;
     Ok(refusal)
 }

@@ -28,7 +28,7 @@ use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets::{self, count, list};
 use crate::options::SchemaExtent;
 use crate::schema_diff::SchemaComparer;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// The generated columns whose values are published. Before PostgreSQL 18 there are none, and
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON.
@@ -97,8 +97,7 @@ impl SetupRun<'_> {
         let mut scope = servers.scope.clone();
         let select = GENERATED.replace("%s", PUBLICATION_TABLES);
         let publications = &self.config.producer.publisher.publications;
-        let rows = self.publisher.query(&select, &[publications]).await;
-        for row in rows.or_stop("publisher")? {
+        for row in self.publisher.fetch_all(&select, &[publications]).await? {
             let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
             if let Some(table) = scope.tables.get_mut(&name) {
                 table.generated_columns.push(row.get(2));
@@ -244,12 +243,9 @@ impl SetupRun<'_> {
         batch: &CreationBatch,
         guard: &mut PrivilegeGuard,
     ) -> Result<(), Stop> {
-        subscriber
-            .batch_execute("BEGIN")
-            .await
-            .or_stop("subscriber")?;
+        subscriber.run("BEGIN").await?;
         for (object, sql) in &batch.statements {
-            let created = subscriber.batch_execute(sql).await.or_stop("subscriber");
+            let created = subscriber.run(sql).await;
             created.map_err(|stop| not_created(object, stop))?;
         }
         for (table, statement) in &batch.deferred {
@@ -260,15 +256,12 @@ impl SetupRun<'_> {
         if self.copies_through_kafka() {
             self.request_new_tables(subscriber, &batch.tables).await?;
         }
-        subscriber
-            .batch_execute("COMMIT")
-            .await
-            .or_stop("subscriber")
+        subscriber.run("COMMIT").await
     }
 }
 
 async fn read_opaque(subscriber: &Session) -> Result<BTreeSet<String>, Stop> {
-    let rows = subscriber.query(OPAQUE, &[]).await.or_stop("subscriber")?;
+    let rows = subscriber.fetch_all(OPAQUE, &[]).await?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 

@@ -83,15 +83,9 @@ impl SetupRun<'_> {
         stream.incarnation = joinable.incarnation;
         stream.start_lsn = joinable.start_lsn;
         self.install(made).await?;
-        subscriber
-            .batch_execute(BEGIN)
-            .await
-            .or_stop("subscriber")?;
+        subscriber.run(BEGIN).await?;
         let id = local::announce(subscriber, &stream).await?;
-        subscriber
-            .batch_execute("COMMIT")
-            .await
-            .or_stop("subscriber")?;
+        subscriber.run("COMMIT").await?;
         self.create_schema(schema, made).await?;
         made.say(
             false,
@@ -102,10 +96,7 @@ impl SetupRun<'_> {
         );
         fan_out::register(config, &id, &joinable.producer_stream).await?;
         self.side_topics(made).await?;
-        subscriber
-            .batch_execute(BEGIN)
-            .await
-            .or_stop("subscriber")?;
+        subscriber.run(BEGIN).await?;
         // A subscriber that replays the topic takes the first inventory in it as its baseline.
         if self.copies_through_kafka() {
             let inventory = out_of_sync::inventory(config).await?;
@@ -114,10 +105,7 @@ impl SetupRun<'_> {
                 .await?;
         }
         local::start(subscriber, &stream, &joinable.positions).await?;
-        subscriber
-            .batch_execute("COMMIT")
-            .await
-            .or_stop("subscriber")?;
+        subscriber.run("COMMIT").await?;
         let (name, start, group) = (&stream.name, stream.start_lsn, config.consumer.group_id());
         made.say(
             true,

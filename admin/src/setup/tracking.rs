@@ -39,8 +39,7 @@ pub(super) async fn track_deletes(config: &Config) -> Result<bool, Stop> {
     let tables = Vec::from_iter(published.iter().map(Published::table));
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
     let limit = format!("SET lock_timeout = {LOCK_TIMEOUT_MS}");
-    let limited = subscriber.batch_execute(&limit).await;
-    limited.or_stop("subscriber")?;
+    subscriber.run(&limit).await?;
     let retry = LockRetry::start();
     loop {
         match conflicts::track_deletes_of(&subscriber, &config.stream, options, &tables).await {

@@ -6,30 +6,24 @@
 
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// Fails if they are.
 pub(crate) async fn refuse(publisher: &Session, subscriber: &Session) -> Result<(), Stop> {
     let key: i32 = rand::random();
     // The first half of the key has no meaning but to tell this lock from others.
     let take = "SELECT pg_catalog.pg_advisory_lock(pg_catalog.hashtext('walbraid'), $1)";
-    publisher
-        .execute(take, &[&key])
-        .await
-        .or_stop("publisher")?;
+    publisher.fetch_all(take, &[&key]).await?;
     let look = "SELECT EXISTS (
             SELECT FROM pg_catalog.pg_locks l
             JOIN pg_catalog.pg_database d ON d.oid = l.database
             WHERE l.locktype = 'advisory' AND d.datname = pg_catalog.current_database()
               AND l.classid = pg_catalog.hashtext('walbraid')::pg_catalog.oid
               AND l.objid = $1::pg_catalog.int4::pg_catalog.oid)";
-    let found = subscriber.query_one(look, &[&key]).await;
+    let found = subscriber.fetch_one(look, &[&key]).await;
     let free = "SELECT pg_catalog.pg_advisory_unlock(pg_catalog.hashtext('walbraid'), $1)";
-    publisher
-        .execute(free, &[&key])
-        .await
-        .or_stop("publisher")?;
-    if !found.or_stop("subscriber")?.get::<_, bool>(0) {
+    publisher.fetch_all(free, &[&key]).await?;
+    if !found?.get::<_, bool>(0) {
         return Ok(());
     }
     let message = "publisher and subscriber are the same database";

@@ -96,7 +96,7 @@ impl SlotState {
         };
         let set_limit = async |limit: Duration| {
             let set = format!("SET statement_timeout = {}", limit.as_millis());
-            publisher.batch_execute(&set).await.or_stop("publisher")
+            publisher.run(&set).await
         };
         set_limit(limit).await?;
         let found = (decode.await).unwrap_or_else(|stop: Stop| unread(&stop.message));
@@ -113,7 +113,7 @@ async fn await_flush(publisher: &Session) -> Result<bool, Stop> {
     let end = PgLsn::from(end.or_stop("publisher")?.0);
     let flushed = poll_within(PATIENCE, POLL, async || {
         let select = "SELECT WHERE pg_current_wal_flush_lsn() >= $1";
-        (publisher.query_opt(select, &[&end]).await).or_stop("publisher")
+        publisher.fetch_optional(select, &[&end]).await
     });
     Ok(flushed.await?.is_some())
 }

@@ -14,7 +14,7 @@ use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind, names};
 use walbraid_subscriber::store::fan_out::subscriber_id;
 
 use crate::config::Config;
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, Session};
 use crate::subscriber::unknown_stream;
 
 /// The id of the subscriber whose setup created the slot.
@@ -214,8 +214,7 @@ pub(crate) async fn subscribers(config: &Config) -> Result<Vec<Subscriber>, Stop
 ///
 /// Call it after the start is chosen, and before the tables are listed.
 pub(crate) async fn refuse_prepared_ddl(publisher: &Session) -> Result<(), Stop> {
-    let found = publisher.query_opt(PREPARED_DDL, &[]).await;
-    let Some(row) = found.or_stop("publisher")? else {
+    let Some(row) = publisher.fetch_optional(PREPARED_DDL, &[]).await? else {
         return Ok(());
     };
     let gid: &str = row.get(0);

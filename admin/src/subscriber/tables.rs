@@ -16,6 +16,7 @@ pub(crate) async fn look(config: &Config, publisher: &Session) -> Result<Vec<Fin
     let mut published = published(config, publisher).await?;
     let subscriber = session::subscriber(config, "walbraid check").await?;
     omit_late_keys(config, &subscriber, &mut published).await;
+    let subscriber = subscriber.into_sql();
     Ok(tables::check(subscriber, &config.consumer_options, &published).await?)
 }
 
@@ -55,6 +56,7 @@ pub async fn scanned_in_full(
 ) -> Result<Vec<String>, Stop> {
     let mut published = published(config, publisher).await?;
     omit_late_keys(config, &subscriber, &mut published).await;
+    let subscriber = subscriber.into_sql();
     Ok(tables::scanned_in_full(subscriber, &config.consumer_options, &published).await?)
 }
 

@@ -8,7 +8,7 @@ use super::report::TeardownReport;
 use crate::copies::copy_targets::list;
 use crate::publisher::capture::{CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_OF_DATABASE};
 use crate::script::run_script;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// The stream's own slot must be gone.
 pub(super) async fn remove(publisher: &Session, report: &mut TeardownReport) -> Result<(), Stop> {
@@ -16,8 +16,7 @@ pub(super) async fn remove(publisher: &Session, report: &mut TeardownReport) -> 
         "SELECT ARRAY(SELECT format('\"%s\"', slot_name) FROM ({SLOTS_OF_DATABASE}) s ORDER BY 1)
          WHERE EXISTS ({INSTALLED_CAPTURE})"
     );
-    let found = publisher.query_opt(&select, &[]).await;
-    let Some(row) = found.or_stop("publisher")? else {
+    let Some(row) = publisher.fetch_optional(&select, &[]).await? else {
         return Ok(());
     };
     let slots: Vec<String> = row.get(0);

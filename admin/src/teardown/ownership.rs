@@ -15,11 +15,7 @@ WHERE n.nspname = 'walbraid'";
 
 /// Fails unless the role can remove the stream's rows and, with the last stream, the schema.
 pub(super) async fn require(subscriber: &Session, stream: &str) -> Result<(), Stop> {
-    let Some(row) = subscriber
-        .query_opt(OWNERS, &[])
-        .await
-        .or_stop("subscriber")?
-    else {
+    let Some(row) = subscriber.fetch_optional(OWNERS, &[]).await? else {
         return Ok(());
     };
     let is_last = async || {

@@ -10,7 +10,7 @@ use walbraid_subscriber::store::{schema, streams};
 
 use crate::script::do_block;
 use crate::script::locks::{LockRetry, TableLock, change_tables};
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// Each table's OID, name and DROP statements, if the condition `%c` holds.
 const TRACKED_TABLES: &str = "
@@ -38,10 +38,9 @@ pub(super) async fn drop_schema(subscriber: &Session) -> Result<bool, Stop> {
         "EXECUTE next_table.change;",
     );
     let block = do_block(&drops);
-    let dropped = subscriber.batch_execute(&block).await;
-    dropped.or_stop("subscriber")?;
-    let limited = subscriber.query_opt(LIMIT_LOCK_WAIT, &[]).await;
-    let gives_way = limited.or_stop("subscriber")?.is_some();
+    subscriber.run(&block).await?;
+    let limited = subscriber.fetch_optional(LIMIT_LOCK_WAIT, &[]).await?;
+    let gives_way = limited.is_some();
     let retry = LockRetry::start();
     loop {
         match schema::remove(subscriber).await {

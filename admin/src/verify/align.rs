@@ -105,8 +105,8 @@ impl<'a> ServerPair<'a> {
             let message = "cannot pause the consumer without UPDATE on walbraid.lanes";
             return Err(Stop::new(StopKind::MissingRight, message).hint("Use the consumer's role."));
         }
-        source.batch_execute(CONTROL).await.or_stop("publisher")?;
-        control.batch_execute(CONTROL).await.or_stop("subscriber")?;
+        source.run(CONTROL).await?;
+        control.run(CONTROL).await?;
         let meter = PageMeter::new(options.max_rate, operator);
         Ok(Self {
             config,

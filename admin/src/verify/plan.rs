@@ -288,8 +288,8 @@ async fn describe(
     tables: &[Published],
 ) -> Result<(String, Vec<Vec<Row>>), Stop> {
     let sql = side.main();
-    let probe = sql.query_one(HASH_PROBE, &[]).await.or_stop(side.name)?;
-    let statement = sql.prepare(COLUMNS).await.or_stop(side.name)?;
+    let probe = sql.fetch_one(HASH_PROBE, &[]).await?;
+    let statement = sql.prepare(COLUMNS).await.or_stop(sql.server())?;
     let columns =
         tables
             .iter()
@@ -300,7 +300,7 @@ async fn describe(
             });
     Ok((
         probe.get(0),
-        try_join_all(columns).await.or_stop(side.name)?,
+        try_join_all(columns).await.or_stop(sql.server())?,
     ))
 }
 

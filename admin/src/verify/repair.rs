@@ -97,7 +97,7 @@ async fn repair_batch(
         "LOCK {} IN ACCESS SHARE MODE; SAVEPOINT chunk",
         plan.relations[0]
     );
-    publisher.batch_execute(&lock).await.or_stop("publisher")?;
+    publisher.run(&lock).await?;
     let Some(mut differences) = recheck::rows(pair, plan, batch).await? else {
         return Ok(0);
     };
@@ -107,10 +107,7 @@ async fn repair_batch(
         repaired += write(pair, plan, group).await?;
     }
     check_generated(pair, plan, batch).await?;
-    subscriber
-        .batch_execute("COMMIT")
-        .await
-        .or_stop("subscriber")?;
+    subscriber.run("COMMIT").await?;
     Ok(repaired)
 }
 
@@ -128,8 +125,7 @@ async fn check_generated(
     }
     // The comparison rolls back to the latest savepoint.
     let keep = "SET LOCAL TimeZone = 'UTC'; SAVEPOINT chunk";
-    let kept = pair.subscriber.main().batch_execute(keep).await;
-    kept.or_stop("subscriber")?;
+    pair.subscriber.main().run(keep).await?;
     let remaining = recheck::rows(pair, plan, batch).await?;
     if remaining.is_none_or(|rows| rows.is_empty()) {
         return Ok(());
@@ -154,7 +150,7 @@ async fn write(
     if kind != DifferenceKind::Extra {
         // Values are read in the consumer's time zone. Extra rows come first, and need the hashes.
         let set = format!("SET LOCAL TimeZone = {}", pair.zone);
-        subscriber.batch_execute(&set).await.or_stop("subscriber")?;
+        subscriber.run(&set).await?;
     }
     let (change, types) = row_writer::statement(plan, kind);
     let change = subscriber.prepare_typed(&change, &types).await;

@@ -50,17 +50,15 @@ const SETTINGS: &[(&str, &str)] = &[
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
 pub struct VerifySide {
-    pub name: &'static str,
     sessions: Vec<Session>,
 }
 
 impl VerifySide {
     pub async fn connect(name: &'static str, to: &ConnectOptions, jobs: u64) -> Result<Self, Stop> {
         let to = to.clone().with_default_application_name("walbraid verify");
-        let sessions = try_join_all((0..jobs).map(|_| walbraid_wire::sql(&to, SETTINGS))).await;
+        let sessions = try_join_all((0..jobs).map(|_| Session::connect(name, &to, SETTINGS)));
         let side = Self {
-            name,
-            sessions: sessions.or_stop(name)?,
+            sessions: sessions.await?,
         };
         if side.main().server_version().major >= 17 {
             side.execute(0, "SET transaction_timeout = 0").await?;
@@ -74,10 +72,8 @@ impl VerifySide {
     }
 
     async fn execute(&self, first: usize, sql: &str) -> Result<(), Stop> {
-        let all = self.sessions[first..]
-            .iter()
-            .map(|one| one.batch_execute(sql));
-        try_join_all(all).await.or_stop(self.name).map(drop)
+        let all = self.sessions[first..].iter().map(|one| one.run(sql));
+        try_join_all(all).await.map(drop)
     }
 
     /// Takes a snapshot. With `lock`, first locks that table against writers, and returns false if
@@ -94,7 +90,7 @@ impl VerifySide {
         });
         match self.main().batch_execute(&format!("{begin}; SELECT")).await {
             Err(error) if error.code().is_some_and(|state| state.code() == "55P03") => Ok(false),
-            begun => begun.map(|()| true).or_stop(self.name),
+            begun => begun.map(|()| true).or_stop(self.main().server()),
         }
     }
 
@@ -104,16 +100,16 @@ impl VerifySide {
             "{BEGIN}; SET TRANSACTION SNAPSHOT {}",
             quote::literal(snapshot)
         );
-        self.main().batch_execute(&begin).await.or_stop(self.name)
+        self.main().run(&begin).await
     }
 
     /// Gives the snapshot to all sessions.
     pub(super) async fn share(&self) -> Result<(), Stop> {
         let row = self
             .main()
-            .query_one("SELECT pg_export_snapshot()", &[])
-            .await;
-        let snapshot = quote::literal(row.or_stop(self.name)?.get(0));
+            .fetch_one("SELECT pg_export_snapshot()", &[])
+            .await?;
+        let snapshot = quote::literal(row.get(0));
         self.execute(1, &format!("{BEGIN}; SET TRANSACTION SNAPSHOT {snapshot}"))
             .await?;
         self.execute(0, "SAVEPOINT chunk").await
@@ -150,7 +146,7 @@ impl VerifySide {
         };
         let read: Result<(), tokio_postgres::Error> = read.await;
         let released = session.batch_execute("ROLLBACK TO chunk").await;
-        read.and(released).or_stop(self.name)
+        read.and(released).or_stop(session.server())
     }
 
     /// Runs `query` for each range of the table's pages, given as a condition.

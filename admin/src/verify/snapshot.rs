@@ -22,8 +22,8 @@ FROM pg_current_snapshot() s";
 
 /// The xmax of the open snapshot, and the transactions below it that were in progress.
 pub(super) async fn transactions(publisher: &VerifySide) -> Result<(u32, Vec<u32>), Stop> {
-    let row = publisher.main().query_one(TRANSACTIONS, &[]).await;
-    row.map(|row| (row.get(0), row.get(1))).or_stop("publisher")
+    let row = publisher.main().fetch_one(TRANSACTIONS, &[]).await?;
+    Ok((row.get(0), row.get(1)))
 }
 
 /// `outside` is a session of the publisher that is in no transaction.

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, OrStop};
+use walbraid_admin::session;
 use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::conflicts::{self, Filter};
@@ -15,19 +15,13 @@ pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Resul
     let subscriber = session::subscriber(config, "walbraid conflicts").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
     let begin = "SET TimeZone = 'UTC'; BEGIN ISOLATION LEVEL REPEATABLE READ";
-    subscriber
-        .batch_execute(begin)
-        .await
-        .or_stop("subscriber")?;
+    subscriber.run(begin).await?;
     let mut filter = Filter::default();
     filter.conflict = options.conflict;
     filter.table.clone_from(&options.table);
     let records = conflicts::read(&subscriber, &stream, &filter, options.limit).await?;
     let counts = conflicts::counts(&subscriber, &stream, &filter).await?;
-    subscriber
-        .batch_execute("COMMIT")
-        .await
-        .or_stop("subscriber")?;
+    subscriber.run("COMMIT").await?;
     if options.json {
         let counts: Map<_, _> = counts
             .into_iter()

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, OrStop, Session};
+use walbraid_admin::session::{self, Session};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::lanes::status;
 
@@ -70,8 +70,7 @@ impl DemoBoard {
 
     /// The line of this second.
     pub(super) async fn show(&self, load: &ShopLoad) -> Result<String, Stop> {
-        let applied = self.subscriber.query_one(APPLIED, &[&self.stream]).await;
-        let applied = applied.or_stop("subscriber")?;
+        let applied = self.subscriber.fetch_one(APPLIED, &[&self.stream]).await?;
         let in_the_log = self.in_the_log().await;
         let committed = self.committed().await?;
         let since = |row: &Row| {
@@ -114,10 +113,7 @@ impl DemoBoard {
     }
 
     async fn committed(&self) -> Result<Row, Stop> {
-        self.publisher
-            .query_one(COMMITTED, &[])
-            .await
-            .or_stop("publisher")
+        self.publisher.fetch_one(COMMITTED, &[]).await
     }
 
     /// What the producer counts; none while it cannot be asked.

@@ -29,8 +29,8 @@ pub(super) async fn is_possible(config: &Config) -> Result<bool, Stop> {
             WHERE database = current_database() AND slot_name <> $1)";
     let publisher = session::publisher(config, "walbraid demo").await?;
     let slot = &config.producer.publisher.slot;
-    let row = publisher.query_one(select, &[slot]).await;
-    let is_possible: bool = row.or_stop("publisher")?.get(0);
+    let row = publisher.fetch_one(select, &[slot]).await?;
+    let is_possible: bool = row.get(0);
     if !is_possible {
         line("no migration: it needs a superuser, and a publisher database without other slots");
     }
@@ -61,8 +61,8 @@ pub(super) async fn run(config: &Config) -> Result<(), Stop> {
 /// Fails unless the drained subscriber has the migration.
 pub(super) async fn confirm(config: &Config) -> Result<(), Stop> {
     let subscriber = session::subscriber(config, "walbraid demo").await?;
-    let row = subscriber.query_one(IS_APPLIED, &[]).await;
-    if !row.or_stop("subscriber")?.get::<_, bool>(0) {
+    let row = subscriber.fetch_one(IS_APPLIED, &[]).await?;
+    if !row.get::<_, bool>(0) {
         let message = "the migration did not reach the subscriber";
         return Err(Stop::new(StopKind::Internal, message));
     }

@@ -192,12 +192,7 @@ pub(super) async fn close(config: &Config) -> Result<(), Stop> {
 pub(super) async fn fill(config: &Config) -> Result<(), Stop> {
     let publisher = session::publisher(config, "walbraid demo").await?;
     let stocked = "SELECT EXISTS (SELECT FROM walbraid_demo.shopper)";
-    if publisher
-        .query_one(stocked, &[])
-        .await
-        .or_stop("publisher")?
-        .get(0)
-    {
+    if publisher.fetch_one(stocked, &[]).await?.get(0) {
         return Ok(());
     }
     let stock = format!(
@@ -220,24 +215,17 @@ COMMIT;"
 /// A schema of our name that we did not make is not ours to touch.
 pub(super) async fn refuse_foreign(config: &Config) -> Result<(), Stop> {
     let sides = [
-        (
-            "publisher",
-            session::publisher(config, "walbraid demo").await?,
-        ),
-        (
-            "subscriber",
-            session::subscriber(config, "walbraid demo").await?,
-        ),
+        session::publisher(config, "walbraid demo").await?,
+        session::subscriber(config, "walbraid demo").await?,
     ];
-    for (server, session) in &sides {
+    for session in &sides {
         if comment(session)
             .await?
             .is_some_and(|text| !text.starts_with("walbraid demo"))
         {
-            let message = format!(
-                "schema \"{SCHEMA}\" on the {server} was not created by the \
-                                   demo"
-            );
+            let server = session.server();
+            let message =
+                format!("schema \"{SCHEMA}\" on the {server} was not created by the demo");
             return Err(Stop::new(StopKind::Usage, message).hint("Drop or rename it."));
         }
     }

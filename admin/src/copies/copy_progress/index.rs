@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use walbraid_consumer::table_sync::index_builds::PendingIndex;
 use walbraid_schemas::Stop;
 
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// Every role sees the locks, but only some see another role's progress.
 const PROGRESS: &str = "
@@ -30,8 +30,7 @@ impl IndexProgress {
     pub(super) async fn read(subscriber: &Session, pending: PendingIndex) -> Result<Self, Stop> {
         let (mut blockers, mut phase, mut percent) = (Vec::new(), None, None);
         if let Some(pid) = pending.pid {
-            let row = subscriber.query_one(PROGRESS, &[&pid]).await;
-            let row = row.or_stop("subscriber")?;
+            let row = subscriber.fetch_one(PROGRESS, &[&pid]).await?;
             (blockers, phase, percent) = (row.get(0), row.get(1), row.get(2));
         }
         Ok(Self {

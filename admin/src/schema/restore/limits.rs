@@ -67,21 +67,19 @@ pub(super) struct ReplicationLimits {
 impl ReplicationLimits {
     pub(super) async fn read(config: &Config, servers: &SchemaComparer) -> Result<Self, Stop> {
         let options = &config.consumer_options;
-        let trusted = (servers
-            .publisher
-            .query(TRUSTED_ROLES, &[&options.trusted_roles]))
-        .await;
-        let assignable = servers.subscriber.query(ASSIGNABLE_ROLES, &[]).await;
+        let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
         let [publisher_roles, subscriber_roles] = [
-            trusted.or_stop("publisher")?,
-            assignable.or_stop("subscriber")?,
+            publisher
+                .fetch_all(TRUSTED_ROLES, &[&options.trusted_roles])
+                .await?,
+            subscriber.fetch_all(ASSIGNABLE_ROLES, &[]).await?,
         ]
         .map(|rows| rows.iter().map(|row| (row.get(0), row.get(1))).collect());
         Ok(Self {
             replicates_grants: options.replicates_grants,
             publisher_roles,
             subscriber_roles,
-            calls: read_calls(&servers.publisher).await.or_stop("publisher")?,
+            calls: read_calls(publisher).await.or_stop("publisher")?,
         })
     }
 

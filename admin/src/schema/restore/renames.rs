@@ -15,7 +15,7 @@ use walbraid_subscriber::store::streams::Stream;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::schema_diff::SchemaComparer;
-use crate::session::{self, OrStop};
+use crate::session;
 use crate::subscriber::out_of_sync;
 
 /// Every relation, with the root of its partition tree or else itself. For a table that is no
@@ -43,11 +43,7 @@ pub(super) async fn follow(
     }
     let subscriber = &servers.subscriber;
     let mut local = HashMap::<Oid, (TableName, Vec<String>, Oid)>::new();
-    for row in subscriber
-        .query(RELATIONS, &[])
-        .await
-        .or_stop("subscriber")?
-    {
+    for row in subscriber.fetch_all(RELATIONS, &[]).await? {
         let name = TableName::new(row.get::<_, &str>(1), row.get::<_, &str>(2));
         local.insert(row.get(0), (name, row.get(3), row.get(4)));
     }
@@ -76,8 +72,9 @@ pub(super) async fn follow(
             statements.extend(renames);
         }
     }
-    let schemas = subscriber.query("SELECT nspname::text FROM pg_namespace", &[]);
-    let schemas = schemas.await.or_stop("subscriber")?;
+    let schemas = subscriber
+        .fetch_all("SELECT nspname::text FROM pg_namespace", &[])
+        .await?;
     let mut schemas = BTreeSet::<String>::from_iter(schemas.iter().map(|row| row.get(0)));
     let taken = BTreeSet::from_iter(local.into_values().map(|(name, ..)| name));
     for (from, to) in order_moves(moves, taken) {
@@ -98,7 +95,7 @@ pub(super) async fn follow(
     statements
         .iter()
         .for_each(|sql| operator.show_statement(sql));
-    (subscriber.batch_execute(&statements.join(";\n")).await).or_stop("subscriber")
+    subscriber.run(&statements.join(";\n")).await
 }
 
 fn rename_columns(

@@ -7,7 +7,6 @@ use walbraid_schemas::inventory::TableName;
 
 use crate::config::Config;
 use crate::schema_diff::SchemaComparer;
-use crate::session::OrStop;
 
 /// For a small table, a separate statement costs more than it saves. A view that groups by a key
 /// needs that key at once.
@@ -29,16 +28,12 @@ pub(super) async fn choose_tables(
 ) -> Result<BTreeSet<TableName>, Stop> {
     let publication = servers
         .subscriber
-        .query_opt("SELECT FROM pg_publication LIMIT 1", &[])
-        .await;
-    if publication.or_stop("subscriber")?.is_some() || config.consumer_options.may_be_two_way() {
+        .fetch_optional("SELECT FROM pg_publication LIMIT 1", &[])
+        .await?;
+    if publication.is_some() || config.consumer_options.may_be_two_way() {
         return Ok(BTreeSet::new());
     }
-    let rows = servers
-        .publisher
-        .query(LARGE_TABLES, &[])
-        .await
-        .or_stop("publisher")?;
+    let rows = servers.publisher.fetch_all(LARGE_TABLES, &[]).await?;
     let large = rows
         .iter()
         .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)));

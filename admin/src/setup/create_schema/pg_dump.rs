@@ -13,7 +13,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::ConnectOptions;
 
 use super::archive::{self, ArchiveEntry, ObjectAddress};
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 const ARGUMENTS: [&str; 12] = [
     "--schema-only",
@@ -61,9 +61,9 @@ pub(super) async fn plan_batch(
     }
     let mut entries = run(connect, publisher).await?;
     let identity = |row: &Row| -> (u32, Option<String>) { (row.get(0), row.get(2)) };
-    let present = subscriber.query(OBJECTS, &[]).await.or_stop("subscriber")?;
+    let present = subscriber.fetch_all(OBJECTS, &[]).await?;
     let present: HashSet<_> = present.iter().map(identity).collect();
-    let objects = publisher.query(OBJECTS, &[]).await.or_stop("publisher")?;
+    let objects = publisher.fetch_all(OBJECTS, &[]).await?;
     let existing = objects
         .iter()
         .filter(|row| present.contains(&identity(row)));
@@ -102,11 +102,7 @@ pub(super) async fn plan_batch(
 /// The pg_dump in `PATH` that has the publisher's major version, or else the first newer one.
 async fn find(publisher: &Session) -> Result<PathBuf, Stop> {
     let sql = "SELECT current_setting('server_version_num')::int / 10000";
-    let needed: i32 = publisher
-        .query_one(sql, &[])
-        .await
-        .or_stop("publisher")?
-        .get(0);
+    let needed: i32 = publisher.fetch_one(sql, &[]).await?.get(0);
     // The default is the one that the C library searches.
     let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
     // An empty entry means the current directory.
@@ -153,11 +149,7 @@ async fn run(connect: &ConnectOptions, publisher: &Session) -> Result<Vec<Archiv
         .args(ARGUMENTS)
         .arg(format!("--dbname={conninfo}"))
         .envs(variables);
-    for row in publisher
-        .query(UNREADABLE, &[])
-        .await
-        .or_stop("publisher")?
-    {
+    for row in publisher.fetch_all(UNREADABLE, &[]).await? {
         let table = row
             .get::<_, Option<&str>>(1)
             .map_or("*".to_owned(), quote::identifier);

@@ -9,7 +9,7 @@ use tokio_postgres::Row;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::schema_diff::SchemaComparer;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// Each statement that can restrict an object: a key that is the same on both servers, whether the
 /// publisher needs it, and whether it would have an effect. Only older versions quote `json`.
@@ -43,18 +43,9 @@ impl PrivilegeGuard {
     /// Must be called before any object is created.
     pub(super) async fn read(servers: &SchemaComparer) -> Result<Self, Stop> {
         let select = format!("SELECT key FROM ({RESTRICTIONS}) r WHERE is_needed");
-        let needed = servers.publisher.query(&select, &[]).await;
-        let mut pending: BTreeSet<String> = needed
-            .or_stop("publisher")?
-            .iter()
-            .map(|row| row.get(0))
-            .collect();
-        for row in servers
-            .subscriber
-            .query(RESTRICTIONS, &[])
-            .await
-            .or_stop("subscriber")?
-        {
+        let needed = servers.publisher.fetch_all(&select, &[]).await?;
+        let mut pending: BTreeSet<String> = needed.iter().map(|row| row.get(0)).collect();
+        for row in servers.subscriber.fetch_all(RESTRICTIONS, &[]).await? {
             pending.remove(row.get::<_, &str>("key"));
         }
         Ok(Self {
@@ -67,10 +58,7 @@ impl PrivilegeGuard {
     pub(super) async fn restrict(&mut self, subscriber: &Session) -> Result<(), Stop> {
         let found = self.find_unrestricted(subscriber).await?;
         for row in &found {
-            subscriber
-                .batch_execute(row.get("sql"))
-                .await
-                .or_stop("subscriber")?;
+            subscriber.run(row.get("sql")).await?;
             if row.get("is_definer") {
                 self.invokers.push(row.get("name"));
             }
@@ -94,9 +82,6 @@ impl PrivilegeGuard {
         let select =
             format!("SELECT * FROM ({RESTRICTIONS}) r WHERE has_effect AND key = ANY ($1)");
         let keys = Vec::from_iter(&self.pending);
-        subscriber
-            .query(&select, &[&keys])
-            .await
-            .or_stop("subscriber")
+        subscriber.fetch_all(&select, &[&keys]).await
     }
 }
