@@ -1,19 +1,19 @@
 -- Version 6: takes all locks first, beside a running consumer of the previous release.
 --
--- A consumer's sessions wait for each other's commits, so a lock request that stays in the queue can
--- stop them all without a deadlock that the server sees. A backup holds its locks for hours. Each
--- attempt therefore gives up soon, and releases the locks that it has.
+-- A consumer's sessions wait for each other's commits, so a lock request that stays in the queue
+-- can stop them all without a deadlock that the server sees. A backup holds its locks for hours.
+-- Each attempt therefore gives up soon, and releases the locks that it has.
 DO $$
 DECLARE
     owner regrole := (SELECT relowner FROM pg_class WHERE oid = 'walbraid.lanes'::regclass);
     former_timeout text := current_setting('lock_timeout');
     -- Locking a view also locks its table, in the order in which a consumer takes both.
     relations text := (
-        SELECT string_agg(found::text, ', ' ORDER BY place)
+        SELECT string_agg(relation::text, ', ' ORDER BY place)
         FROM unnest(ARRAY[
             'table_sync_writer', 'deferred_ddl_writer', 'ddl_reports_writer',
             'former_labels_writer', 'promotions', 'lanes', 'streams'
-        ]) WITH ORDINALITY AS wanted (name, place), to_regclass('walbraid.' || name) AS found);
+        ]) WITH ORDINALITY AS wanted (name, place), to_regclass('walbraid.' || name) AS relation);
 BEGIN
     IF NOT pg_has_role(owner, 'USAGE') THEN
         RAISE insufficient_privilege USING MESSAGE = format('it belongs to role %s', owner);
