@@ -31,7 +31,7 @@ use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::lanes::layout::StoredLayout;
-use walbraid_subscriber::store::streams;
+use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use self::assignment::MemberAssignment;
 use self::standby::StandbyNotice;
@@ -47,6 +47,10 @@ const FENCE_GRACE_MS: u64 = 10_000;
 
 /// How long a fenced consumer waits for the subscriber to say how the stream ended.
 const END_PATIENCE_MS: u64 = 5_000;
+
+/// How long it waits for the outcome of a reversal, and how often it asks.
+const REVERSAL_PATIENCE_MS: u64 = 30_000;
+const REVERSAL_POLL_MS: u64 = 250;
 
 /// Runs a consumer until `shutdown`, or until a person must act.
 pub async fn run(
@@ -107,7 +111,7 @@ async fn follow_stream(
         };
         let is_replaced = shutdown.run_until_cancelled(generation.is_replaced(&config));
         if !matches!(is_replaced.await, Some(Ok(true))) {
-            return Err(explain_end(&config, stop).await);
+            return Err(explain_end(&config, stop, &shutdown).await);
         }
         tracing::info!(
             event = "stream_recreated",
@@ -117,22 +121,31 @@ async fn follow_stream(
     Ok(())
 }
 
-/// Replaces a fenced consumer's error with one that says how the stream ended, if it has.
-async fn explain_end(config: &Config, stop: Stop) -> Stop {
+/// Replaces a fenced consumer's error with one that says how the stream ended, if it has. Waits for
+/// the outcome of a reversal, on which the exit code of `run` depends.
+async fn explain_end(config: &Config, stop: Stop, shutdown: &CancellationToken) -> Stop {
     if stop.kind != StopKind::LaneOwnedElsewhere {
         return stop;
     }
-    let read = async {
-        let name = format!("walbraid {} end", config.stream);
-        let sql = side_session::open(&config.subscriber.side(), &name).await?;
-        let end = streams::read_end(&sql, &config.stream).await;
-        let _ = sql.close().await;
-        end
-    };
-    match in_time(Some(Duration::from_millis(END_PATIENCE_MS)), read).await {
-        Ok(Some(end)) => end.describe(&config.stream),
-        Ok(None) | Err(_) => stop,
+    let limit = Some(Duration::from_millis(END_PATIENCE_MS));
+    let deadline = Instant::now() + Duration::from_millis(REVERSAL_PATIENCE_MS);
+    loop {
+        let Ok(Some(end)) = in_time(limit, read_end(config)).await else {
+            return stop;
+        };
+        if end != StreamEnd::Reversing || shutdown.is_cancelled() || Instant::now() >= deadline {
+            return end.describe(&config.stream);
+        }
+        tokio::time::sleep(Duration::from_millis(REVERSAL_POLL_MS)).await;
     }
+}
+
+async fn read_end(config: &Config) -> Result<Option<StreamEnd>, Failure> {
+    let name = format!("walbraid {} end", config.stream);
+    let sql = side_session::open(&config.subscriber.side(), &name).await?;
+    let end = streams::read_end(&sql, &config.stream).await;
+    let _ = sql.close().await;
+    end
 }
 
 /// Applies the stream as it was read at the start.

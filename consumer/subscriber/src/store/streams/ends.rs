@@ -23,6 +23,8 @@ const OLD_REVERSE_SUFFIX: &str = "_reverse";
 pub enum StreamEnd {
     /// `promote` made the subscriber the writable server.
     Promoted,
+    /// `cutover --reverse` has yet to find out whether a write came just before the fence.
+    Reversing,
     /// `cutover --reverse` replaced the stream with one in the other direction.
     Reversed,
     /// `cutover --reverse` failed after the fence, and removed the reverse stream again.
@@ -34,6 +36,7 @@ impl StreamEnd {
     fn name(self) -> &'static str {
         match self {
             Self::Promoted => "promoted",
+            Self::Reversing => "reversing",
             Self::Reversed => "reversed",
             Self::ReversalFailed => "reversal_failed",
         }
@@ -41,7 +44,12 @@ impl StreamEnd {
 
     /// A newer release's end counts as a promotion, which no command takes for a success.
     fn parse(name: &str) -> Self {
-        let known = [Self::Promoted, Self::Reversed, Self::ReversalFailed];
+        let known = [
+            Self::Promoted,
+            Self::Reversing,
+            Self::Reversed,
+            Self::ReversalFailed,
+        ];
         let found = known.into_iter().find(|end| end.name() == name);
         found.unwrap_or(Self::Promoted)
     }
@@ -65,6 +73,12 @@ impl StreamEnd {
                 "Remove the stream with \"walbraid teardown\". To discard the subscriber's writes \
                  and follow the publisher again, run \"walbraid resync --all\".",
             ),
+            Self::Reversing => (
+                format!("stream \"{stream}\" has been stopped for a reversal"),
+                "\"walbraid cutover --reverse\" is still running, or was interrupted.",
+                "Follow that command's output. If it was interrupted, make sure that the publisher \
+                 took no last write before you start the reverse stream.",
+            ),
             Self::Reversed => (
                 format!("stream \"{stream}\" has been reversed"),
                 "Its subscriber takes the writes now, so no consumer may apply the publisher's.",
@@ -83,7 +97,7 @@ impl StreamEnd {
     }
 }
 
-/// Records why the lanes are about to be fenced. The fence's commit makes the record durable.
+/// Records why the lanes are fenced. Before the fence, its commit makes the record durable.
 pub async fn record_end(client: &Client, stream: &str, end: StreamEnd) -> Result<(), Failure> {
     let update = "UPDATE walbraid.streams SET stream_end = $2 WHERE stream = $1";
     client.execute(update, &[&stream, &end.name()]).await?;
@@ -162,6 +176,7 @@ mod tests {
     fn stored_names_are_stable_and_an_unknown_end_counts_as_a_promotion() {
         for (name, end) in [
             ("promoted", StreamEnd::Promoted),
+            ("reversing", StreamEnd::Reversing),
             ("reversed", StreamEnd::Reversed),
             ("reversal_failed", StreamEnd::ReversalFailed),
         ] {
