@@ -5,6 +5,7 @@ use walbraid_reader::error::Failure;
 pub use walbraid_subscriber::store::deferred::builds::{cancel_all, interrupt_all};
 pub(crate) use walbraid_subscriber::store::deferred::builds::{claim, interrupt, take_over};
 use walbraid_subscriber::store::deferred::{self, builds};
+use walbraid_subscriber::store::table_sync::read_unready;
 use walbraid_wire::Sql;
 
 use super::deferred::{describe_build, read_statement};
@@ -30,10 +31,8 @@ pub async fn read_pending_indexes(sql: &Sql, stream: &str) -> Result<Vec<Pending
     if rows.is_empty() {
         return Ok(Vec::new());
     }
-    let (unready, pids) = tokio::try_join!(
-        builds::read_unready(sql, stream),
-        builds::read_pids(sql, stream)
-    )?;
+    let (unready, pids) =
+        tokio::try_join!(read_unready(sql, stream), builds::read_pids(sql, stream))?;
     let mut all = Vec::new();
     for row in rows {
         let Some(build) = read_statement(&row).build else {

@@ -3,7 +3,6 @@
 //! A table without a row is ready. A new request gives the row a new `request`, so a statement that
 //! names the old one changes nothing. None of the functions opens a transaction.
 
-pub(crate) mod deferred;
 pub mod errors;
 pub mod filled;
 pub mod horizon;
@@ -214,6 +213,14 @@ pub async fn list_unready(session: &Session, stream: &str) -> Result<BTreeSet<Ta
                   WHERE stream = $1 AND state <> 'ready'";
     let rows = session.query(select, &[&stream]).await?;
     rows.iter().map(|row| table_name(session, row)).collect()
+}
+
+/// Like [`list_unready`], for a role that may only read.
+pub async fn read_unready(sql: &Sql, stream: &str) -> Result<BTreeSet<TableName>, Failure> {
+    let select = "SELECT table_schema, table_name FROM walbraid.table_sync
+                  WHERE stream = $1 AND state <> 'ready'";
+    let rows = sql.query(select, &[&stream]).await?;
+    rows.iter().map(|row| table_name(sql, row)).collect()
 }
 
 /// Records that the lanes park every table that is not ready. The lanes must be paused.

@@ -11,7 +11,6 @@ use walbraid_wire::Sql;
 
 use super::{DeferredFacts, DeferredRow, FACT_COLUMNS, IS_BUILD, facts_sql, select};
 use crate::database::locks::lock_requests;
-pub use crate::store::table_sync::deferred::read_unready;
 
 /// The first half of a build's lock ("walx"). The second is the id of its statement.
 const BUILD_CLASS: i32 = 0x7761_6c78;
