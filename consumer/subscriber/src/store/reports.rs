@@ -2,6 +2,9 @@
 //!
 //! Every decision depends on a report's kind. A row that has none was written before
 //! version 6 of the schema, or by an earlier release, and gets the kind of its command here.
+//!
+//! A report's object is a key, and no message. The drift monitor and `schema apply` match it with
+//! the kind and name of a compared object, and a report about privileges ends with those.
 
 mod kind;
 
