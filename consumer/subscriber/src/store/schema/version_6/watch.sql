@@ -1,5 +1,5 @@
--- Version 6: managed servers let their administrator's role create event triggers, although it is no
--- superuser. So the owner of the schema and of the trigger's function also tries it.
+-- Version 6: managed servers let their administrator's role create event triggers, although it is
+-- no superuser. So the owner of the schema and of the trigger's function also tries it.
 
 CREATE OR REPLACE FUNCTION walbraid.watch_commands() RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp AS $$
