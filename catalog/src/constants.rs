@@ -39,15 +39,22 @@ pub enum ConstantType {
 
 /// Passes each constant's type and unquoted text to `replace`, and stores the text that it returns.
 /// The labels of an enum count as constants, unless the change creates or renames them.
+///
+/// Nothing is replaced if an enum has both a label and its replacement. The label then names
+/// another value, which the subscriber may get only with this change.
 pub fn replace_constants(
     change: &mut SchemaChange,
     mut replace: impl FnMut(&ConstantType, &str) -> Option<String>,
 ) {
+    let mut objects = change.subjects.iter().flat_map(|one| &one.objects);
+    if objects.any(|one| has_reused_label(one, &mut replace)) {
+        return;
+    }
     for subject in &mut change.subjects {
         let sets_labels = subject.is_new || subject.renames.iter().any(|one| one.kind == "VALUE");
         for object in &mut subject.objects {
             match ObjectKind::named(&object.kind) {
-                // A function's body is stored as text, which a rename does not change.
+                // A function's body is usually stored as text, which a rename does not change.
                 Some(ObjectKind::Routine) => {}
                 Some(ObjectKind::Enum) if sets_labels => {}
                 Some(ObjectKind::Enum) => replace_in_labels(object, &mut replace),
@@ -57,23 +64,37 @@ pub fn replace_constants(
     }
 }
 
-/// A label stays if the list also has its replacement, because it then names another value.
+/// The type and the labels of an enum.
+fn read_labels(object: &ObjectDescription) -> Option<(ConstantType, Vec<String>)> {
+    let labels = serde_json::from_str(object.facts.get("labels")?).ok()?;
+    Some((read_type(&object.name)?, labels))
+}
+
+fn has_reused_label(
+    object: &ObjectDescription,
+    replace: &mut impl FnMut(&ConstantType, &str) -> Option<String>,
+) -> bool {
+    let Some((of, labels)) = read_labels(object) else {
+        return false;
+    };
+    let mut replacements = labels.iter().filter_map(|label| replace(&of, label));
+    replacements.any(|one| labels.contains(&one))
+}
+
 fn replace_in_labels(
     object: &mut ObjectDescription,
     replace: &mut impl FnMut(&ConstantType, &str) -> Option<String>,
 ) {
-    let (Some(of), Some(fact)) = (read_type(&object.name), object.facts.get_mut("labels")) else {
+    let Some((of, labels)) = read_labels(object) else {
         return;
     };
-    let labels: Vec<String> = serde_json::from_str(fact).unwrap_or_default();
-    let present = Vec::from_iter(labels.iter().map(|label| {
-        let replacement = replace(&of, label).filter(|one| !labels.contains(one));
-        replacement.unwrap_or_else(|| label.clone())
-    }));
+    let find_present = |label: &String| replace(&of, label).unwrap_or_else(|| label.clone());
+    let present = Vec::from_iter(labels.iter().map(find_present));
     if present != labels {
         // This is the spelling of `json_agg`, with which the fact is compared.
         let quote = |label: &String| serde_json::json!(label).to_string();
-        *fact = format!("[{}]", Vec::from_iter(present.iter().map(quote)).join(", "));
+        let fact = format!("[{}]", Vec::from_iter(present.iter().map(quote)).join(", "));
+        object.facts.insert("labels".to_owned(), fact);
     }
 }
 
@@ -158,10 +179,9 @@ mod tests {
     use super::*;
 
     /// Renames `old` in `a.mood`, in arrays of it, and in the first key column of `a.parent`.
-    fn rename(mut subject: Value, object: Value) -> ObjectDescription {
-        subject["objects"] = json!([object]);
+    fn rename_in(subjects: Value) -> SchemaChange {
         let mut change: SchemaChange =
-            from_value(json!({ "subjects": [subject] })).expect("it is valid");
+            from_value(json!({ "subjects": subjects })).expect("it is valid");
         replace_constants(&mut change, |of, text| {
             let (is_mood, former) = match of {
                 ConstantType::Named { name, is_array } => {
@@ -173,6 +193,12 @@ mod tests {
             };
             (is_mood && text == former).then(|| text.replace("old", "it's"))
         });
+        change
+    }
+
+    fn rename(mut subject: Value, object: Value) -> ObjectDescription {
+        subject["objects"] = json!([object]);
+        let mut change = rename_in(json!([subject]));
         change.subjects.remove(0).objects.remove(0)
     }
 
@@ -214,6 +240,19 @@ mod tests {
             let (facts, notes) = (json!({ "type": of }), json!({ "missing value": value }));
             let column = json!({ "kind": "column", "facts": facts, "notes": notes });
             assert_eq!(rename(json!({}), column).notes["missing value"], expected);
+        }
+    }
+
+    #[test]
+    fn a_constant_stays_if_the_change_shows_that_its_label_is_in_use_again() {
+        for (labels, expected) in [
+            (r#"["old"]"#, "'it''s'::a.mood"),
+            (r#"["it's", "old"]"#, "'old'::a.mood"),
+        ] {
+            let default = json!({ "kind": "default", "facts": { "definition": "'old'::a.mood" } });
+            let mood = json!({ "kind": "enum", "name": "a.mood", "facts": { "labels": labels } });
+            let change = rename_in(json!([{ "objects": [default] }, { "objects": [mood] }]));
+            assert_eq!(change.subjects[0].objects[0].facts["definition"], expected);
         }
     }
 
