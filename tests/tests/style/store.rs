@@ -7,8 +7,13 @@ use crate::text::check;
 
 const OWNER: &str = "consumer/subscriber/";
 
-/// The demo shows these tables, and `apply` sends its statements with a transaction's rows.
-const EXCEPTIONS: &[&str] = &["cli/src/demo/", "consumer/apply/"];
+/// The demo shows these tables, `skip` prints a query for the user, and `apply` sends its
+/// statements with a transaction's rows.
+const EXCEPTIONS: &[&str] = &[
+    "cli/src/demo/",
+    "cli/src/command/skip.rs",
+    "consumer/apply/",
+];
 
 /// The names in schema `walbraid` that follow one of `leads`, without the suffix of a view.
 fn find_names(text: &str, leads: &[&str]) -> Vec<String> {
@@ -17,7 +22,8 @@ fn find_names(text: &str, leads: &[&str]) -> Vec<String> {
         leads.iter().find(|lead| before.ends_with(**lead))?;
         let rest = &text[at + prefix.len()..];
         let mut words = rest.split(|one: char| one != '_' && !one.is_ascii_lowercase());
-        Some(words.next()?.trim_end_matches("_writer").to_owned())
+        let name = words.next().filter(|name| !name.is_empty())?;
+        Some(name.trim_end_matches("_writer").to_owned())
     });
     found.collect()
 }
@@ -61,8 +67,10 @@ fn uses_in_sql_are_found_and_mentions_are_not() {
         ),
         ("INSERT INTO walbraid.table_sync_writer (", "table_sync"),
         ("to_regclass('walbraid.promotions')", "promotions"),
+        ("format!(\"walbraid.{stream}\")", ""),
         ("The rows are listed in walbraid.conflicts.", ""),
     ] {
-        assert_eq!(find_uses(text).join(" "), expected, "{text}");
+        let expected = Vec::from_iter(expected.split_whitespace());
+        assert_eq!(find_uses(text), expected, "{text}");
     }
 }
