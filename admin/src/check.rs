@@ -99,6 +99,12 @@ async fn find_end(config: &Config) -> Option<Finding> {
             "the subscriber has been promoted, so nothing is replicated to it",
             "Run \"walbraid teardown\" when you no longer need the topic.",
         ),
+        StreamEnd::Reversing => Finding::warning(
+            "subscriber: reversal",
+            "a reversal has stopped the stream, but has not finished",
+            "Follow the output of \"walbraid cutover --reverse\". If it was interrupted, make sure \
+             that the publisher took no last write before you start the reverse stream.",
+        ),
         StreamEnd::Reversed => Finding::warning(
             "subscriber: reversal",
             "the stream has been reversed, so nothing is replicated to the subscriber",

@@ -30,6 +30,7 @@ const DELAYED: &str = "This subscriber is delayed, but a copy brings the publish
 fn describe_discarded(end: StreamEnd) -> String {
     let event = match end {
         StreamEnd::Promoted => "has been promoted",
+        StreamEnd::Reversing => "was stopped by a reversal that has not finished",
         StreamEnd::Reversed => "has taken the publisher's place in a reversal",
         StreamEnd::ReversalFailed => "was stopped by a reversal that failed",
     };

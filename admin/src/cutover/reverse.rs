@@ -103,6 +103,9 @@ impl CutoverProcedure<'_> {
         let mut consumer = SoleConsumer::open(&config.consumer, options, metrics).await?;
         let outcome = self.fence(&mut consumer, found).await;
         if is_clear(found, &self.options.accepted, &outcome) {
+            // The reversal stands without this record, which only tells `run` to exit with 0.
+            let end = StreamEnd::Reversed;
+            let _ = streams::record_end(&self.subscriber, &config.stream, end).await;
             return Ok(());
         }
         let end = StreamEnd::ReversalFailed;
@@ -116,7 +119,7 @@ impl CutoverProcedure<'_> {
         found: &mut Vec<CutoverObstacle>,
     ) -> Result<(), Stop> {
         let config = self.config;
-        consumer.fence_lanes(StreamEnd::Reversed).await?;
+        consumer.fence_lanes(StreamEnd::Reversing).await?;
         self.operator
             .report("fenced    no consumer can apply the publisher's changes any more");
         if let Some(what) = writes::committed(config, &self.subscriber, self.start).await? {

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::{MigrationPlan, MigrationStep, ObjectId, ObjectKind};
+use walbraid_catalog::{DeferredStatement, MigrationPlan, MigrationStep, ObjectId, ObjectKind};
 use walbraid_consumer::ddl::{DdlReport, clear_reports};
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
+use walbraid_subscriber::store::schema::{self, SchemaFeature, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::backlog::StreamBacklog;
@@ -129,8 +129,11 @@ impl ApplyCommand<'_> {
             return Ok(());
         }
         let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
-        let upgraded = schema::install(subscriber).await;
-        upgraded.map_err(|failure| failure.into_stop().hint(UPGRADE_HINT))?;
+        let is_usable = schema::supports(subscriber, SchemaFeature::Ddl).await;
+        if !is_usable.map_err(Failure::from)? {
+            let upgraded = schema::install(subscriber).await;
+            upgraded.map_err(|failure| failure.into_stop().hint(UPGRADE_HINT))?;
+        }
         if !copied.is_empty() {
             copy_targets::create_side_topics(self.config).await?;
         }
@@ -264,7 +267,9 @@ impl ApplyCommand<'_> {
         let Some(backlog) = &self.backlog else {
             return Ok(());
         };
-        let statements = Vec::from_iter(steps.iter().map(deferred_sql));
+        let encode =
+            |step: &MigrationStep| DeferredStatement::unrelated(deferred_sql(step)).encode();
+        let statements = Vec::from_iter(steps.iter().map(encode));
         let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
         subscriber.run("SET synchronous_commit = on").await?;
         Ok(table_sync::defer_until(subscriber, stream, backlog.end, &statements).await?)

@@ -46,8 +46,8 @@ impl StreamTrace {
     /// The other direction of a two-way stream replaces nothing.
     fn shows_reversal(self, may_be_two_way: bool) -> bool {
         match self {
-            Self::Open | Self::Ended(StreamEnd::Promoted | StreamEnd::ReversalFailed) => false,
-            Self::Ended(StreamEnd::Reversed) => true,
+            Self::Open => false,
+            Self::Ended(end) => end == StreamEnd::Reversed,
             Self::Absent { has_opposite_slot } => has_opposite_slot && !may_be_two_way,
         }
     }
@@ -101,6 +101,7 @@ mod tests {
             (StreamTrace::Ended(StreamEnd::Reversed), false, true),
             (StreamTrace::Ended(StreamEnd::Promoted), false, false),
             (StreamTrace::Ended(StreamEnd::ReversalFailed), false, false),
+            (StreamTrace::Ended(StreamEnd::Reversing), false, false),
             (absent(true), false, true),
             (absent(true), true, false),
             (absent(false), false, false),
