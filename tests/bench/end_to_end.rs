@@ -121,9 +121,13 @@ async fn lag(workload: Workload, rounds: u32, percent: u32) -> String {
     Vec::from_iter(lines).join("\n")
 }
 
-/// The CPU time of producer plus consumer for pgbench, relative to the reference build.
+/// The CPU time of producer plus consumer for pgbench, relative to the baseline or else to
+/// version 0.1.0. Only the latter has a limit.
 async fn cpu(rounds: u32, percent: u32) -> (String, bool) {
-    let reference = std::env::var_os("WALBRAID_BENCH_REFERENCE").expect("bin/bench sets it");
+    let baseline = std::env::var_os("WALBRAID_BENCH_BASELINE");
+    let reference = (baseline.clone())
+        .or_else(|| std::env::var_os("WALBRAID_BENCH_REFERENCE"))
+        .expect("bin/bench sets it");
     let systems = [
         System::Walbraid(String::new()),
         System::Baseline(reference.into()),
@@ -132,6 +136,9 @@ async fn cpu(rounds: u32, percent: u32) -> (String, bool) {
     let share = (series[0].own_cpu_seconds()).over(&series[1].own_cpu_seconds());
     println!("share of the baseline's CPU time {share}\n");
     let share = share.median();
+    if baseline.is_some() {
+        return (format!("cpu {share:.2} of the baseline"), true);
+    }
     (
         format!("cpu {share:.2} of version 0.1.0 (limit 0.70, target 0.50)"),
         share <= 0.7,
