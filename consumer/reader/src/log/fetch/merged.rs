@@ -67,6 +67,7 @@ impl Reader {
             clients: clients.clone(),
             topic: topic.to_owned(),
             partition: lanes.first().map_or(0, |lane| lane.cast_signed()),
+            stops: KnownStops::default(),
         })
     }
 
@@ -86,6 +87,7 @@ impl Reader {
                 clients: self.clients.clone(),
                 topic: self.topic.clone(),
                 partition,
+                stops: self.stops.clone(),
             };
             let quiet_until = lane.quiet_until;
             seeks.push(reader.seek_lane(position, quiet_until, hint));
