@@ -27,7 +27,7 @@ use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
 use crate::session::{self, OrStop};
-use crate::startup::{refusal, resume, same_database};
+use crate::startup::{refusal, resume, reversed, same_database};
 use crate::subscriber::{self, SetUp};
 use crate::subscriber::{conflicts, fan_out, out_of_sync, tables};
 
@@ -206,6 +206,11 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
         findings.extend(out_of_sync::findings(config, &session).await);
         // Other checks report a schema that cannot be read.
         findings.extend(trust::check_schema(&session).await.ok().flatten());
+    }
+    if set_up == SetUp::No
+        && let Err(stop) = reversed::refuse_loop(config, &session).await
+    {
+        findings.push(Finding::error("subscriber: reversal", stop));
     }
     findings.extend(conflicts::findings(config, &session).await);
     // A publisher that is away is reported already.

@@ -33,6 +33,9 @@ mod long {
                 &reader.type_command(&setup).await.stops(2),
                 &["the other way"],
             );
+            let check = format!("walbraid check --config {file}");
+            let checked = reader.type_command(&check).await.stdout;
+            assert_has(&checked, &["the other way"]);
             file = file.replace(".toml", ".reverse.toml");
             reader.open_application(url).await.run(WORK).await;
             reader.start(&format!("walbraid --config {file} run"));

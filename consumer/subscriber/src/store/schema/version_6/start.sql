@@ -16,7 +16,9 @@ DECLARE
         ]) WITH ORDINALITY AS wanted (name, place), to_regclass('walbraid.' || name) AS relation);
 BEGIN
     IF NOT pg_has_role(owner, 'USAGE') THEN
-        RAISE insufficient_privilege USING MESSAGE = format('it belongs to role %s', owner);
+        RAISE insufficient_privilege USING
+            MESSAGE = format('only role %s can upgrade schema "walbraid"', owner),
+            HINT = 'Run `walbraid setup` as the owner of schema "walbraid".';
     END IF;
     PERFORM set_config('lock_timeout', '100ms', true);
     FOR tries_left IN REVERSE 29..0 LOOP
