@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::types::Oid;
 use walbraid_catalog::{ConstantType, replace_constants};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::SchemaChange;
+use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::{LabelResolver, Session};
 use walbraid_subscriber::out_of_sync;
@@ -21,7 +21,7 @@ use walbraid_subscriber::store::former_labels;
 use super::describe::quote_table;
 use super::schema_change::ChangeApplier;
 
-/// The tables with a column that can hold a value of one of the types `$1`.
+/// The tables with a column that can hold a value of one of the types `$1`, and those columns.
 pub(super) const USERS: &str = "
 WITH RECURSIVE holder (oid) AS (
     SELECT unnest($1::oid[])
@@ -31,22 +31,26 @@ WITH RECURSIVE holder (oid) AS (
         WHERE rngsubtype = holder.oid
         UNION ALL SELECT reltype FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
         WHERE atttypid = holder.oid AND reltype <> 0) above)
-SELECT nspname::text, relname::text FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
+SELECT nspname::text, relname::text, ARRAY(
+    SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND atttypid IN (TABLE holder))
+FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND reltype IN (TABLE holder)";
 
-/// The change with the present label in place of each former one; `None` if no enum has any.
+const REUSED: &str = "a former label of an enum now names another value";
+
+/// Puts the present label in place of each former one.
 pub(super) async fn replace_former_labels(
     session: &Session,
-    change: &SchemaChange,
-) -> Result<Option<SchemaChange>, Failure> {
+    change: &mut SchemaChange,
+) -> Result<(), Failure> {
     if change.subjects.iter().all(|one| one.objects.is_empty()) {
-        return Ok(None);
+        return Ok(());
     }
     let Some(resolver) = LabelResolver::read(session).await? else {
-        return Ok(None);
+        return Ok(());
     };
-    let (mut change, mut types) = (change.clone(), BTreeSet::new());
-    replace_constants(&mut change, |of, _| {
+    let mut types = BTreeSet::new();
+    replace_constants(change, |of, _| {
         types.insert(of.clone());
         None
     });
@@ -64,8 +68,15 @@ pub(super) async fn replace_former_labels(
             labels.insert(of, found);
         }
     }
-    replace_constants(&mut change, |of, text| labels.get(of)?.replace(text));
-    Ok(Some(change))
+    replace_constants(change, |of, text| labels.get(of)?.replace(text));
+    Ok(())
+}
+
+/// The unquoted columns that the command has added to the subject.
+fn list_new_columns(subject: &ChangeSubject) -> Vec<&String> {
+    let objects = subject.objects.iter();
+    let added = objects.filter(|one| one.kind == "column" && one.reason == DescriptionReason::New);
+    added.flat_map(|one| &one.columns).collect()
 }
 
 impl ChangeApplier<'_> {
@@ -87,12 +98,38 @@ impl ChangeApplier<'_> {
         self.copy_users(&reused).await
     }
 
+    /// Copies the tables that get a column of an enum with a recently reused label. The command may
+    /// have run before the rename, which then could not know that these tables need a copy.
+    pub(super) async fn copy_new_users(&mut self) -> Result<(), Failure> {
+        let (session, subjects) = (self.session, &self.change.subjects);
+        if subjects.iter().all(|one| list_new_columns(one).is_empty()) {
+            return Ok(());
+        }
+        let enums = former_labels::list_reused(session).await?;
+        if enums.is_empty() {
+            return Ok(());
+        }
+        for row in session.query(USERS, &[&enums]).await? {
+            let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
+            let columns: Vec<String> = row.try_get(2)?;
+            let is_it = |one: &&ChangeSubject| one.schema == schema && one.name == name;
+            for subject in Vec::from_iter(subjects.iter().filter(is_it)) {
+                let is_affected = columns
+                    .iter()
+                    .any(|one| list_new_columns(subject).contains(&one));
+                if let Some(target) = subject.target.as_ref().filter(|_| is_affected) {
+                    self.copy(target, REUSED).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn copy_users(&mut self, enums: &[Oid]) -> Result<(), Failure> {
         if enums.is_empty() {
             return Ok(());
         }
         let (session, context) = (self.session, self.context);
-        let reason = "a former label of an enum now names another value";
         let published = out_of_sync::published_tables(session, &context.config.stream).await?;
         let published = BTreeSet::from_iter(published.unwrap_or_default());
         for row in session.query(USERS, &[&enums]).await? {
@@ -100,7 +137,7 @@ impl ChangeApplier<'_> {
             let table = TableName::new(schema, name);
             if published.contains(&table) && !context.options.excludes(schema, name) {
                 self.copies
-                    .request(session, context, &table, reason)
+                    .request(session, context, &table, REUSED)
                     .await?;
             }
         }

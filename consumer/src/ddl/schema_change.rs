@@ -19,6 +19,7 @@ use super::copies::{CopyLedger, note_created};
 use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
 use super::enum_labels::replace_former_labels;
 use super::foreign_keys;
+use super::needed_enums::keep_newer_labels;
 use super::reports::DdlReport;
 use super::steps::attempt;
 use crate::table_sync::read_statement;
@@ -47,9 +48,11 @@ pub(super) struct ChangeApplier<'a> {
 
 impl ChangeApplier<'_> {
     pub(super) async fn apply(self, rules: &SubscriberRules) -> Result<(), Failure> {
-        let relabeled = replace_former_labels(self.session, self.change).await?;
+        let mut change = self.change.clone();
+        replace_former_labels(self.session, &mut change).await?;
+        keep_newer_labels(self.session, &mut change).await?;
         let applier = ChangeApplier {
-            change: relabeled.as_ref().unwrap_or(self.change),
+            change: &change,
             ..self
         };
         applier.apply_change(rules).await
@@ -84,6 +87,7 @@ impl ChangeApplier<'_> {
         }
         self.apply_access(&planner, access).await?;
         self.follow_labels().await?;
+        self.copy_new_users().await?;
         for root in unknown {
             self.copy(&root, "one of its partitions left it").await?;
         }
@@ -314,7 +318,11 @@ impl ChangeApplier<'_> {
         Ok(rows.first().map(|row| row.try_get(0)).transpose()?)
     }
 
-    async fn copy(&mut self, table: &TableName, reason: &'static str) -> Result<(), Failure> {
+    pub(super) async fn copy(
+        &mut self,
+        table: &TableName,
+        reason: &'static str,
+    ) -> Result<(), Failure> {
         if find_table(self.session, table).await?.is_none() {
             return Ok(());
         }

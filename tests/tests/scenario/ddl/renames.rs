@@ -1,6 +1,6 @@
 //! Renames that rows cross: of an enum label that is in use, and of a table that replaces another.
 
-use walbraid_tests::bed::Bed;
+use walbraid_tests::bed::{Bed, Pipeline};
 
 use super::{assert_same, copied_again, migrate, replicating};
 
@@ -67,6 +67,40 @@ async fn the_schema_changes_of_an_open_transaction_get_the_renamed_label() {
     pipeline.terminate().await;
 }
 
+/// Commits `rival` while another transaction has added a column with the default `sad`. Only a
+/// publication that lists its tables makes that transaction describe the enum.
+async fn add_column_across(bed: &Bed, lists_tables: bool, rival: &str) -> Pipeline {
+    bed.both(MOODS).await;
+    let (publisher, writer) = (bed.publisher().await, bed.publisher().await);
+    let mut config = replicating(bed);
+    if lists_tables {
+        let create = "CREATE PUBLICATION listed FOR TABLE t, other";
+        publisher.run(create).await;
+        config.text("publisher", "publication", "listed");
+    }
+    let pipeline = bed.pipeline_with(&config).await;
+    publisher.run("INSERT INTO other VALUES (1)").await;
+    pipeline.catch_up().await;
+    let add = "BEGIN; ALTER TABLE other ADD m mood DEFAULT 'sad'";
+    writer.run(add).await;
+    publisher.run(rival).await;
+    writer.run("COMMIT").await;
+    pipeline.catch_up().await;
+    pipeline
+}
+
+#[tokio::test]
+async fn an_open_transaction_does_not_undo_an_added_label() {
+    let bed = Bed::new().await;
+    let add = "ALTER TYPE mood ADD VALUE 'calm' BEFORE 'glad'";
+    let mut pipeline = add_column_across(&bed, true, add).await;
+    let insert = "INSERT INTO other VALUES (2, 'calm')";
+    bed.publisher().await.run(insert).await;
+    assert_same(&bed, &pipeline).await;
+    assert_eq!(copied_again(&bed).await, "");
+    pipeline.terminate().await;
+}
+
 mod long {
     use walbraid_tests::log::event;
 
@@ -125,6 +159,22 @@ mod long {
         assert_same(&bed, &pipeline).await;
         assert_eq!(copied_again(&bed).await, "t");
         pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_table_is_copied_if_its_new_column_crosses_a_swap_of_labels() {
+        let swap = "ALTER TYPE mood RENAME VALUE 'sad' TO 'swapped';
+            ALTER TYPE mood RENAME VALUE 'glad' TO 'sad';
+            ALTER TYPE mood RENAME VALUE 'swapped' TO 'glad'";
+        for lists_tables in [false, true] {
+            let bed = Bed::new().await;
+            let mut pipeline = add_column_across(&bed, lists_tables, swap).await;
+            bed.assert_equal().await;
+            assert_eq!(copied_again(&bed).await, "other t");
+            let labels = "SELECT enum_range(NULL::mood)::text";
+            assert_eq!(bed.subscriber().await.value(labels).await, "{glad,sad}");
+            pipeline.terminate().await;
+        }
     }
 
     #[tokio::test]

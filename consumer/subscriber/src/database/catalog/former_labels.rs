@@ -19,7 +19,8 @@ WHERE nspname = 'walbraid' AND relname = 'former_labels_writer'
 const LABELS: &str = "
 SELECT e.enumtypid, f.label, e.enumlabel::text
 FROM walbraid.former_labels_writer f JOIN pg_catalog.pg_enum e ON e.oid = f.enum_value
-WHERE f.renamed_at > pg_catalog.now() - pg_catalog.make_interval(days => $1) AND NOT EXISTS (
+WHERE f.renamed_at > pg_catalog.now() - pg_catalog.make_interval(days => $1)
+    AND pg_catalog.to_jsonb(f) ->> 'is_reused' IS DISTINCT FROM 'true' AND NOT EXISTS (
     SELECT FROM pg_catalog.pg_enum WHERE enumtypid = e.enumtypid AND enumlabel::text = f.label)";
 
 /// For each enum, the present label for each former one.
