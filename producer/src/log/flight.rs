@@ -106,11 +106,18 @@ struct QueueState {
 struct FlightQueue {
     state: Mutex<QueueState>,
     changed: Condvar,
+    /// Held while records are handed to the client, and while the client is purged. A record that
+    /// was handed over after a purge would reach the topic without its predecessors.
+    handover: Mutex<()>,
 }
 
 impl FlightQueue {
     fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lock_handover(&self) -> MutexGuard<'_, ()> {
+        self.handover.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn note_round_trip(&self, time: Duration) {
@@ -225,9 +232,11 @@ impl<C: ProducerContext + 'static> Drop for FlightSender<C> {
     fn drop(&mut self) {
         self.queue.lock().is_closed = true;
         self.queue.changed.notify_one();
+        let handover = self.queue.lock_handover();
         // This ends the thread's wait for acknowledgements.
         self.producer
             .purge(PurgeConfig::default().queue().inflight());
+        drop(handover);
         if let Some(thread) = self.thread.take() {
             // A panic has been printed.
             let _ = thread.join();
@@ -252,6 +261,10 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
             } else {
                 config.interval.min(INTERVAL_MAX)
             };
+        let handover = queue.lock_handover();
+        if queue.lock().is_closed {
+            break;
+        }
         for queued in flight.records.drain(..) {
             let mut record = BaseRecord::with_opaque_to(&config.topic, queued.sequence)
                 .partition(queued.partition)
@@ -267,6 +280,7 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
                 record = unsent;
             }
         }
+        drop(handover);
         flight.buffer.clear();
         partitions.extend(std::mem::take(&mut flight.loads).into_keys());
         used = flight;
@@ -279,4 +293,60 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use rdkafka::mocking::MockCluster;
+    use rdkafka::producer::DeliveryResult;
+    use rdkafka::{ClientConfig, ClientContext};
+
+    use super::*;
+
+    /// Passes on the sequence of every record that the client reports, delivered or purged.
+    struct SequenceForwarder(mpsc::Sender<usize>);
+
+    impl ClientContext for SequenceForwarder {}
+
+    impl ProducerContext for SequenceForwarder {
+        type DeliveryOpaque = usize;
+
+        fn delivery(&self, _: &DeliveryResult<'_>, sequence: usize) {
+            self.0.send(sequence).unwrap();
+        }
+    }
+
+    #[test]
+    fn no_record_follows_the_purged_ones_when_the_sender_is_dropped_in_mid_flight() {
+        let cluster = MockCluster::new(1).unwrap();
+        cluster.create_topic("t", 1, 1).unwrap();
+        let never = Duration::from_secs(600);
+        cluster.broker_round_trip_time(1, never).unwrap();
+        let (sender, reported) = mpsc::channel();
+        // The client takes two records, so the thread stays in the middle of a flight.
+        let producer = ClientConfig::new()
+            .set("bootstrap.servers", cluster.bootstrap_servers())
+            .set("queue.buffering.max.messages", "2")
+            .create_with_context(SequenceForwarder(sender));
+        let config = FlightConfig {
+            topic: "t".to_owned(),
+            interval: Duration::ZERO,
+            batch_limit: BatchLimit {
+                records: 100,
+                bytes: 100_000,
+            },
+        };
+        let flights = FlightSender::start(Arc::new(producer.unwrap()), config, drop).unwrap();
+        for sequence in 0..4 {
+            flights.push((sequence, 0), OwnedHeaders::new(), (b"key", b"payload"));
+        }
+        while flights.producer().in_flight_count() < 2 {
+            std::thread::yield_now();
+        }
+        drop(flights);
+        let reported: Vec<usize> = reported.try_iter().collect();
+        assert_eq!(reported, [0, 1]);
+    }
 }
