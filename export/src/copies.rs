@@ -26,19 +26,15 @@ use crate::writer::ExportWriter;
 /// How long a copy may take to start before the log says why the export waits.
 const NOTICE_DELAY: Duration = Duration::from_secs(10);
 
-/// The kind of error for a copy that the producer does not attempt again.
-const STOPPED_COPY: StopKind = StopKind::Undecodable;
-
-/// Whether the failure in a [`CopyProgress::Failed`] lasts until the producer is restarted.
-pub(crate) fn is_stopped(failure: &Transient) -> bool {
-    failure.stop.kind == STOPPED_COPY
-}
-
 /// The state of the requested copies.
 pub(crate) enum CopyProgress {
     Incomplete,
     /// The producer cannot make one of them.
-    Failed(Transient),
+    Failed {
+        failure: Transient,
+        /// The producer does not attempt the copy again until it is restarted.
+        is_stopped: bool,
+    },
     /// All are complete, and the next rows are due at this LSN. It is 0 for a table's first rows.
     DueAt(Lsn),
 }
@@ -109,13 +105,13 @@ impl<'a> CopyExporter<'a> {
             if let Some(failure) = failure.filter(|one| one.kind != FailureKind::NotPublished) {
                 let message = format!("cannot copy table {table}: {}", failure.message);
                 let kind = if failure.is_stopped() {
-                    STOPPED_COPY
+                    StopKind::Undecodable
                 } else {
                     StopKind::MissingRight
                 };
                 let mut stop = Stop::new(kind, message);
                 stop.hint.clone_from(&failure.hint);
-                failed.push((table, stop));
+                failed.push((table, stop, failure.is_stopped()));
             } else if failure.is_some() {
                 // The next call releases the request.
                 (state.change_table(&table).copy, is_complete) = (None, false);
@@ -125,15 +121,18 @@ impl<'a> CopyExporter<'a> {
                 is_complete = false;
             }
         }
-        if let Some((_, stop)) = failed.first() {
+        if let Some((_, stop, is_stopped)) = failed.first() {
             let held = state.tables().values().filter(|one| one.hold.is_some());
             if may_postpone && held.count() > failed.len() && is_complete {
-                for (table, _) in &failed {
+                for (table, ..) in &failed {
                     request_again(state, table).is_postponed = true;
                 }
             }
             let (cause, stop) = (Cause::Connection, stop.clone());
-            return Ok(CopyProgress::Failed(Transient { cause, stop }));
+            return Ok(CopyProgress::Failed {
+                failure: Transient { cause, stop },
+                is_stopped: *is_stopped,
+            });
         }
         if is_complete {
             return Ok(CopyProgress::DueAt(due));

@@ -146,14 +146,17 @@ impl<'a> TableReplay<'a> {
             .copies
             .poll_copies(&mut writer.state, !self.comes_first)
             .await?;
-        if !matches!(progress, CopyProgress::Failed(_)) {
+        if !matches!(progress, CopyProgress::Failed { .. }) {
             self.retry.worked();
         }
         let due_lsn = match progress {
             CopyProgress::DueAt(lsn) => lsn,
             CopyProgress::Incomplete => return Ok(ReplayState::AwaitsCopies),
-            CopyProgress::Failed(failure) => {
-                self.report_failure(&mut writer.state, &failure);
+            CopyProgress::Failed {
+                failure,
+                is_stopped,
+            } => {
+                self.report_failure(&mut writer.state, &failure, is_stopped);
                 return Ok(ReplayState::AwaitsCopies);
             }
         };
@@ -224,12 +227,11 @@ impl<'a> TableReplay<'a> {
     }
 
     /// The producer keeps trying, so the copy continues once the cause is fixed.
-    fn report_failure(&mut self, state: &mut ExportState, failure: &Transient) {
+    fn report_failure(&mut self, state: &mut ExportState, failure: &Transient, is_stopped: bool) {
         if !self.is_obstructed() || Instant::now() >= self.retry_at {
             self.context.metrics.retries.inc();
             self.retry_at = Instant::now() + self.retry.failed(failure);
         }
-        let is_stopped = crate::copies::is_stopped(failure);
         state.set_stop(ExportStop::new(&failure.stop, !is_stopped));
     }
 }
