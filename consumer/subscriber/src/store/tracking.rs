@@ -27,7 +27,7 @@ pub async fn peer_streams(sql: &Sql, stream: &str) -> Result<Vec<String>, Failur
 
 /// The streams that leave and enter this database at one moment.
 #[derive(Clone, Copy, Debug)]
-pub struct Topology {
+pub struct StreamTopology {
     /// The server's time.
     pub time: SystemTime,
     /// Whether any stream leaves this database.
@@ -37,14 +37,14 @@ pub struct Topology {
 }
 
 /// The topology as `stream` sees it.
-pub async fn read_topology(sql: &Sql, stream: &str) -> Result<Topology, Failure> {
+pub async fn read_topology(sql: &Sql, stream: &str) -> Result<StreamTopology, Failure> {
     let select = format!(
         "SELECT clock_timestamp(), {HAS_SLOT}, EXISTS (
              SELECT FROM walbraid.tracking_writer
              WHERE stream <> $1 AND (feedback_slots <> '{{}}' OR {HAS_SLOT}))"
     );
     let found = sql.query_one(&select, &[&stream]).await?;
-    Ok(Topology {
+    Ok(StreamTopology {
         time: found.try_get(0)?,
         has_slot: found.try_get(1)?,
         has_peers: found.try_get(2)?,
