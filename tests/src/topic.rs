@@ -10,10 +10,17 @@ use rdkafka::admin::{
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
-use rdkafka::message::OwnedMessage;
+use rdkafka::message::{Headers, OwnedMessage};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 const REQUEST: Duration = Duration::from_secs(10);
+
+fn count_bytes(record: &OwnedMessage) -> usize {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let headers = record.headers().into_iter().flat_map(Headers::iter);
+    let headers: usize = headers.map(|one| one.key.len() + length(one.value)).sum();
+    length(record.key()) + length(record.payload()) + headers
+}
 
 /// One topic on one Kafka.
 #[derive(Clone, Debug)]
@@ -112,11 +119,27 @@ impl Topic {
 
     /// The number of records that were ever written to its first `partitions` partitions.
     pub async fn written(&self, partitions: i32) -> i64 {
+        self.list_end_offsets(partitions).await.iter().sum()
+    }
+
+    /// The offset behind the last record of each of its first `partitions` partitions.
+    pub async fn list_end_offsets(&self, partitions: i32) -> Vec<i64> {
         let topic = self.clone();
-        let count = move || {
+        let list = move || {
             let consumer: BaseConsumer = topic.client().create().unwrap();
-            let end = |partition| consumer.fetch_watermarks(&topic.name, partition, REQUEST);
-            (0..partitions).map(|one| end(one).unwrap().1).sum()
+            let end = |partition| topic.end(&consumer, partition);
+            (0..partitions).map(end).collect()
+        };
+        tokio::task::spawn_blocking(list).await.unwrap()
+    }
+
+    /// The uncompressed size of the keys, values and headers from an offset of each partition on.
+    pub async fn count_bytes_from(&self, offsets: &[i64]) -> usize {
+        let (topic, offsets) = (self.clone(), offsets.to_vec());
+        let count = move || {
+            let partitions = (0..).zip(offsets);
+            let records = partitions.flat_map(|(partition, first)| topic.read(partition, first));
+            records.map(|record| count_bytes(&record)).sum()
         };
         tokio::task::spawn_blocking(count).await.unwrap()
     }
@@ -124,27 +147,32 @@ impl Topic {
     /// Every record of its first partition, from the beginning to the end at the time of the call.
     pub async fn records(&self) -> Vec<OwnedMessage> {
         let topic = self.clone();
-        tokio::task::spawn_blocking(move || topic.read_all())
+        tokio::task::spawn_blocking(move || topic.read(0, 0))
             .await
             .unwrap()
     }
 
-    fn read_all(&self) -> Vec<OwnedMessage> {
+    /// The records of a partition from the offset `first` on, or with 0 from its beginning.
+    fn read(&self, partition: i32, first: i64) -> Vec<OwnedMessage> {
         let mut config = self.client();
         // The group is a word the client insists on; nothing is committed.
         config
             .set("group.id", format!("{}-read", self.name))
             .set("enable.auto.commit", "false");
         let consumer: BaseConsumer = config.create().unwrap();
-        let end = self.end(&consumer);
+        let end = self.end(&consumer, partition);
+        let start = match first {
+            0 => Offset::Beginning,
+            _ => Offset::Offset(first),
+        };
         let mut list = TopicPartitionList::new();
-        list.add_partition_offset(&self.name, 0, Offset::Beginning)
+        list.add_partition_offset(&self.name, partition, start)
             .unwrap();
         consumer.assign(&list).unwrap();
         let mut records = Vec::new();
         while records
             .last()
-            .map_or(end > 0, |last: &OwnedMessage| last.offset() + 1 < end)
+            .map_or(end > first, |last: &OwnedMessage| last.offset() + 1 < end)
         {
             let polled = consumer
                 .poll(REQUEST)
@@ -162,10 +190,10 @@ impl Topic {
     }
 
     /// The offset behind the last record. A broker that has just come back may not lead yet.
-    fn end(&self, consumer: &BaseConsumer) -> i64 {
+    fn end(&self, consumer: &BaseConsumer, partition: i32) -> i64 {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            match consumer.fetch_watermarks(&self.name, 0, REQUEST) {
+            match consumer.fetch_watermarks(&self.name, partition, REQUEST) {
                 Ok((_, end)) => return end,
                 Err(error) => assert!(Instant::now() < deadline, "{error}"),
             }

@@ -1,0 +1,159 @@
+//! A stream with the configuration and the roles from `init`, and the application that writes.
+
+use std::fs::File;
+use std::process::Stdio;
+
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::clients::Client;
+use walbraid_tests::process::{peak_resident_bytes, signal_process};
+use walbraid_tests::session::Session;
+use walbraid_tests::stack::Server;
+use walbraid_tests::workspace::walbraid;
+
+use crate::machine::{self, Reading, Usage};
+
+pub(super) struct ScaleDeployment {
+    /// Declared before `bed`, so that they end before their databases are dropped.
+    processes: Vec<(&'static str, Child)>,
+    /// A session on the publisher, as the owner of the tables.
+    pub(super) application: Session,
+    pub(super) bed: Bed,
+    folder: TempDir,
+    /// Has `psql` and `pg_dump`.
+    search_path: String,
+}
+
+impl ScaleDeployment {
+    /// Creates the application's schema on the publisher, and runs `init` and its scripts.
+    pub(super) async fn create(schema: &[String]) -> Self {
+        let bed = Bed::new().await;
+        let (name, owner) = (&bed.name, format!("{}_app", bed.name));
+        let own = format!("CREATE ROLE {owner} LOGIN; ALTER DATABASE {name} OWNER TO {owner}");
+        bed.both(&own).await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(&format!("DROP PUBLICATION {PUBLICATION}"))
+            .await;
+        let with_role = |url: &str, role: &str| url.replace("postgres@", &format!("{role}@"));
+        let application = Session::open(&with_role(&bed.publisher_url, &owner)).await;
+        for transaction in schema {
+            application.run(transaction).await;
+        }
+        // Otherwise autovacuum's work on the catalogs would count towards `setup`.
+        publisher.run("VACUUM ANALYZE").await;
+        let options = [
+            format!("--stream={name}"),
+            format!("--owner={owner}"),
+            format!("--publisher={}", with_role(&bed.publisher_url, name)),
+            format!("--subscriber={}", with_role(&bed.subscriber_url, name)),
+            format!("--kafka={}", bed.topic.kafka),
+            format!("--registry={}", bed.stack.addresses.registry_url),
+            format!("--set=publisher.slot={name}"),
+        ];
+        let deployment = Self {
+            processes: Vec::new(),
+            application,
+            bed,
+            folder: TempDir::new().unwrap(),
+            search_path: Client::find_version("pg_dump", 18).await.search_path(),
+        };
+        let mut init = vec!["init", "--goal=migration", "--no-reverse"];
+        init.extend(options.iter().map(String::as_str));
+        deployment.run_command(&init).await;
+        let bed = &deployment.bed;
+        for (url, script) in [
+            (&bed.publisher_url, "walbraid.publisher.sql"),
+            (&bed.subscriber_url, "walbraid.subscriber.sql"),
+        ] {
+            let mut psql = deployment.prepare(Command::new("psql"));
+            run_to_success(psql.args(["-qX", "-v", "ON_ERROR_STOP=1", url, "-f", script])).await;
+        }
+        deployment
+    }
+
+    fn prepare(&self, mut command: Command) -> Command {
+        command
+            .env_clear()
+            .env("PATH", &self.search_path)
+            .current_dir(self.folder.path())
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        command
+    }
+
+    /// Runs a command of walbraid, which must succeed, without a time limit.
+    pub(super) async fn run_command(&self, arguments: &[&str]) {
+        run_to_success(self.prepare(Command::new(walbraid())).args(arguments)).await;
+    }
+
+    pub(super) async fn catch_up(&self) {
+        self.run_command(&["wait", "--timeout", "1800"]).await;
+    }
+
+    /// Commits the application's transactions, and waits until the subscriber has them.
+    pub(super) async fn replicate(&self, transactions: &[String]) {
+        for transaction in transactions {
+            self.application.run(transaction).await;
+        }
+        self.catch_up().await;
+    }
+
+    pub(super) fn start_processes(&mut self, options: &[&str]) {
+        for (name, verb) in [("producer", "produce"), ("consumer", "consume")] {
+            let log = File::create(self.folder.path().join(format!("{name}.log"))).unwrap();
+            let mut command = self.prepare(Command::new(walbraid()));
+            let child = command.arg(verb).args(options).stderr(log).spawn();
+            self.processes.push((name, child.unwrap()));
+        }
+    }
+
+    /// Returns the peak memory of each process, in megabytes.
+    pub(super) async fn stop_processes(&mut self) -> Vec<(&'static str, f64)> {
+        let mut peaks = Vec::new();
+        for (name, child) in &mut self.processes {
+            let pid = child.id().unwrap();
+            peaks.push((*name, peak_resident_bytes(pid).unwrap() as f64 / 1e6));
+            signal_process(pid, "TERM");
+            assert!(child.wait().await.unwrap().success(), "the {name} failed");
+        }
+        self.processes.clear();
+        peaks
+    }
+
+    /// The CPU time during `work`. The benchmark's children are the processes of walbraid.
+    pub(super) async fn measure(&self, work: impl Future<Output = ()>) -> Usage {
+        let roots = [
+            ("publisher", self.bed.stack.pid(Server::Publisher)),
+            ("subscriber", self.bed.stack.pid(Server::Subscriber)),
+            ("walbraid", std::process::id()),
+        ];
+        let before = Reading::take();
+        work.await;
+        machine::between(&before, &Reading::take(), &roots)
+    }
+}
+
+impl Drop for ScaleDeployment {
+    /// Prints the last lines that each process has logged, if the benchmark fails.
+    fn drop(&mut self) {
+        for (name, _) in self.processes.iter().filter(|_| std::thread::panicking()) {
+            let log = std::fs::read_to_string(self.folder.path().join(format!("{name}.log")));
+            let log = log.unwrap_or_default();
+            let older = log.lines().count().saturating_sub(30);
+            let lines = Vec::from_iter(log.lines().skip(older));
+            eprintln!("--- the {name} wrote:\n{}", lines.join("\n"));
+        }
+    }
+}
+
+async fn run_to_success(command: &mut Command) {
+    let output = command.output().await.unwrap();
+    assert!(
+        output.status.success(),
+        "{command:?} failed:\n{}\n{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
