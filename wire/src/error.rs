@@ -21,6 +21,11 @@ pub(crate) const NO_PASSWORD: &str = "the server asks for a password and none wa
 /// The message for a session that does not keep its backend or its settings.
 pub(crate) const POOLED: &str = "the server is reached through a pooler that shares sessions";
 
+/// The cause of an [`Error::Unreachable`] whose only host is a standby, when a primary is wanted.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct StandbyRefusal(pub &'static str);
+
 /// An error of this crate.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -140,6 +145,12 @@ impl Error {
             Error::Configuration { .. } | Error::Unsupported { .. } => false,
             _ => true,
         }
+    }
+
+    /// Whether the address leads to a standby, when a primary is wanted.
+    pub(crate) fn is_standby(&self) -> bool {
+        matches!(self, Error::Unreachable { source, .. }
+            if source.get_ref().is_some_and(|cause| cause.is::<StandbyRefusal>()))
     }
 
     pub(crate) fn configuration(message: impl Into<String>) -> Error {

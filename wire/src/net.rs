@@ -8,3 +8,4 @@ pub(crate) mod shared_socket;
 pub(crate) mod socket;
 pub(crate) mod tls;
 pub(crate) mod transport;
+pub(crate) mod watched;

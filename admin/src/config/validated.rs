@@ -197,7 +197,7 @@ impl ConfigValidator {
             return None;
         }
         match ConnectOptions::parse(&url, surroundings) {
-            Ok(options) => Some(options.with_default_primary()),
+            Ok(options) => Some(options.with_default_primary().with_failover_watch()),
             Err(error) => {
                 let message = format!("key \"{name}\": {error}");
                 self.refuse(Some(name), message, error.hint());

@@ -1,4 +1,7 @@
 //! Opens sessions on the publisher and reads its timelines.
+//!
+//! A standby is refused with a transient error before it is asked anything. During a failover the
+//! address can lead to one, and its answers would look like a lost slot or a broken DDL capture.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -65,7 +68,8 @@ pub(crate) async fn connect(
         parameters: PINNED_SETTINGS,
         receive_buffer_bytes,
     };
-    let mut connection = Connection::connect(&publisher.connect, &startup).await?;
+    let primary = publisher.connect.clone().with_required_primary();
+    let mut connection = Connection::connect(&primary, &startup).await?;
     // Decoding a transaction is one of the walsender's own, as long as its reader takes.
     if connection.server_version().major >= 17 {
         connection
@@ -100,5 +104,6 @@ pub(crate) async fn sql(publisher: &Publisher) -> Result<Sql, Error> {
     let pinned = PINNED_SETTINGS.iter().copied();
     let pinned = pinned.filter(|(name, _)| *name != LOCK_LIMIT.0);
     let settings: Vec<_> = pinned.chain([LOCK_LIMIT]).collect();
-    walbraid_wire::sql(&publisher.connect, &settings).await
+    let primary = publisher.connect.clone().with_required_primary();
+    walbraid_wire::sql(&primary, &settings).await
 }

@@ -152,6 +152,7 @@ impl Error {
         let stop = |kind| Stop {
             kind,
             message: match (kind, role) {
+                _ if self.is_standby() => format!("{server} is a standby: {self}"),
                 (StopKind::ServerUnreachable, ServerRole::Publisher | ServerRole::Subscriber) => {
                     format!("{server} cannot be reached: {self}")
                 }

@@ -24,6 +24,7 @@ impl Error {
     /// Like [`Self::remedy`], for a connection string that the user gave in `url`.
     pub(super) fn suggest_remedy(&self, side: &str, url: &str) -> Option<String> {
         let remedy = match self {
+            _ if self.is_standby() => name_primary(url),
             Error::Unreachable { .. } => format!(
                 "Check host and port in {url}, and that the server is running and accepts \
                  connections."
@@ -45,9 +46,7 @@ impl Error {
 
 fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
     let remedy = match error.sqlstate {
-        SqlState::READ_ONLY_SQL_TRANSACTION => format!(
-            "Specify the primary in {url}, or every host with target_session_attrs=read-write."
-        ),
+        SqlState::READ_ONLY_SQL_TRANSACTION => name_primary(url),
         SqlState::INSUFFICIENT_PRIVILEGE => {
             let function = origin_function(&error.message)?;
             format!(
@@ -82,6 +81,10 @@ fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
         _ => return None,
     };
     Some(remedy)
+}
+
+fn name_primary(url: &str) -> String {
+    format!("Specify the primary in {url}, or every host with target_session_attrs=read-write.")
 }
 
 /// What helps where the server is not reached itself.

@@ -15,6 +15,7 @@ use tokio::net::{TcpStream, UnixStream, tcp, unix};
 use tokio_rustls::client::TlsStream;
 
 use crate::net::shared_socket::SharedSocket;
+use crate::net::watched::WatchedHalf;
 
 /// A socket that carries one session.
 pub(crate) enum SessionTransport {
@@ -57,6 +58,7 @@ pub(crate) enum ReadHalf {
     Tls(tokio::io::ReadHalf<TlsStream<TcpStream>>),
     Unix(unix::OwnedReadHalf),
     Shared(SharedSocket),
+    Watched(WatchedHalf),
 }
 
 /// The half that writes.
@@ -114,5 +116,5 @@ macro_rules! pass_write {
 
 pass_read!(SessionTransport, Tcp, Tls, Unix);
 pass_write!(SessionTransport, Tcp, Tls, Unix);
-pass_read!(ReadHalf, Tcp, Tls, Unix, Shared);
+pass_read!(ReadHalf, Tcp, Tls, Unix, Shared, Watched);
 pass_write!(WriteHalf, Tcp, Tls, Unix, Shared);

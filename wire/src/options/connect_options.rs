@@ -14,10 +14,12 @@ use std::time::Duration;
 use crate::error::Error;
 use crate::options::environment::Environment;
 use crate::options::given::GivenParameters;
+use crate::options::hosts::HostMemory;
 use crate::options::passfile::{self, PassfileKey};
 use crate::options::rotation::CredentialRotation;
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::TlsOptions;
+use crate::options::watch::FailoverWatch;
 
 /// Where servers put their socket: Debian's place, then PostgreSQL's own.
 pub(crate) const DEFAULT_DIRECTORIES: [&str; 2] = ["/var/run/postgresql", "/tmp"];
@@ -88,6 +90,8 @@ pub struct ConnectOptions {
     /// The parameters of the connection string itself.
     pub(super) written: Vec<(String, String)>,
     pub(crate) hosts: Vec<Host>,
+    pub(crate) last_host: HostMemory,
+    pub(crate) watch: Option<FailoverWatch>,
     pub(crate) user: String,
     pub(crate) database: String,
     pub(super) password: Option<String>,
@@ -96,7 +100,7 @@ pub struct ConnectOptions {
     pub(crate) application_name: Option<String>,
     pub(crate) options: Option<String>,
     pub(crate) connect_timeout: Option<Duration>,
-    /// How long all that is tried may take together.
+    /// How long a host of a list may take, if `connect_timeout` allows more.
     pub(crate) connect_limit: Option<Duration>,
     pub(crate) target: SessionTarget,
     pub(crate) shuffle_hosts: bool,
@@ -125,6 +129,8 @@ impl ConnectOptions {
         let options = ConnectOptions {
             written: given.settings.clone(),
             hosts: hosts(&mut given)?,
+            last_host: HostMemory::default(),
+            watch: None,
             database: given.take("dbname").unwrap_or_else(|| user.clone()),
             user,
             password: given.take("password"),
@@ -199,8 +205,7 @@ impl ConnectOptions {
         self
     }
 
-    /// For whoever waits no longer than this for a session: of several servers one that is silent
-    /// leaves time for those behind it, whatever `connect_timeout` says.
+    /// Gives up a silent host of a list after this time, whatever `connect_timeout` says.
     pub fn with_connect_limit(mut self, limit: Duration) -> ConnectOptions {
         self.connect_limit = Some(limit);
         self

@@ -1,6 +1,6 @@
 //! Passes connection options on to a program that uses libpq.
 
-use crate::options::connect_options::ConnectOptions;
+use crate::options::connect_options::{ConnectOptions, Host};
 use crate::options::session_target::SessionTarget;
 
 impl ConnectOptions {
@@ -15,6 +15,7 @@ impl ConnectOptions {
             .as_secs()
             .to_string();
         let mut variables = Vec::from_iter(self.password.clone().map(|text| ("PGPASSWORD", text)));
+        let reordered = self.reorder_host_lists();
         let mut pairs = Vec::new();
         for (name, value) in &self.written {
             match name.as_str() {
@@ -29,6 +30,7 @@ impl ConnectOptions {
             ("options", options.as_str()),
             ("connect_timeout", timeout.as_str()),
         ]);
+        pairs.extend(reordered.iter().map(|(name, list)| (*name, list.as_str())));
         if self.target == SessionTarget::Primary {
             pairs.push(("target_session_attrs", "primary"));
         }
@@ -42,6 +44,25 @@ impl ConnectOptions {
             pairs.into_iter().map(pair).collect::<Vec<_>>().join(" "),
             variables,
         )
+    }
+
+    /// The parameters that put the last host first, because libpq waits for a silent one.
+    fn reorder_host_lists(&self) -> Vec<(&'static str, String)> {
+        if self.hosts.len() < 2 || self.preferred_host().is_none() {
+            return Vec::new();
+        }
+        let hosts = self.ordered_hosts();
+        let join =
+            |item: fn(&Host) -> String| Vec::from_iter(hosts.iter().copied().map(item)).join(",");
+        let mut lists = vec![
+            ("host", join(|host| host.name.clone())),
+            ("port", join(|host| host.port.to_string())),
+        ];
+        if hosts.iter().any(|host| host.address.is_some()) {
+            let addresses = join(|host| host.address.map_or_else(String::new, |ip| ip.to_string()));
+            lists.push(("hostaddr", addresses));
+        }
+        lists
     }
 }
 

@@ -44,15 +44,11 @@ impl SessionTarget {
         ("prefer-standby", SessionTarget::PreferStandby),
     ];
 
-    /// What to look for in each round over the hosts.
-    pub(crate) fn rounds(self) -> &'static [SessionTarget] {
+    /// The kind to look for among all hosts, and the kind for a second round.
+    pub(crate) fn rounds(self) -> (SessionTarget, Option<SessionTarget>) {
         match self {
-            SessionTarget::Any => &[SessionTarget::Any],
-            SessionTarget::ReadWrite => &[SessionTarget::ReadWrite],
-            SessionTarget::ReadOnly => &[SessionTarget::ReadOnly],
-            SessionTarget::Primary => &[SessionTarget::Primary],
-            SessionTarget::Standby => &[SessionTarget::Standby],
-            SessionTarget::PreferStandby => &[SessionTarget::Standby, SessionTarget::Any],
+            SessionTarget::PreferStandby => (SessionTarget::Standby, Some(SessionTarget::Any)),
+            target => (target, None),
         }
     }
 

@@ -7,12 +7,16 @@
 //! An ErrorResponse is a message like others, not an error of this half. When the server ends the
 //! session it says why first: that message comes out before `Error::Closed`.
 
+use std::sync::Arc;
+
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 
 use crate::error::Error;
 use crate::error::server_error::ServerError;
 use crate::net::transport::ReadHalf;
+use crate::net::watched::WatchedHalf;
+use crate::options::watch::WatchedSocket;
 use crate::protocol::message::{self, BackendMessage, HEADER_BYTES};
 
 /// Room made for each read unless told otherwise.
@@ -37,6 +41,13 @@ impl Receiver {
             is_large: false,
             ended: false,
         }
+    }
+
+    /// Reports each read to the failover watch.
+    pub(crate) fn watched(mut self, socket: Arc<WatchedSocket>) -> Receiver {
+        let half = Box::new(self.half);
+        self.half = ReadHalf::Watched(WatchedHalf { half, socket });
+        self
     }
 
     /// The socket, and what was read from it and not taken.

@@ -3,6 +3,8 @@
 //! The request is encrypted like the session it is about, because the secret ends what runs
 //! there. The server answers nothing; it closes the connection when the signal is sent.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,9 +22,11 @@ const CANCEL_CODE: i32 = (1234 << 16) | 5678;
 #[derive(Clone)]
 pub struct CancelToken {
     options: ConnectOptions,
-    endpoint: ServerEndpoint,
+    pub(crate) endpoint: ServerEndpoint,
     process_id: i32,
     secret_key: Bytes,
+    /// The failover watch has ended the session, so a request would only wait for its server.
+    pub(crate) is_abandoned: Arc<AtomicBool>,
 }
 
 impl CancelToken {
@@ -37,6 +41,7 @@ impl CancelToken {
             endpoint,
             process_id,
             secret_key,
+            is_abandoned: Arc::default(),
         }
     }
 
@@ -47,6 +52,9 @@ impl CancelToken {
     /// Sends the request and waits until the server has taken it. Whether a statement was still
     /// running, and is ended by it, is seen on the session alone.
     pub async fn cancel(&self) -> Result<(), Error> {
+        if self.is_abandoned.load(Ordering::Acquire) {
+            return Err(Error::Closed { source: None });
+        }
         let limit = self.options.connect_timeout.unwrap_or(Duration::MAX);
         match tokio::time::timeout(limit, self.request()).await {
             Ok(result) => result,

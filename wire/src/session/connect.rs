@@ -1,18 +1,14 @@
 //! From connection options to an authenticated session: which addresses are tried, in which
 //! order, encrypted or not, and which failure ends the attempt.
 //!
-//! The next address is tried after one that does not answer, is starting up, or is not the kind
-//! of server that is wanted. Whatever needs a person (a refused password, a bad certificate, a
-//! database that does not exist) ends the whole attempt at once.
-//!
-//! Where the whole attempt has a limit, each address has its share of what is left of it.
+//! The hosts race, and so do the addresses of each (see `race`). The winner is remembered, and
+//! starts first the next time.
 
-use std::hash::{BuildHasher, Hasher};
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::error::Error;
 use crate::error::sqlstate::SqlState;
+use crate::error::{Error, StandbyRefusal};
 use crate::net::endpoint::ServerEndpoint;
 use crate::net::link::open;
 use crate::net::socket::{self, SocketTarget};
@@ -22,6 +18,8 @@ use crate::options::rotation::CredentialRotation;
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::SslMode;
 use crate::session::connection::Connection;
+use crate::session::failover::watch_session;
+use crate::session::race::{RaceAttempt, race_candidates};
 use crate::session::settings::explain_replication_error;
 use crate::session::startup::{Replication, Startup};
 
@@ -62,55 +60,62 @@ async fn connect_rotating(
 
 /// Tries all that the options name until one session stands.
 async fn connect(options: &ConnectOptions, startup: &Startup<'_>) -> Result<Connection, Error> {
-    let began = Instant::now();
-    let mut last = None;
-    let rounds = options.target.rounds();
-    let mut hosts_left = rounds.len() * options.hosts.len();
-    for target in rounds {
-        for host in ordered(options) {
-            let resolving = limit(options, began, hosts_left);
-            hosts_left -= 1;
-            let addresses = match resolve(resolving, host).await {
-                Ok(addresses) => addresses,
-                Err(error) => {
-                    last = Some(error);
-                    continue;
-                }
-            };
-            let mut places_left = addresses.len() + hosts_left;
-            for address in addresses {
-                let endpoint = ServerEndpoint {
-                    host: host.clone(),
-                    address,
-                    encrypted: false,
-                };
-                let attempt = ConnectAttempt {
-                    options,
-                    startup,
-                    endpoint,
-                    limit: limit(options, began, places_left),
-                };
-                places_left -= 1;
-                match attempt.run(*target).await {
-                    Ok(session) => return Ok(session),
-                    Err(error) if tries_next(&error) => last = Some(error),
-                    Err(error) => return Err(error),
-                }
-            }
+    let (preferred, fallback) = options.target.rounds();
+    let connection = match (connect_any(options, startup, preferred).await, fallback) {
+        (Err(error), Some(target)) if error.is_transient() => {
+            connect_any(options, startup, target).await?
         }
-    }
-    Err(last.unwrap_or_else(|| Error::configuration("connection parameter \"host\" is empty")))
+        (result, _) => result?,
+    };
+    let endpoint = &connection.cancel.endpoint;
+    *options.last_host.lock() = Some((endpoint.host.clone(), endpoint.address.to_string()));
+    Ok(connection)
 }
 
-/// How long the next of so many places may take.
-fn limit(options: &ConnectOptions, began: Instant, places_left: usize) -> Option<Duration> {
-    let own = options.connect_timeout;
-    let Some(whole) = options.connect_limit.filter(|_| places_left > 1) else {
-        return own;
-    };
-    let places_left = u32::try_from(places_left).unwrap_or(u32::MAX);
-    let share = whole.saturating_sub(began.elapsed()) / places_left;
-    Some(own.map_or(share, |own| own.min(share)))
+/// Races the hosts.
+fn connect_any<'a>(
+    options: &'a ConnectOptions,
+    startup: &'a Startup<'a>,
+    target: SessionTarget,
+) -> RaceAttempt<'a, Connection> {
+    let hosts = options.ordered_hosts();
+    Box::pin(race_candidates(hosts.len(), move |index| {
+        connect_host(options, startup, target, hosts[index])
+    }))
+}
+
+/// Races the addresses of a host.
+fn connect_host<'a>(
+    options: &'a ConnectOptions,
+    startup: &'a Startup<'a>,
+    target: SessionTarget,
+    host: &'a Host,
+) -> RaceAttempt<'a, Connection> {
+    let of_list = options.connect_limit.filter(|_| options.hosts.len() > 1);
+    let limit = options.connect_timeout.into_iter().chain(of_list).min();
+    Box::pin(async move {
+        let mut addresses = resolve(limit, host).await?;
+        if let Some((_, preferred)) = options.preferred_host() {
+            addresses.sort_by_cached_key(|address| address.to_string() != preferred);
+        }
+        let count = addresses.len();
+        let start = move |index: usize| -> RaceAttempt<'a, Connection> {
+            let endpoint = ServerEndpoint {
+                host: host.clone(),
+                address: addresses[index].clone(),
+                encrypted: false,
+            };
+            let attempt = ConnectAttempt {
+                options,
+                startup,
+                endpoint,
+                limit,
+            };
+            Box::pin(attempt.run(target))
+        };
+        let race: RaceAttempt<'a, Connection> = Box::pin(race_candidates(count, start));
+        race.await
+    })
 }
 
 async fn resolve(limit: Option<Duration>, host: &Host) -> Result<Vec<SocketTarget>, Error> {
@@ -120,33 +125,6 @@ async fn resolve(limit: Option<Duration>, host: &Host) -> Result<Vec<SocketTarge
             server: host.to_string(),
             source,
         })
-}
-
-fn tries_next(error: &Error) -> bool {
-    match error {
-        Error::Unreachable { .. } | Error::Closed { .. } => true,
-        _ => error.sqlstate() == Some(SqlState::CANNOT_CONNECT_NOW),
-    }
-}
-
-/// The hosts in the order given, or in any order.
-fn ordered(options: &ConnectOptions) -> Vec<&Host> {
-    let mut hosts: Vec<&Host> = options.hosts.iter().collect();
-    if options.shuffle_hosts {
-        let random = std::collections::hash_map::RandomState::new();
-        let mut keyed: Vec<(u64, &Host)> = hosts
-            .into_iter()
-            .enumerate()
-            .map(|(index, host)| {
-                let mut hasher = random.build_hasher();
-                hasher.write_usize(index);
-                (hasher.finish(), host)
-            })
-            .collect();
-        keyed.sort_by_key(|(key, _)| *key);
-        hosts = keyed.into_iter().map(|(_, host)| host).collect();
-    }
-    hosts
 }
 
 /// Waits for an operation on the network, not longer than given.
@@ -226,22 +204,25 @@ impl ConnectAttempt<'_> {
             let mut connection = self.start(encrypt).await?;
             self.pin(&mut connection, encrypt).await?;
             let state = connection.state(target).await?;
-            Ok::<_, Error>((connection, state))
+            let source = match target.refusal(state) {
+                None => {
+                    return watch_session(connection, self.options, self.startup.replication).await;
+                }
+                Some(reason) if state.standby && self.options.hosts.len() == 1 => {
+                    io::Error::other(StandbyRefusal(reason))
+                }
+                Some(reason) => io::Error::other(reason),
+            };
+            // The server would log a session that only vanishes.
+            connection.close().await?;
+            Err(self.endpoint.unreachable(source))
         };
-        let (connection, state) = match tokio::time::timeout(limit, steps).await {
-            Ok(result) => result?,
-            Err(_) => {
+        tokio::time::timeout(limit, steps)
+            .await
+            .unwrap_or_else(|_| {
                 let source = io::Error::new(io::ErrorKind::TimedOut, "timeout expired");
-                return Err(self.endpoint.unreachable(source));
-            }
-        };
-        match target.refusal(state) {
-            None => Ok(connection),
-            Some(reason) => {
-                let source = io::Error::other(reason);
                 Err(self.endpoint.unreachable(source))
-            }
-        }
+            })
     }
 }
 

@@ -25,7 +25,7 @@ pub struct Connection {
     pub(crate) parameters: BTreeMap<String, String>,
     version: ServerVersion,
     pid: i32,
-    cancel: CancelToken,
+    pub(crate) cancel: CancelToken,
 }
 
 /// A row of a simple query, as text.
@@ -103,7 +103,10 @@ impl Connection {
                 standby: false,
             });
         }
-        if let Some(state) = ServerState::reported(|name| self.parameter(name)) {
+        // A pooler may repeat the parameters from before a promotion.
+        if let Some(state) = ServerState::reported(|name| self.parameter(name))
+            && !self.is_proxied()
+        {
             return Ok(state);
         }
         let rows = self.simple_query(ServerState::QUERY).await?;
