@@ -42,9 +42,8 @@ def _start(stack: layout.Stack) -> None:
 
 def main(directory: str) -> None:
     stack = layout.Stack(directory)
-    ports.choose(stack)
-    for name, port in zip(NAMES, list(stack.ports.values()), strict=False):
-        stack.ports[name], stack.versions[name] = port, MAJOR
+    stack.versions = dict.fromkeys(NAMES, MAJOR)
+    ports.choose(stack, NAMES)
 
     def freeze_primary() -> None:
         """The kernel keeps accepting connections and acknowledging packets."""

@@ -29,9 +29,9 @@ impl ConnectOptions {
         self
     }
 
-    /// Options for each host alone, which accept a standby as well as a primary.
+    /// Each host's name and port, with options that connect to it alone, be it primary or standby.
     #[doc(hidden)]
-    pub fn split_hosts(&self) -> Vec<ConnectOptions> {
+    pub fn split_hosts(&self) -> Vec<(String, ConnectOptions)> {
         let mut common = self.clone();
         if let Some(rotation) = common.rotation.take() {
             rotation.update(&mut common);
@@ -43,7 +43,8 @@ impl ConnectOptions {
             last_host: HostMemory::default(),
             ..common.clone()
         };
-        self.hosts.iter().map(alone).collect()
+        let hosts = self.hosts.iter();
+        hosts.map(|host| (host.to_string(), alone(host))).collect()
     }
 
     /// The host to try first. There is none if sessions are to be spread over several servers.
@@ -89,7 +90,7 @@ mod tests {
         assert_eq!(list_ports(&clone), [3, 1, 2]);
         let passed = parse(&clone.for_libpq("").0);
         assert_eq!(passed.to_string(), "postgresql://me@c:3,a:1,b:2/d");
-        let alone = Vec::from_iter(clone.split_hosts().iter().map(list_ports));
+        let alone = Vec::from_iter(clone.split_hosts().iter().map(|(_, one)| list_ports(one)));
         assert_eq!(alone, [[1], [2], [3]]);
     }
 }

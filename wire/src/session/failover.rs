@@ -145,7 +145,7 @@ fn count_silences(
 /// The primaries that answer in time.
 async fn probe_hosts(options: &ConnectOptions) -> BTreeMap<PrimaryIdentity, ReachedHost> {
     let mut probes = JoinSet::new();
-    for alone in options.split_hosts() {
+    for (_, alone) in options.split_hosts() {
         probes.spawn(timeout(PROBE_TIMEOUT, probe_host(alone)));
     }
     let mut found = BTreeMap::new();
