@@ -73,7 +73,10 @@ async fn the_configuration_and_grants_of_init_are_enough_to_replicate() {
 }
 
 mod long {
+    use std::net::TcpListener;
+
     use tokio::process::Command;
+    use walbraid_tests::wait::{PATIENCE, until};
     use walbraid_tests::workspace::{root, walbraid};
 
     use super::*;
@@ -105,6 +108,8 @@ mod long {
             "man/man1/walbraid.1.gz",
             "man/man1/walbraid-setup.1.gz",
             "bash-completion/completions/walbraid",
+            "walbraid/alerts.yaml",
+            "walbraid/dashboard.json",
         ] {
             assert!(
                 tree.join("usr/share").join(file).metadata().unwrap().len() > 100,
@@ -115,25 +120,37 @@ mod long {
         let bed = Bed::new().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let pipeline = bed.set_up(&bed.config()).await;
-        let unit =
-            std::fs::read_to_string(tree.join("lib/systemd/system/walbraid-run@.service")).unwrap();
-        let start = unit
-            .lines()
-            .find_map(|line| line.strip_prefix("ExecStart=/"))
-            .unwrap();
-        let start = start.replace("/etc/walbraid/%i.toml", pipeline.config.to_str().unwrap());
-        let mut words = start.split(' ');
-        let mut service = Command::new(tree.join(words.next().unwrap()))
-            .args(words)
-            .env_clear()
-            .env("WALBRAID_LOG", "error")
-            .current_dir(tree)
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
+        let address = address.unwrap().to_string();
+        let services = ["run", "status"].map(|name| {
+            let unit = tree.join(format!("lib/systemd/system/walbraid-{name}@.service"));
+            let unit = std::fs::read_to_string(unit).unwrap();
+            let start = unit
+                .lines()
+                .find_map(|line| line.strip_prefix("ExecStart=/"))
+                .unwrap()
+                .replace("/etc/walbraid/%i.toml", pipeline.config.to_str().unwrap())
+                .replace("${STATUS_LISTEN}", &address);
+            let mut words = start.split(' ');
+            Command::new(tree.join(words.next().unwrap()))
+                .args(words)
+                .env_clear()
+                .env("WALBRAID_LOG", "error")
+                .current_dir(tree)
+                .kill_on_drop(true)
+                .spawn()
+                .unwrap()
+        });
         bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
         pipeline.run(&["wait"]).await.expect(0);
         bed.assert_equal().await;
-        service.kill().await.unwrap();
+        until("the status page is served", PATIENCE, async || {
+            let response = reqwest::get(format!("http://{address}/")).await.ok()?;
+            response.status().is_success().then_some(())
+        })
+        .await;
+        for mut service in services {
+            service.kill().await.unwrap();
+        }
     }
 }
