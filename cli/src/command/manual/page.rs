@@ -53,6 +53,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Operations", "operations", "doctor"),
     page!("Operations", "operations", "tuning"),
     page!("Operations", "operations", "high-availability"),
+    page!("Operations", "operations", "kubernetes"),
     page!("Operations", "operations", "upgrading"),
     page!("Reference", "reference", "commands"),
     page!("Reference", "reference", "json-output"),

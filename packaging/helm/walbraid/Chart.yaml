@@ -1,0 +1,6 @@
+apiVersion: v2
+name: walbraid
+description: One stream of PostgreSQL replication through Kafka
+type: application
+version: 0.4.0
+appVersion: 0.4.0

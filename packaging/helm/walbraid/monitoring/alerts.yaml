@@ -1,0 +1,1 @@
+../../../../compose/monitoring/alerts.yaml
