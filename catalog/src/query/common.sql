@@ -11,7 +11,7 @@ WITH member AS MATERIALIZED (
         AND classid IN ('pg_proc'::regclass, 'pg_cast'::regclass, 'pg_type'::regclass))
         /*+ AND classid = ANY ('{pg_class,pg_type,pg_proc,pg_namespace,pg_collation}'::regclass[])
             AND objid = ANY ($2) +*/
-), space AS MATERIALIZED (
+), space AS /*+ NOT +*/ MATERIALIZED (
     SELECT oid, nspname::text AS schema, quote_ident(nspname) AS qualifier, nspowner
     FROM pg_namespace
     WHERE nspname NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
@@ -36,7 +36,8 @@ WITH member AS MATERIALIZED (
         AND (c.tableoid, c.oid) NOT IN (SELECT * FROM member)
         /*+ AND c.oid = ANY ($2 || ARRAY(
             SELECT objid FROM pg_depend
-            WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY ($2) AND deptype = 'i')) +*/
+            WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY ($2) AND refobjsubid > 0
+                AND deptype = 'i')) +*/
 ), typ AS MATERIALIZED (
     SELECT t.*, s.schema, format_type(t.oid, NULL) AS name,
         quote_ident(pg_get_userbyid(t.typowner)) AS owner

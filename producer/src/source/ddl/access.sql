@@ -78,79 +78,31 @@ END
 $$;
 
 -- PostgreSQL deletes a row that is back at its initial value, so the row's OID identifies nothing.
-CREATE OR REPLACE FUNCTION walbraid_ddl.read_default_privileges() RETURNS SETOF walbraid_ddl.shadow
-LANGUAGE plpgsql STABLE SET enable_seqscan = on AS $$
+-- `spaces` has the schemas to read, with 0 for the whole database. NULL stands for all.
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_default_privileges(spaces oid[])
+RETURNS SETOF walbraid_ddl.shadow LANGUAGE plpgsql STABLE SET enable_seqscan = on AS $$
 BEGIN
     RETURN QUERY
     SELECT tableoid, tableoid, defaclrole,
         -1 - 2 * (hashtext(concat(defaclobjtype, defaclnamespace)) & 536870911),
         jsonb_build_object('kind', 'ACCESS', 'space', defaclnamespace::int8, 'objects', defaclobjtype,
             'grants', walbraid_ddl.list_grants(defaclacl, defaclrole))
-    FROM pg_default_acl;
+    FROM pg_default_acl WHERE spaces IS NULL OR defaclnamespace = ANY (spaces);
 END
 $$;
 
--- False only if the session's statistics show that this transaction has updated no row of the catalog.
-CREATE OR REPLACE FUNCTION walbraid_ddl.may_have_updated(catalog regclass) RETURNS boolean
-LANGUAGE plpgsql STABLE AS $$
+-- The schemas in which the transaction has written default privileges, or which have lost some.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_changed_defaults() RETURNS oid[]
+LANGUAGE plpgsql STABLE SET enable_seqscan = on AS $$
 BEGIN
-    RETURN NOT current_setting('track_counts')::boolean OR pg_stat_get_xact_tuples_updated(catalog) > 0;
-END
-$$;
-
--- The event trigger names no objects for GRANT, REVOKE and DROP OWNED. These are the ones whose
--- catalog row this transaction may have written, and whose privileges are not those in the shadow.
--- `unknown` is the name of one that the shadow does not hold. The scans test a row's age first,
--- because that needs none of its columns.
-CREATE OR REPLACE FUNCTION walbraid_ddl.find_regranted() RETURNS TABLE (found oid, unknown text)
-LANGUAGE plpgsql STABLE SET enable_seqscan = on SET enable_hashjoin = off SET enable_mergejoin = off
-AS $$
-BEGIN
-    RETURN QUERY
-    SELECT coalesce(s.top, o.id), CASE WHEN s.top IS NULL AND NOT EXISTS (
-            SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (o.class, o.id, -1))
-        THEN (pg_identify_object(o.class, o.id, 0)).identity END
-    FROM (
-        SELECT tableoid, oid, -1, relacl, CASE relkind WHEN 'S' THEN 's' ELSE 'r' END, relowner,
-            relnamespace FROM pg_class
-        WHERE walbraid_ddl.may_have_updated('pg_class')
-            AND CASE WHEN age(xmin) <= 0 THEN relacl IS NOT NULL END
-        UNION ALL SELECT tableoid, oid, -1, nspacl, 'n', nspowner, oid FROM pg_namespace
-        WHERE nspacl IS NOT NULL AND age(xmin) <= 0
-        UNION ALL SELECT tableoid, oid, -1, proacl, 'f', proowner, pronamespace FROM pg_proc
-        WHERE walbraid_ddl.may_have_updated('pg_proc')
-            AND CASE WHEN age(xmin) <= 0 THEN proacl IS NOT NULL END
-        UNION ALL SELECT tableoid, oid, -1, typacl, 'T', typowner, typnamespace FROM pg_type
-        WHERE walbraid_ddl.may_have_updated('pg_type')
-            AND CASE WHEN age(xmin) <= 0 THEN typacl IS NOT NULL END
-        UNION ALL SELECT 'pg_class'::regclass, attrelid, -1 - 2 * attnum, attacl, NULL, 1::oid,
-            (SELECT relnamespace FROM pg_class WHERE oid = attrelid)
-        FROM pg_attribute WHERE walbraid_ddl.may_have_updated('pg_attribute')
-            AND CASE WHEN age(xmin) <= 0 THEN attacl IS NOT NULL AND attnum > 0 END
-    ) o (class, id, sub, acl, code, owner, space) LEFT JOIN LATERAL (
-        SELECT top, facts FROM walbraid_ddl.shadow
-        WHERE (class, id, sub) = (o.class, o.id, o.sub) OFFSET 0) s ON true
-    WHERE (s.facts -> 'grants', s.facts -> 'withheld') IS DISTINCT FROM (
-            walbraid_ddl.list_grants(o.acl, o.owner), walbraid_ddl.list_withheld(o.acl, o.code, o.owner))
-        AND (s.top IS NOT NULL OR o.space <> pg_my_temp_schema()
-            AND (SELECT nspname FROM pg_namespace WHERE oid = o.space)
-                NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
-            AND NOT EXISTS (
-                SELECT FROM pg_init_privs
-                WHERE (objoid, classoid, objsubid) = (o.id, o.class, (-1 - o.sub) / 2)
-                    AND initprivs = o.acl))
-    UNION ALL
-    -- A column that has lost its last privilege, or whose row was written without a change. The
-    -- table's trail must follow that too.
-    SELECT s.top, NULL FROM walbraid_ddl.shadow s
-    WHERE s.sub < -2 AND s.sub % 2 = -1 AND s.class = 'pg_class'::regclass AND EXISTS (
-        SELECT FROM pg_attribute
-        WHERE attrelid = s.id AND attnum = ((-1 - s.sub) / 2)::int2 AND age(xmin) <= 0
-        OFFSET 0)
-    UNION ALL
-    SELECT oid, fdwname::text FROM pg_foreign_data_wrapper WHERE fdwacl IS NOT NULL AND age(xmin) <= 0
-    UNION ALL
-    SELECT oid, srvname::text FROM pg_foreign_server WHERE srvacl IS NOT NULL AND age(xmin) <= 0;
+    RETURN ARRAY(
+        SELECT defaclnamespace FROM pg_default_acl
+        WHERE CASE WHEN age(xmin) <= 0 THEN walbraid_ddl.is_own_write(xmin) END
+        UNION SELECT space FROM (
+            SELECT (facts ->> 'space')::oid, id, facts ->> 'objects' FROM walbraid_ddl.shadow
+            WHERE top = 'pg_default_acl'::regclass::oid
+            EXCEPT SELECT defaclnamespace, defaclrole, defaclobjtype::text FROM pg_default_acl
+        ) lost (space));
 END
 $$;
 
@@ -173,16 +125,18 @@ BEGIN
 END
 $$;
 
--- Updates the shadow's default privileges, and returns an entry for each one that changed.
-CREATE OR REPLACE FUNCTION walbraid_ddl.capture_default_privileges() RETURNS jsonb
+-- Updates the shadow's default privileges in these schemas, or in all if that is NULL. Returns an
+-- entry for each one that changed.
+CREATE OR REPLACE FUNCTION walbraid_ddl.capture_default_privileges(spaces oid[]) RETURNS jsonb
 LANGUAGE plpgsql AS $$
 DECLARE
     entries jsonb;
 BEGIN
     WITH differing AS MATERIALIZED (
         SELECT class, id, sub, n.facts AS now, w.facts AS was
-        FROM walbraid_ddl.read_default_privileges() n FULL JOIN (
-            SELECT * FROM walbraid_ddl.shadow WHERE top = 'pg_default_acl'::regclass::oid) w
+        FROM walbraid_ddl.read_default_privileges(spaces) n FULL JOIN (
+            SELECT * FROM walbraid_ddl.shadow WHERE top = 'pg_default_acl'::regclass::oid
+                AND (spaces IS NULL OR (facts ->> 'space')::oid = ANY (spaces))) w
         USING (class, id, sub) WHERE n.facts IS DISTINCT FROM w.facts
     ), removed AS (
         DELETE FROM walbraid_ddl.shadow s USING differing d
@@ -209,7 +163,7 @@ BEGIN
         walbraid_ddl.list_grants(
             CASE WHEN space = 0 AND code IN ('f', 'T') THEN acldefault(code::"char", id) END, id)) initial
     WHERE space = 0 OR n.oid IS NOT NULL;
-    PERFORM walbraid_ddl.note_grantees(jsonb_agg(facts)) FROM walbraid_ddl.read_default_privileges();
+    PERFORM walbraid_ddl.note_grantees(jsonb_agg(facts)) FROM walbraid_ddl.read_default_privileges(spaces);
     RETURN entries;
 END
 $$;
@@ -227,6 +181,11 @@ DECLARE
     described oid[] := ARRAY(
         SELECT j::int8::oid FROM jsonb_path_query(subjects,
             '$[*].objects[*] ? (@.parent != null && @.address[2] == 0).address[1]') j);
+    -- The unchanged rules of a needed object concern only the streams that need it.
+    needed jsonb := (
+        SELECT jsonb_object_agg(id::text, one -> 'coverage')
+        FROM jsonb_path_query(subjects, '$[*] ? (@.is_needed == true)') one,
+            jsonb_path_query(one, '$.objects[*] ? (@.parent == null).address[1]') id);
     changes jsonb;
 BEGIN
     tops := tops || wholes;
@@ -264,7 +223,8 @@ BEGIN
                 jsonb_agg(jsonb_build_object('part', part, 'is_changed', was IS DISTINCT FROM now,
                     'text', (SELECT description FROM pg_description
                              WHERE (objoid, classoid, objsubid) = (c.id, c.class, number))))
-                    FILTER (WHERE c.sub % 2 = 0) AS comments
+                    FILTER (WHERE c.sub % 2 = 0) AS comments,
+                CASE WHEN bool_and(was IS NOT DISTINCT FROM now) THEN needed -> c.top::text END AS needers
             FROM jsonb_to_recordset(changes)
                 AS c (top oid, class oid, id oid, sub integer, was jsonb, now jsonb), LATERAL (
                 SELECT (-1 - c.sub) / 2, (coalesce(now, was) ->> 'column')::integer) n (number, place),
@@ -279,9 +239,11 @@ BEGIN
                 OFFSET 0) p (part)
             GROUP BY c.top)
         SELECT jsonb_agg(jsonb_build_object('rules', rules, 'comments', comments,
-            'subject', walbraid_ddl.name_subject(e.top, CASE facts ->> 'kind' WHEN 'TABLE' THEN facts
-                ELSE facts || jsonb_build_object('coverage',
-                    walbraid_ddl.object_coverage(e.top, (facts ->> 'space')::oid)) END)) ORDER BY e.top)
+            'subject', walbraid_ddl.name_subject(e.top, facts) || CASE facts ->> 'kind'
+                WHEN 'TABLE' THEN '{}' ELSE jsonb_build_object('coverage', coalesce(needers,
+                    walbraid_ddl.name_coverage(
+                        walbraid_ddl.object_coverage(e.top, (facts ->> 'space')::oid)))) END
+            ) ORDER BY e.top)
         FROM entry e, LATERAL (
             SELECT facts FROM walbraid_ddl.shadow WHERE top = e.top AND id = top AND sub = 0 OFFSET 0) t);
 END

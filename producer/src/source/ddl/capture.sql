@@ -71,48 +71,6 @@ BEGIN
 END
 $$;
 
--- Adds what a command on these objects can also change.
-CREATE OR REPLACE FUNCTION walbraid_ddl.widen(tops oid[], tag text) RETURNS oid[]
-LANGUAGE plpgsql STABLE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
-BEGIN
-    IF tag LIKE '% PUBLICATION' THEN
-        RETURN ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'));
-    ELSIF tag LIKE '% EXTENSION' THEN
-        RETURN tops || ARRAY(SELECT unnest(ARRAY[oid, extnamespace]) FROM pg_extension);
-    ELSIF tag = 'ALTER TYPE' THEN
-        -- Its typed tables.
-        tops := tops || ARRAY(
-            SELECT objid FROM pg_depend
-            WHERE refclassid = 'pg_type'::regclass AND refobjid = ANY (tops) AND deptype = 'n'
-                AND classid = 'pg_class'::regclass AND objsubid = 0);
-    ELSIF tag = 'ALTER TABLE' THEN
-        -- A partition that was detached, and the foreign keys that a type change rebuilt.
-        tops := tops || ARRAY(
-            SELECT id FROM walbraid_ddl.shadow
-            WHERE facts ? 'parents' AND facts -> 'parents' ?| tops::text[]
-        ) || ARRAY(
-            SELECT (SELECT conrelid FROM pg_constraint
-                    WHERE oid = d.objid AND contype = 'f' AND conparentid = 0)
-            FROM (SELECT classid, objid FROM pg_depend
-                  WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops)
-                      AND deptype = 'n' OFFSET 0) d
-            WHERE d.classid = 'pg_constraint'::regclass AND NOT EXISTS (
-                SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (d.classid, d.objid, 0)
-                OFFSET 0));
-    END IF;
-    tops := ARRAY(
-        WITH RECURSIVE tree (id) AS (
-            SELECT unnest(tops)
-            UNION SELECT inhrelid
-            FROM tree, LATERAL (SELECT inhrelid FROM pg_inherits WHERE inhparent = id OFFSET 0) i)
-        SELECT id FROM tree WHERE id IS NOT NULL);
-    RETURN tops || ARRAY(
-        SELECT objid FROM pg_depend
-        WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops) AND deptype = 'a'
-            AND EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0));
-END
-$$;
-
 -- Updates the shadow of these objects, and returns a subject for each one that changed.
 CREATE OR REPLACE FUNCTION walbraid_ddl.capture_changes(tops oid[], describes boolean) RETURNS jsonb
 LANGUAGE plpgsql AS $$
@@ -134,7 +92,7 @@ BEGIN
     WITH pair AS MATERIALIZED (
         SELECT top, class, id, sub, (array_agg(facts) FILTER (WHERE NOT is_now))[1] AS was,
             (array_agg(facts) FILTER (WHERE is_now))[1] AS now
-        FROM (SELECT *, true AS is_now FROM walbraid_ddl.read_structure(tops)
+        FROM (SELECT *, true AS is_now FROM walbraid_ddl.read_structure(tops, true)
               UNION ALL SELECT *, false FROM walbraid_ddl.shadow WHERE top = ANY (tops) AND sub >= 0) u
         GROUP BY 1, 2, 3, 4
     ), differing AS MATERIALIZED (
@@ -185,7 +143,8 @@ BEGIN
             (array_agg(was) FILTER (WHERE is_whole))[1] AS was,
             -- Only a concurrent build commits its index before the command ends.
             bool_or(was IS NULL AND now ->> 'kind' = 'INDEX' AND EXISTS (
-                SELECT FROM pg_attribute WHERE (attrelid, attnum) = (id, 1) AND age(xmin) > 0
+                SELECT FROM pg_attribute
+                WHERE (attrelid, attnum) = (id, 1) AND NOT walbraid_ddl.is_own_write(xmin)
                 OFFSET 0)) AND count(*) = 1 AS is_concurrent,
             jsonb_agg(jsonb_build_object('kind', was -> 'kind', 'from', was -> 'name',
                     'to', now -> 'name', 'is_implied', was -> 'is_inherited', 'schema', (
@@ -224,9 +183,10 @@ END
 $$;
 
 -- With these settings, every server prints a definition or a value alike. The statistics of the
--- catalog lag behind a migration, so the planner is kept from scanning it.
-CREATE OR REPLACE FUNCTION walbraid_ddl.handle_event(event text, tag text, zone text) RETURNS void
-LANGUAGE plpgsql
+-- catalog lag behind a migration, so the planner is kept from scanning it. `scope` is the result of
+-- `find_scope`.
+CREATE OR REPLACE FUNCTION walbraid_ddl.handle_event(event text, tag text, zone text, scope oid[])
+RETURNS void LANGUAGE plpgsql
 SET DateStyle = ISO SET IntervalStyle = postgres SET TimeZone = UTC SET extra_float_digits = 3
 SET bytea_output = hex SET lc_monetary = 'C' SET standard_conforming_strings = on
 SET quote_all_identifiers = on SET row_security = off SET jit = off
@@ -235,6 +195,7 @@ SET enable_seqscan = off AS $$
 DECLARE
     early text := CASE WHEN tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN 'query'
         WHEN tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN 'script' END;
+    is_grant boolean := tag IN ('GRANT', 'REVOKE', 'DROP OWNED');
     tops oid[];
     others oid[];
     unknown text[];
@@ -250,6 +211,8 @@ BEGIN
         END IF;
         IF early IS NOT NULL THEN
             PERFORM walbraid_ddl.emit(jsonb_build_object('tag', tag, 'opens', early));
+        ELSIF is_grant THEN
+            PERFORM walbraid_ddl.note_grant_start();
         END IF;
         RETURN;
     ELSIF event = 'table_rewrite' THEN
@@ -265,7 +228,7 @@ BEGIN
     ELSIF event = 'sql_drop' THEN
         subjects := walbraid_ddl.capture_drops(tag = 'DROP INDEX' AND walbraid_ddl.refresh_shadow());
     ELSE
-        IF tag IN ('GRANT', 'REVOKE', 'DROP OWNED') THEN
+        IF is_grant THEN
             SELECT array_agg(DISTINCT f.found),
                 array_agg(DISTINCT f.unknown) FILTER (WHERE f.unknown IS NOT NULL)
             INTO others, unknown FROM walbraid_ddl.find_regranted() f;
@@ -323,12 +286,12 @@ BEGIN
                     'coverage', walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(ev_class, 0)))),
                 '[]'), '[]')
             INTO reports FROM pg_rewrite
-            WHERE ev_class = ANY (tops) AND rulename <> '_RETURN' AND age(xmin) <= 0;
+            WHERE ev_class = ANY (tops) AND rulename <> '_RETURN' AND walbraid_ddl.is_own_write(xmin);
         ELSIF tag = 'DROP OWNED' THEN
-            tops := ARRAY(SELECT polrelid FROM pg_policy WHERE age(xmin) <= 0);
+            tops := ARRAY(SELECT polrelid FROM pg_policy WHERE walbraid_ddl.is_own_write(xmin));
         END IF;
         IF tops IS NOT NULL OR tag LIKE '% PUBLICATION' OR early = 'script' THEN
-            tops := walbraid_ddl.widen(tops, tag);
+            tops := coalesce(scope, walbraid_ddl.widen(tops, tag));
             subjects := walbraid_ddl.capture_changes(tops,
                 tag NOT IN ('CREATE PUBLICATION', 'DROP PUBLICATION'));
         END IF;
@@ -338,8 +301,8 @@ BEGIN
             access := walbraid_ddl.capture_access(others, subjects);
         END IF;
         IF tag IN ('ALTER DEFAULT PRIVILEGES', 'DROP OWNED', 'DROP SCHEMA') THEN
-            access := nullif(
-                coalesce(access, '[]') || coalesce(walbraid_ddl.capture_default_privileges(), '[]'), '[]');
+            access := nullif(coalesce(access, '[]') || coalesce(
+                walbraid_ddl.capture_default_privileges(walbraid_ddl.find_changed_defaults()), '[]'), '[]');
         END IF;
     END IF;
     IF coalesce(subjects, access, reports) IS NOT NULL OR early IS NOT NULL AND event <> 'sql_drop' THEN
@@ -357,13 +320,16 @@ $$;
 -- The function is STABLE so that record_command sees the catalog as it was before the command.
 CREATE OR REPLACE FUNCTION walbraid_ddl.capture() RETURNS event_trigger
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+    scope oid[];
 BEGIN
     IF current_setting('transaction_read_only')::boolean THEN
         RETURN;
     END IF;
     BEGIN
         IF walbraid_ddl.read_key() IS NOT NULL THEN
-            PERFORM walbraid_ddl.handle_event(tg_event, tg_tag, current_setting('TimeZone'));
+            scope := walbraid_ddl.find_scope(tg_event, tg_tag);
+            PERFORM walbraid_ddl.handle_event(tg_event, tg_tag, current_setting('TimeZone'), scope);
             PERFORM walbraid_ddl.record_command(tg_event, tg_tag);
         END IF;
     EXCEPTION WHEN OTHERS THEN
@@ -379,7 +345,8 @@ BEGIN
     END;
     -- The application depends on this even in a restored database, which has no key.
     BEGIN
-        PERFORM walbraid_ddl.keep_identities(tg_event, tg_tag);
+        PERFORM walbraid_ddl.keep_identities(tg_event, tg_tag,
+            CASE tg_event WHEN 'sql_drop' THEN walbraid_ddl.find_unindexed() ELSE scope END);
     EXCEPTION WHEN OTHERS THEN
         -- To publish a table without an identity would make the application's writes fail.
         IF SQLSTATE = '55P03' AND tg_tag LIKE '% PUBLICATION' THEN

@@ -1,4 +1,6 @@
 -- Which publications cover an object.
+--
+-- The casts of `prpubid` rule out its index, with which a lookup would read all the listings.
 
 -- The object that this one is part of, or the object itself.
 CREATE OR REPLACE FUNCTION walbraid_ddl.top_of(class oid, id oid) RETURNS oid
@@ -39,6 +41,26 @@ BEGIN
 END
 $$;
 
+-- Whether a publication lists a partition of this table. The search starts from the listings if they
+-- are few, and otherwise ends at the first such partition.
+CREATE OR REPLACE FUNCTION walbraid_ddl.lists_partition(publication oid, tab oid) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    listed oid[] := ARRAY(SELECT prrelid FROM pg_publication_rel WHERE prpubid = publication LIMIT 51);
+BEGIN
+    IF cardinality(listed) <= 50 THEN
+        RETURN EXISTS (SELECT FROM unnest(listed) one, pg_partition_ancestors(one) WHERE relid = tab);
+    END IF;
+    RETURN EXISTS (
+        WITH RECURSIVE tree (id) AS (
+            SELECT tab UNION ALL SELECT inhrelid FROM tree, LATERAL (
+                SELECT inhrelid FROM pg_inherits WHERE inhparent = id AND NOT inhdetachpending OFFSET 0) i)
+        SELECT FROM tree WHERE EXISTS (
+            SELECT FROM pg_publication_rel WHERE prrelid = id AND prpubid::int8 = publication::int8
+            OFFSET 0));
+END
+$$;
+
 -- Publications and roots are named by OID, so that a rename changes nothing. The listing's columns
 -- differ between versions, and are read as JSON.
 CREATE OR REPLACE FUNCTION walbraid_ddl.table_coverage(tab oid, is_partitioned boolean)
@@ -65,42 +87,50 @@ BEGIN
                 SELECT p.puballtables OR walbraid_ddl.publishes_schema(
                         p.oid, (SELECT relnamespace FROM pg_class WHERE oid = line.relid)),
                     (SELECT to_jsonb(r) FROM pg_publication_rel r
-                     WHERE (prrelid, prpubid) = (line.relid, p.oid))
+                     WHERE prrelid = line.relid AND prpubid::int8 = p.oid::int8)
                 OFFSET 0) found (whole, listing)
             WHERE whole OR listing IS NOT NULL
             ORDER BY listing ->> 'prexcept' = 'true' IS TRUE DESC, line.level DESC LIMIT 1) a ON true
         WHERE CASE WHEN a.relid IS NOT NULL THEN NOT EXISTS (
-                SELECT FROM pg_publication_rel r WHERE (prrelid, prpubid) = (a.relid, p.oid)
-                    AND to_jsonb(r) ->> 'prexcept' = 'true')
-            ELSE is_partitioned AND EXISTS (
-                SELECT FROM pg_publication_rel r, pg_partition_ancestors(r.prrelid) u
-                WHERE r.prpubid = p.oid AND u.relid = tab) END);
+                SELECT FROM pg_publication_rel r WHERE prrelid = a.relid AND prpubid::int8 = p.oid::int8
+                    AND to_jsonb(r) ->> 'prexcept' = 'true' OFFSET 0)
+            ELSE is_partitioned AND walbraid_ddl.lists_partition(p.oid, tab) END);
 END
 $$;
 
--- An object without rows is covered with its schema, and with the tables that need it.
+-- An object without rows is covered with its schema, and with the tables that need it. The search
+-- for those ends when every publication covers the object.
 CREATE OR REPLACE FUNCTION walbraid_ddl.object_coverage(object oid, space oid) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     covering oid[] := ARRAY(
         SELECT oid FROM pg_publication
         WHERE puballtables OR walbraid_ddl.publishes_schema(oid, space));
+    publications oid[] := ARRAY(SELECT oid FROM pg_publication);
+    tab record;
 BEGIN
-    IF EXISTS (SELECT FROM pg_publication WHERE oid <> ALL (covering)) THEN
-        covering := covering || ARRAY(
+    IF NOT covering @> publications THEN
+        FOR tab IN
             WITH RECURSIVE users (id) AS (
                 SELECT object
                 UNION SELECT refobjid FROM pg_depend
                 WHERE (classid, objid) = ('pg_class'::regclass, object) AND refobjsubid > 0
                     AND deptype = 'a'
                 UNION SELECT walbraid_ddl.top_of(d.classid, d.objid)
-                FROM users u JOIN pg_depend d ON d.refobjid = u.id AND d.refclassid = ANY (
-                    '{pg_class,pg_type,pg_proc,pg_namespace,pg_extension,pg_collation}'::regclass[])
+                FROM users u, LATERAL (
+                    SELECT classid, objid FROM pg_depend WHERE refobjid = u.id AND refclassid = ANY (
+                        '{pg_class,pg_type,pg_proc,pg_namespace,pg_extension,pg_collation}'::regclass[])
+                    OFFSET 0) d
                 WHERE NOT EXISTS (
-                    SELECT FROM pg_class WHERE oid = u.id AND relkind IN ('r', 'p')))
-            SELECT (one ->> 'publication')::oid
-            FROM users JOIN pg_class c ON c.oid = users.id AND c.relkind IN ('r', 'p'),
-                jsonb_array_elements(walbraid_ddl.table_coverage(c.oid, c.relkind = 'p')) one);
+                    SELECT FROM pg_class WHERE oid = u.id AND relkind IN ('r', 'p') OFFSET 0))
+            SELECT id, relkind FROM users, LATERAL (
+                SELECT relkind FROM pg_class WHERE oid = id AND relkind IN ('r', 'p') OFFSET 0) c
+        LOOP
+            covering := ARRAY(
+                SELECT unnest(covering) UNION SELECT (one ->> 'publication')::oid
+                FROM jsonb_array_elements(walbraid_ddl.table_coverage(tab.id, tab.relkind = 'p')) one);
+            EXIT WHEN covering @> publications;
+        END LOOP;
     END IF;
     RETURN (SELECT coalesce(jsonb_agg(jsonb_build_object('publication', oid::int8) ORDER BY oid), '[]')
             FROM pg_publication WHERE oid = ANY (covering));

@@ -147,43 +147,60 @@ END
 $$;
 
 -- Subjects for the types, functions and other objects that those in `wanted` need. A subscriber of
--- a publication that lists its tables may lack them.
+-- a publication that lists its tables may lack them. Each is covered by the publications of the
+-- tables that need it here, which spares a search among all its users.
 CREATE OR REPLACE FUNCTION walbraid_ddl.describe_needed(wanted jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    needed oid[];
+    listing oid[] := ARRAY(SELECT oid FROM pg_publication WHERE NOT puballtables);
+    -- For each needed object and publication: whether a table needs it.
+    needed jsonb;
 BEGIN
-    IF wanted IS NULL OR NOT EXISTS (SELECT FROM pg_publication WHERE NOT puballtables) THEN
+    IF wanted IS NULL OR listing = '{}' THEN
         RETURN NULL;
     END IF;
-    needed := ARRAY(
-        WITH RECURSIVE w AS (
-            SELECT * FROM jsonb_to_recordset(wanted) AS w (top oid, class oid, id oid, sub integer)
-        ), node (class, id, sub) AS (
-            SELECT class, id, sub FROM w
-            UNION
-            SELECT next.* FROM node, LATERAL (
-                SELECT refclassid, refobjid, refobjsubid FROM pg_depend
-                WHERE (classid, objid, objsubid) = (node.class, node.id, node.sub)
-                    AND refobjid >= 16384 AND NOT EXISTS (
-                        SELECT FROM pg_class WHERE oid = walbraid_ddl.top_of(refclassid, refobjid)
-                            AND relkind <> 'S')
-                UNION ALL SELECT tableoid, oid, 0 FROM pg_attrdef
-                WHERE (adrelid, adnum) = (node.id, node.sub)
-                -- A column can own a sequence that only clients call.
-                UNION ALL SELECT classid, objid, 0 FROM pg_depend
-                WHERE (refclassid, refobjid, refobjsubid) = (node.class, node.id, node.sub)
-                    AND node.sub > 0 AND deptype = 'a' AND classid = 'pg_class'::regclass
-                    AND EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0)
-                UNION ALL SELECT s.class, s.id, s.sub FROM walbraid_ddl.shadow s
-                WHERE s.top = node.id AND node.class = 'pg_type'::regclass) next)
-        SELECT id FROM node EXCEPT SELECT top FROM w);
+    WITH RECURSIVE w AS (
+        SELECT * FROM jsonb_to_recordset(wanted) AS w (top oid, class oid, id oid, sub integer)
+    ), node (publication, is_for_table, class, id, sub) AS (
+        SELECT (one ->> 'publication')::oid, facts ->> 'kind' = 'TABLE', class, id, sub
+        FROM w, LATERAL (
+            SELECT facts FROM walbraid_ddl.shadow s
+            WHERE s.top = w.top AND s.id = s.top AND s.sub = 0 LIMIT 1) t,
+            jsonb_array_elements(facts -> 'coverage') one
+        WHERE (one ->> 'publication')::oid = ANY (listing)
+        UNION
+        SELECT publication, is_for_table, next.* FROM node, LATERAL (
+            SELECT refclassid, refobjid, refobjsubid FROM pg_depend
+            WHERE (classid, objid, objsubid) = (node.class, node.id, node.sub)
+                AND refobjid >= 16384 AND NOT EXISTS (
+                    SELECT FROM pg_class WHERE oid = walbraid_ddl.top_of(refclassid, refobjid)
+                        AND relkind <> 'S' OFFSET 0)
+            UNION ALL SELECT tableoid, oid, 0 FROM pg_attrdef
+            WHERE (adrelid, adnum) = (node.id, node.sub)
+            -- A column can own a sequence that only clients call.
+            UNION ALL SELECT classid, objid, 0 FROM pg_depend
+            WHERE (refclassid, refobjid, refobjsubid) = (node.class, node.id, node.sub)
+                AND node.sub > 0 AND deptype = 'a' AND classid = 'pg_class'::regclass
+                AND EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0)
+            UNION ALL SELECT s.class, s.id, s.sub FROM walbraid_ddl.shadow s
+            WHERE s.top = node.id AND node.class = 'pg_type'::regclass) next)
+    SELECT jsonb_object_agg(id, needers) INTO needed FROM (
+        SELECT id, jsonb_object_agg(publication, is_for_table ORDER BY is_for_table) AS needers
+        FROM (SELECT id, publication, is_for_table FROM node UNION ALL SELECT top, 0, NULL FROM w) u
+        GROUP BY id HAVING min(publication) <> 0) n;
+    IF needed IS NULL THEN
+        RETURN NULL;
+    END IF;
     RETURN (
-        WITH found AS MATERIALIZED (SELECT * FROM walbraid_ddl.read_structure(needed))
+        WITH found AS MATERIALIZED (
+            SELECT * FROM walbraid_ddl.read_structure(
+                ARRAY(SELECT jsonb_object_keys(needed)::oid), false))
         SELECT jsonb_agg(walbraid_ddl.name_subject(f.id, f.facts || jsonb_build_object('coverage', (
-                SELECT coalesce(jsonb_agg(one), '[]') FROM jsonb_array_elements(f.facts -> 'coverage') one
-                JOIN pg_publication p ON p.oid = (one ->> 'publication')::oid AND NOT puballtables)))
-            || jsonb_build_object('is_needed', true, 'objects', objects))
+                SELECT coalesce(jsonb_agg(one ORDER BY key::oid), '[]')
+                FROM jsonb_each(needed -> f.id::text), jsonb_build_object('publication', key::int8) one
+                WHERE CASE WHEN value = 'true' THEN true ELSE jsonb_build_array(one)
+                    <@ walbraid_ddl.object_coverage(f.id, (f.facts ->> 'space')::oid) END)))
+            || jsonb_build_object('is_needed', true, 'objects', objects) ORDER BY f.id)
         FROM found f JOIN walbraid_ddl.describe((
             SELECT jsonb_agg(jsonb_build_object('top', top, 'class', class, 'id', id, 'sub', sub))
             FROM found)) ON owning = f.id AND f.top = f.id AND f.sub = 0);
@@ -201,7 +218,7 @@ DECLARE
     total text;
 BEGIN
     WITH a AS (
-        SELECT attname::text, attnum, age(xmin) <= 0 AS is_changed FROM pg_attribute
+        SELECT attname::text, attnum, walbraid_ddl.is_own_write(xmin) AS is_changed FROM pg_attribute
         WHERE attrelid = tab AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v')
     SELECT array_agg(attname ORDER BY attnum) FILTER (WHERE is_changed OR is_whole),
         array_agg(attname ORDER BY attnum)

@@ -5,7 +5,8 @@
 CREATE OR REPLACE FUNCTION walbraid_ddl.list_known_tops() RETURNS oid[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
-        SELECT unnest(walbraid_ddl.list_tops()) UNION SELECT top FROM walbraid_ddl.shadow WHERE top <> 0);
+        SELECT unnest(walbraid_ddl.list_tops(0, NULL))
+        UNION SELECT top FROM walbraid_ddl.shadow WHERE top <> 0);
 END
 $$;
 
@@ -14,7 +15,7 @@ CREATE OR REPLACE FUNCTION walbraid_ddl.absorb_changes(tops oid[]) RETURNS void 
 BEGIN
     WITH pair AS MATERIALIZED (
         SELECT coalesce(now.top, was.top) AS top, class, id, sub, now.facts, was.place
-        FROM walbraid_ddl.read_facts(tops) now FULL JOIN (
+        FROM walbraid_ddl.read_facts(tops, true) now FULL JOIN (
             SELECT ctid AS place, * FROM walbraid_ddl.shadow WHERE top = ANY (tops)
         ) was USING (class, id, sub)
         WHERE now.facts IS DISTINCT FROM was.facts
@@ -40,7 +41,7 @@ BEGIN
     WITH differing (top, id, sub, facts, weight) AS (
         SELECT top, CASE WHEN facts ->> 'kind' <> 'INDEX' THEN id END, sub,
             facts - '{coverage,rewritten,is_clustered}'::text[], sum(weight)
-        FROM (SELECT *, 1 AS weight FROM walbraid_ddl.read_facts(tops)
+        FROM (SELECT *, 1 AS weight FROM walbraid_ddl.read_facts(tops, false)
               UNION ALL SELECT *, -1 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
         WHERE CASE facts ->> 'kind' WHEN 'COMMENT' THEN id = top WHEN 'INDEX' THEN NOT EXISTS (
             SELECT FROM pg_index WHERE indexrelid = id AND NOT indisvalid) ELSE true END
@@ -88,7 +89,7 @@ BEGIN
                 facts ->> 'name')))))
     FROM (
         SELECT DISTINCT ON (top) top, facts FROM (
-            SELECT *, 1 AS rank FROM walbraid_ddl.read_facts(tops)
+            SELECT *, 1 AS rank FROM walbraid_ddl.read_facts(tops, true)
             UNION ALL SELECT *, 2 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
         WHERE id = top AND sub = 0 ORDER BY top, rank) named;
 END
@@ -100,7 +101,8 @@ $$;
 CREATE OR REPLACE FUNCTION walbraid_ddl.audit(after oid, OUT last oid, OUT has_skipped boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET quote_all_identifiers = on SET extra_float_digits = 3 SET jit = off
-SET max_parallel_workers_per_gather = 0 AS $$
+SET max_parallel_workers_per_gather = 0 SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off AS $$
 DECLARE
     tops oid[];
     carried oid[];
@@ -113,9 +115,10 @@ BEGIN
     END IF;
     PERFORM walbraid_ddl.refresh_shadow();
     SELECT array_agg(top), max(top) INTO tops, last FROM (
-        SELECT top FROM unnest(walbraid_ddl.list_known_tops()) top
-        WHERE top > after AND (top >= 16384 OR top IN (2200, 'pg_default_acl'::regclass))
-        ORDER BY 1 LIMIT 1000) batch;
+        SELECT unnest(walbraid_ddl.list_tops(greatest(after, 16383), 1000))
+        UNION SELECT oid FROM pg_namespace WHERE oid = 2200 AND oid > after
+        UNION (SELECT DISTINCT top FROM walbraid_ddl.shadow WHERE top > after ORDER BY 1 LIMIT 1000)
+        ORDER BY 1 LIMIT 1000) batch (top);
     WITH busy AS MATERIALIZED (
         SELECT coalesce(relation, objid) FROM pg_locks
         WHERE mode NOT IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
@@ -134,7 +137,7 @@ BEGIN
     -- Access rules can be described without a lock. A grant must not overtake a policy or a view.
     access := coalesce(walbraid_ddl.capture_access(carried, NULL), '[]');
     IF 'pg_default_acl'::regclass::oid = ANY (tops) THEN
-        access := access || coalesce(walbraid_ddl.capture_default_privileges(), '[]');
+        access := access || coalesce(walbraid_ddl.capture_default_privileges(NULL), '[]');
     END IF;
     IF access <> '[]' THEN
         PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'zone', 'UTC', 'access', access));

@@ -27,8 +27,10 @@ $$;
 -- key. That applies to the publications that are labels of enum walbraid_ddl.keyless_publication,
 -- which every kind of dump keeps. PostgreSQL 18 refuses FULL with an unpublished generated column.
 -- Such a table gets a unique index as its identity, or else the column is published.
-CREATE OR REPLACE FUNCTION walbraid_ddl.keep_identities(event text, tag text) RETURNS void
-LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+-- `scope` is the result of `find_scope`, or after a drop that of `find_unindexed`.
+CREATE OR REPLACE FUNCTION walbraid_ddl.keep_identities(event text, tag text, scope oid[])
+RETURNS void LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     publications name[];
     installs text := current_setting('walbraid.installs', true);
@@ -53,19 +55,21 @@ BEGIN
     IF publications = '{}' THEN
         RETURN;
     ELSIF event = 'sql_drop' THEN
-        tables := ARRAY(
-            WITH dropped AS (SELECT * FROM pg_event_trigger_dropped_objects() WHERE NOT is_temporary)
+        tables := walbraid_ddl.add_descendants(ARRAY(
             SELECT to_regclass(format('%I.%I', address_names[1], address_names[2]))::oid
-            FROM dropped WHERE object_type IN ('table column', 'table constraint')
-            UNION SELECT oid FROM pg_class
-            WHERE relreplident = 'i' AND EXISTS (SELECT FROM dropped WHERE object_type = 'index'));
+            FROM pg_event_trigger_dropped_objects()
+            WHERE object_type IN ('table column', 'table constraint') AND NOT is_temporary
+            UNION SELECT oid FROM pg_class WHERE oid = ANY (scope) AND relreplident = 'i'
+            UNION SELECT oid FROM pg_class WHERE scope IS NULL AND relreplident = 'i'));
+    ELSIF scope IS NOT NULL THEN
+        tables := scope;
     ELSIF tag IN ('CREATE PUBLICATION', 'ALTER PUBLICATION') THEN
         tables := ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'));
     ELSE
-        tables := ARRAY(
+        tables := walbraid_ddl.add_descendants(ARRAY(
             SELECT walbraid_ddl.top_of(classid, objid) FROM pg_event_trigger_ddl_commands()
             WHERE classid IN ('pg_class'::regclass, 'pg_constraint'::regclass)
-                AND schema_name <> 'pg_temp');
+                AND schema_name <> 'pg_temp'));
     END IF;
     IF tables = '{}' THEN
         RETURN;
@@ -73,13 +77,9 @@ BEGIN
     -- The capture must not report the comments.
     PERFORM set_config('walbraid.installs', 'on', true);
     FOR one IN
-        WITH RECURSIVE tree (id) AS (
-            SELECT unnest(tables)
-            UNION SELECT inhrelid
-            FROM tree, LATERAL (SELECT inhrelid FROM pg_inherits WHERE inhparent = id OFFSET 0) i
-        ), published (id, root, publication) AS (
+        WITH published (id, root, publication) AS (
             SELECT id, (covering ->> 'root')::oid, to_jsonb(p) || covering
-            FROM tree, LATERAL (
+            FROM (SELECT DISTINCT unnest(tables)) t (id), LATERAL (
                 SELECT relkind FROM pg_class
                 WHERE oid = id AND oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence = 'p'
                 OFFSET 0) c,

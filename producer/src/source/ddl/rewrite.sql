@@ -43,7 +43,7 @@ BEGIN
         SELECT attname FROM pg_attribute a, LATERAL (
             SELECT before -> attnum::text, jsonb_build_object('column', attname)) u (was, clause)
         WHERE attrelid = tab AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v'
-            AND age(a.xmin) <= 0 AND CASE
+            AND walbraid_ddl.is_own_write(a.xmin) AND CASE
                 WHEN before IS NULL THEN true
                 WHEN was IS NULL THEN atthasdef OR atthasmissing OR attidentity <> ''
                     OR (SELECT typtype = 'd' FROM pg_type WHERE oid = atttypid)

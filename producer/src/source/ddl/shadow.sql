@@ -1,13 +1,13 @@
 -- The shadow's rows: a name, and a hash of everything else. Nothing is deparsed here, because that
 -- would lock tables and would change with every rename.
-CREATE OR REPLACE FUNCTION walbraid_ddl.read_structure(tops oid[])
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_structure(tops oid[], with_coverage boolean)
 RETURNS SETOF walbraid_ddl.shadow LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     hidden oid[] := ARRAY(
-        SELECT oid FROM pg_namespace
-        WHERE nspname IN ('walbraid', 'walbraid_ddl', 'information_schema')
-            OR starts_with(nspname, 'pg_'));
+        SELECT oid FROM pg_namespace WHERE nspname IN ('walbraid', 'walbraid_ddl', 'information_schema')
+        -- The names that start with pg_, as a range of the index.
+        UNION ALL SELECT oid FROM pg_namespace WHERE nspname >= 'pg_' AND nspname < 'pg`');
 BEGIN
     tops := ARRAY(
         SELECT DISTINCT u FROM unnest(tops) u
@@ -152,7 +152,7 @@ BEGIN
     SELECT w.id, w.class::oid, w.id, 0, w.more || jsonb_build_object(
         'kind', w.kind, 'name', w.name, 'space', w.space::int8, 'owner', w.owner::int8,
         'state', hashtextextended(w.state, w.owner::int8),
-        'coverage', walbraid_ddl.coverage_of(w.id, w.space))
+        'coverage', CASE WHEN with_coverage THEN walbraid_ddl.coverage_of(w.id, w.space) END)
     FROM whole w
     UNION ALL
     SELECT p.top, p.class::oid, p.id, p.sub::integer, jsonb_build_object(
@@ -172,26 +172,33 @@ END
 $$;
 
 -- All rows of the shadow for these objects. The OID of pg_default_acl stands for default privileges.
-CREATE OR REPLACE FUNCTION walbraid_ddl.read_facts(tops oid[])
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_facts(tops oid[], with_coverage boolean)
 RETURNS SETOF walbraid_ddl.shadow LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    objects walbraid_ddl.shadow[] := ARRAY(SELECT s FROM walbraid_ddl.read_structure(tops) s);
+    objects walbraid_ddl.shadow[] := ARRAY(
+        SELECT s FROM walbraid_ddl.read_structure(tops, with_coverage) s);
 BEGIN
     RETURN QUERY
     SELECT * FROM unnest(objects) UNION ALL SELECT * FROM walbraid_ddl.read_access(objects)
-    UNION ALL SELECT * FROM walbraid_ddl.read_default_privileges()
+    UNION ALL SELECT * FROM walbraid_ddl.read_default_privileges(NULL)
     WHERE 'pg_default_acl'::regclass::oid = ANY (tops);
 END
 $$;
 
--- Every object that can have rows in the shadow.
-CREATE OR REPLACE FUNCTION walbraid_ddl.list_tops() RETURNS oid[] LANGUAGE plpgsql STABLE AS $$
+-- The objects after OID `after` that can have rows in the shadow: at least the first `most` of them,
+-- or all if that is NULL.
+CREATE OR REPLACE FUNCTION walbraid_ddl.list_tops(after oid, most integer) RETURNS oid[]
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
-        SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S')
-        UNION ALL SELECT oid FROM pg_type WHERE typtype IN ('e', 'd', 'c', 'r')
-        UNION ALL SELECT oid FROM pg_proc UNION ALL SELECT oid FROM pg_namespace
-        UNION ALL SELECT oid FROM pg_extension UNION ALL SELECT oid FROM pg_collation);
+        (SELECT oid FROM pg_class WHERE oid > after AND relkind IN ('r', 'p', 'v', 'm', 'S')
+         ORDER BY 1 LIMIT most)
+        UNION ALL (SELECT oid FROM pg_type WHERE oid > after AND typtype IN ('e', 'd', 'c', 'r')
+                   ORDER BY 1 LIMIT most)
+        UNION ALL (SELECT oid FROM pg_proc WHERE oid > after ORDER BY 1 LIMIT most)
+        UNION ALL (SELECT oid FROM pg_namespace WHERE oid > after ORDER BY 1 LIMIT most)
+        UNION ALL (SELECT oid FROM pg_extension WHERE oid > after ORDER BY 1 LIMIT most)
+        UNION ALL (SELECT oid FROM pg_collation WHERE oid > after ORDER BY 1 LIMIT most));
 END
 $$;
 
@@ -206,7 +213,8 @@ END
 $$;
 
 -- Rebuilds a shadow that a crash has emptied or that is outdated. Returns whether it did.
-CREATE OR REPLACE FUNCTION walbraid_ddl.refresh_shadow() RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION walbraid_ddl.refresh_shadow() RETURNS boolean LANGUAGE plpgsql
+SET jit = off SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 DECLARE
     present jsonb := walbraid_ddl.read_identity();
     stored jsonb := (SELECT facts FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, 0, 0));
@@ -222,7 +230,8 @@ BEGIN
     -- In a restored database, the OIDs of roles mean other roles.
     DELETE FROM walbraid_ddl.shadow
     WHERE top <> 0 OR class = 'pg_authid'::regclass AND (stored - 2 = present - 2) IS NOT TRUE;
-    INSERT INTO walbraid_ddl.shadow SELECT * FROM walbraid_ddl.read_facts(walbraid_ddl.list_tops());
+    INSERT INTO walbraid_ddl.shadow
+    SELECT * FROM walbraid_ddl.read_facts(walbraid_ddl.list_tops(0, NULL), true);
     PERFORM walbraid_ddl.note_grantees(jsonb_agg(DISTINCT facts)) FROM walbraid_ddl.shadow
     WHERE facts ->> 'kind' = 'ACCESS';
     PERFORM walbraid_ddl.restart_trails();

@@ -1,5 +1,6 @@
 -- The capture's schema and its state. The script can be run again, and then keeps the key.
 -- It has no logged table, which would stop other subscriptions to FOR ALL TABLES.
+-- Functions of an earlier release stay, because a command that waits for this script may call them.
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
 

@@ -19,7 +19,12 @@ BEGIN
     IF current_setting('server_version_num')::integer >= 150000 THEN
         listings := (
             SELECT jsonb_object_agg(pnnspid, ids) FROM (
-                SELECT pnnspid, array_agg(oid ORDER BY oid) FROM pg_publication_namespace GROUP BY 1
+                WITH RECURSIVE line (id) AS (
+                    SELECT unnest(tables) UNION SELECT inhparent FROM line JOIN pg_inherits ON inhrelid = id)
+                SELECT pnnspid, array_agg(oid ORDER BY oid) FROM pg_publication_namespace
+                WHERE EXISTS (SELECT FROM pg_publication_namespace) AND pnnspid = ANY (ARRAY(
+                    SELECT DISTINCT (SELECT relnamespace FROM pg_class WHERE oid = id) FROM line))
+                GROUP BY 1
             ) l (pnnspid, ids));
     END IF;
     RETURN QUERY
@@ -73,7 +78,7 @@ BEGIN
         SELECT FROM pg_attribute a, LATERAL (
             SELECT trail -> 'columns' -> attnum::text, present -> attnum::text) u (was, now)
         WHERE a.attrelid = tab AND attnum > 0 AND was -> 1 IS DISTINCT FROM now -> 1
-            AND NOT (ignores_own AND age(a.xmin) <= 0)
+            AND NOT (ignores_own AND walbraid_ddl.is_own_write(a.xmin))
             AND (age(a.xmin) > age((trail ->> 'prepared')::xid)) IS NOT TRUE
             AND (was -> 0 IS DISTINCT FROM now -> 0
                 OR may_be_rewritten AND (was ->> 3 = now ->> 3) IS NOT TRUE AND NOT (
@@ -101,7 +106,7 @@ BEGIN
     ) t ON t.id = s.tab, LATERAL (
         SELECT CASE
             WHEN s.tab IS NULL THEN true
-            WHEN facts IS NULL THEN NOT (ignores_own AND age(s.writer) <= 0)
+            WHEN facts IS NULL THEN NOT (ignores_own AND walbraid_ddl.is_own_write(s.writer))
             WHEN s.stamp = (facts ->> 'stamp')::integer THEN false
             WHEN NOT (ignores_own OR facts ? 'prepared') AND (s.place <> (facts ->> 'place')::integer
                 OR nullif(s.toast, 0) <> nullif((facts ->> 'toast')::oid, 0)) THEN true
@@ -126,7 +131,8 @@ BEGIN
     ) t ON true, LATERAL (
         SELECT CASE WHEN known IS NOT NULL AND s.stamp <> (facts ->> 'stamp')::integer AND EXISTS (
                 SELECT FROM pg_attribute a
-                WHERE attrelid = s.tab AND attnum > 0 AND age(a.xmin) > 0 AND NOT a.xmin = ANY (known)
+                WHERE attrelid = s.tab AND attnum > 0 AND NOT a.xmin = ANY (known)
+                    AND NOT walbraid_ddl.is_own_write(a.xmin)
                     AND facts -> 'columns' -> attnum::text ->> 1 IS DISTINCT FROM a.xmin::text)
             THEN s.stamp
             ELSE coalesce(breaks ->> s.tab::text, facts ->> 'since', '0')::integer END
@@ -225,13 +231,9 @@ CREATE OR REPLACE FUNCTION walbraid_ddl.take_touched(event text, tag text) RETUR
 LANGUAGE plpgsql AS $$
 DECLARE
     -- Any role can make this setting. A table that it adds is only compared with its trail.
-    tops oid[] := ARRAY(
-        SELECT digits[1]::oid
-        FROM regexp_matches(current_setting('walbraid.touched', true), '[0-9]{1,10}', 'g') digits
-        WHERE digits[1]::int8 BETWEEN 1 AND 4294967295);
+    tops oid[] := walbraid_ddl.take_oids('walbraid.touched');
     owners oid[];
 BEGIN
-    PERFORM set_config('walbraid.touched', '', true);
     IF event = 'sql_drop' THEN
         DELETE FROM walbraid_ddl.shadow WHERE class = 0 AND sub = -3 AND id = ANY (ARRAY(
             SELECT objid FROM pg_event_trigger_dropped_objects()
@@ -248,8 +250,7 @@ BEGIN
         END IF;
         RETURN tops || owners;
     ELSIF tag = 'ALTER SCHEMA' THEN
-        RETURN walbraid_ddl.widen(tops || ARRAY(
-            SELECT oid FROM pg_class WHERE relnamespace = ANY (tops) AND relkind IN ('r', 'p')), tag);
+        RETURN walbraid_ddl.widen(tops || walbraid_ddl.list_schema_tables(tops), tag);
     ELSIF tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN
         RETURN tops || ARRAY(
             SELECT objid FROM pg_depend
