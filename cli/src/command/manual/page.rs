@@ -52,6 +52,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Operations", "operations", "recovery"),
     page!("Operations", "operations", "doctor"),
     page!("Operations", "operations", "tuning"),
+    page!("Operations", "operations", "failover"),
     page!("Operations", "operations", "high-availability"),
     page!("Operations", "operations", "kubernetes"),
     page!("Operations", "operations", "upgrading"),
