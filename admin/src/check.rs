@@ -28,7 +28,8 @@ use walbraid_subscriber::store::streams::{self, StreamEnd};
 use crate::config::Config;
 use crate::session::{self, OrStop};
 use crate::startup::{refusal, resume, reversed, same_database};
-use crate::subscriber::{self, SetUp};
+use crate::stream_slot;
+use crate::subscriber::{self, SetUp, unknown_stream};
 use crate::subscriber::{conflicts, fan_out, out_of_sync, tables};
 
 /// What is said of a thing that is to come.
@@ -41,6 +42,9 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
     let mut findings = Vec::new();
     if config.sides.publisher {
         findings.extend(inspect::publisher_findings(&producer).await);
+        if has_passed(&findings, CheckId::PublisherConnection) {
+            findings.extend(Box::pin(check_failover(config)).await);
+        }
         if config.producer_options.catch_up_bytes > 0 {
             findings.extend(Box::pin(inspect::file_limit_finding(&producer.publisher)).await);
         }
@@ -89,6 +93,14 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
     let mut seen = HashSet::new();
     findings.retain(|finding| finding.group.is_none() || seen.insert(finding.text()));
     (findings, set_up)
+}
+
+/// Whether the stream would survive a failover of the publisher now.
+async fn check_failover(config: &Config) -> Vec<Finding> {
+    match stream_slot::assess_protection(config, "walbraid check").await {
+        Ok(protection) => protection.to_findings(),
+        Err(cause) => vec![unchecked("publisher: failover", &cause)],
+    }
 }
 
 async fn find_end(config: &Config) -> Option<Finding> {
@@ -171,7 +183,8 @@ async fn set_up_by_producer_side(config: &Config) -> SetUp {
     let has_slot = async {
         let publisher = session::publisher(config, "walbraid check").await.ok()?;
         let slot = slot::inspect(&publisher, &config.producer.publisher.slot).await;
-        Some(slot.ok()?.is_some())
+        let is_adoptable = stream_slot::is_adoptable(config, &publisher).await;
+        Some(slot.ok()?.is_some() && !is_adoptable.ok()?)
     };
     match has_slot.await {
         None => SetUp::Unknown,
@@ -266,7 +279,18 @@ async fn foreign_slot(config: &Config) -> Option<Finding> {
     let publisher = session::publisher(config, "walbraid check").await.ok()?;
     let name = &config.producer.publisher.slot;
     let slot = slot::inspect(&publisher, name).await.ok()??;
-    let subscriber = session::subscriber(config, "walbraid check").await.ok()?;
+    let subscriber = session::subscriber(config, "walbraid check").await.ok();
+    let mut is_adoptable = stream_slot::is_adoptable(config, &publisher).await.ok()?;
+    if let Some(subscriber) = subscriber.as_ref().filter(|_| is_adoptable) {
+        is_adoptable = unknown_stream::suggestion(config, subscriber)
+            .await
+            .is_none();
+    }
+    if is_adoptable {
+        let message = "is Patroni's and unused; `walbraid setup` adopts it";
+        return Some(Finding::good(CheckId::Slot.subject(), message).with_check(CheckId::Slot));
+    }
+    let subscriber = subscriber?;
     Some(
         match fan_out::joinable(config, &subscriber, &slot, None).await {
             Ok(_) => Finding::good(

@@ -26,7 +26,8 @@ use crate::operator::Operator;
 pub(crate) use self::diagnosis::diagnose;
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, Session};
+use crate::stream_slot;
 use crate::subscriber::{fan_out, out_of_sync};
 
 const APPLICATION: &str = "walbraid resync";
@@ -221,8 +222,8 @@ async fn recreate(
         operator.report(&format!("created topic \"{}\"", kafka.topic));
     }
     let name = &producer.publisher.slot;
-    slot::drop(publisher, name).await.or_stop("publisher")?;
-    let lsn = slot::create(&producer.publisher).await?;
+    let create = |settings| async move { slot::create(&settings).await };
+    let lsn = stream_slot::create(config, publisher, true, create).await?;
     operator.report(&format!("created slot \"{name}\" at {lsn}"));
     let incarnation = Incarnation(Uuid::new_v4().into_bytes());
     for _ in 0..TOPIC_ATTEMPTS_MAX {

@@ -4,7 +4,7 @@
 //!
 //! 1. the `walbraid` schema on the subscriber, which an older version is upgraded to;
 //! 2. the stream is announced there with a fresh incarnation, and only if no slot of its name
-//!    exists: from here on a slot of that name is ours;
+//!    exists, or one that can be adopted (`stream_slot`): from here on such a slot is ours;
 //! 3. the topic (that it is ours is kept before it is made);
 //! 4. the slot; its consistent point is where the stream starts;
 //! 5. the first heartbeat at that point: the place of the slot in the log;
@@ -57,6 +57,7 @@ use crate::options::{SchemaExtent, SetupArgs};
 use crate::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
 use crate::startup::{resume, reversed};
+use crate::stream_slot;
 use crate::subscriber::refuse_foreign_schema;
 use crate::subscriber::{conflicts, fan_out, out_of_sync};
 
@@ -74,6 +75,13 @@ pub async fn set_up_stream(
     let identity = fit(config, &publisher).await?;
     export::check_tables(config, &publisher).await?;
     Box::pin(set_up(config, options, &publisher, identity, operator)).await?;
+    // The stream is set up, whether or not its protection can be assessed.
+    if let Ok(protection) = Box::pin(stream_slot::assess_protection(config, "walbraid setup")).await
+    {
+        for warning in protection.list_lasting_warnings() {
+            operator.report(warning.text().trim_end());
+        }
+    }
     let publications = &config.producer.publisher.publications;
     let warnings = walbraid_producer::identity_findings(&publisher, publications).await;
     warnings.or_stop("publisher")
@@ -98,7 +106,9 @@ async fn set_up(
     refuse_foreign_schema(&subscriber).await?;
     conflicts::refuse_before_setup(config, &subscriber).await?;
     let own_slot = slot::inspect(publisher, &config.producer.publisher.slot).await;
-    if own_slot.or_stop("publisher")?.is_none() && !options.is_reversal {
+    let is_new = own_slot.or_stop("publisher")?.is_none()
+        || stream_slot::is_adoptable(config, publisher).await?;
+    if is_new && !options.is_reversal {
         reversed::refuse_loop(config, &subscriber).await?;
     }
     let setup = SetupRun {
@@ -292,19 +302,22 @@ impl SetupRun<'_> {
         name: &str,
         made: &mut SetupProgress,
     ) -> Result<(Lsn, Option<Interrupts>), Stop> {
+        let (config, publisher) = (self.config, self.publisher);
         let found = self.source().settled_slot(name).await?;
+        let adopts = found.is_some() && stream_slot::is_adoptable(config, publisher).await?;
+        let found = found.filter(|_| !adopts);
         let (start, interrupts) = match (found, self.copy) {
-            (None, None) => (slot::create(&self.config.producer.publisher).await?, None),
+            (None, None) => (self.source().create_slot(adopts).await?, None),
             (None, Some(command)) => {
-                let (start, interrupts) = self.slot_with_copy(command, made.operator).await?;
+                let copying = self.slot_with_copy(command, adopts, made.operator);
+                let (start, interrupts) = copying.await?;
                 (start, Some(interrupts))
             }
             // A producer may have read from it since: then the log says where it began.
             (Some(start), None) => (start, None),
             (Some(_), Some(_)) => return Err(copy::too_late(name, false)),
         };
-        made.slot_stands = true;
-        made.say(found.is_none(), &format!("slot \"{name}\" at {start}"));
+        made.note_slot(found.is_none(), adopts, name, start);
         Ok((start, interrupts))
     }
 
@@ -355,10 +368,6 @@ impl SetupRun<'_> {
                 &format!("failover option of slot \"{}\"", stream.slot),
             );
         }
-        let warnings = walbraid_producer::failover_findings(self.publisher, settings).await;
-        for warning in warnings.or_stop("publisher")? {
-            made.operator.report(warning.text().trim_end());
-        }
         let Stream {
             name, start_lsn, ..
         } = stream;
@@ -389,6 +398,15 @@ impl SetupProgress {
             if made { "created" } else { "found" }
         ));
         self.nothing &= !made;
+    }
+
+    fn note_slot(&mut self, is_created: bool, is_adopted: bool, name: &str, start: Lsn) {
+        self.slot_stands = true;
+        let note = match is_adopted {
+            true => ", which adopts Patroni's unused slot of that name",
+            false => "",
+        };
+        self.say(is_created, &format!("slot \"{name}\" at {start}{note}"));
     }
 
     fn conclude(&self) {

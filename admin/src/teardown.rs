@@ -215,6 +215,16 @@ async fn remove_shared(
             {
                 report.removed.push(format!("slot \"{}\"", stream.slot));
             }
+            if slot::is_under_patroni(publisher)
+                .await
+                .or_stop("publisher")?
+            {
+                report.kept.push(format!(
+                    "Patroni's configuration: if \"slots\" lists \"{}\", remove that entry, or \
+                     Patroni creates the slot again and it retains WAL",
+                    stream.slot
+                ));
+            }
             if !options.is_reversal {
                 capture::remove(publisher, report).await?;
             }

@@ -32,7 +32,7 @@ use crate::retry::{self, RetryLog};
 use crate::snapshot::TableCopier;
 use crate::source::ddl;
 use crate::source::facts;
-use crate::source::failover;
+use crate::source::failover::monitor::watch_protection;
 use crate::source::message;
 use crate::source::publication;
 use crate::source::slot;
@@ -82,11 +82,17 @@ pub fn run_with_options(
         omits_messages: false,
         told_of_two_phase: false,
         told_of_commits: false,
-        checked_failover: false,
+        failover_request: Arc::default(),
         names: SeenTableNames::default(),
     };
     // Boxing compiles the loop in this crate, with its optimization, instead of in the caller's.
     let work: BoxFuture<'static, _> = Box::pin(async move {
+        let mut monitor = JoinSet::new();
+        monitor.spawn(watch_protection(
+            producer.config.publisher.clone(),
+            producer.metrics.clone(),
+            Arc::clone(&producer.failover_request),
+        ));
         let ended = producer.claim_after_claim().await;
         producer.metrics.set_state(ProducerState::Stopped);
         ended
@@ -131,7 +137,8 @@ struct Producer {
     omits_messages: bool,
     told_of_two_phase: bool,
     told_of_commits: bool,
-    checked_failover: bool,
+    /// Has the protection against a failover assessed at once.
+    failover_request: Arc<Notify>,
     names: SeenTableNames,
 }
 
@@ -315,11 +322,8 @@ impl Producer {
         let mut session = self.steps().until_shutdown(opening).await?;
         self.tell_of_two_phase(&session);
         self.tell_of_commits(&session);
-        if self.config.publisher.failover && !self.checked_failover {
-            // A check that fails is repeated at the next claim.
-            let check = failover::log_warnings(&self.config.publisher);
-            let checked = self.shutdown.run_until_cancelled(check).await;
-            self.checked_failover = matches!(checked, Some(Ok(())));
+        if self.config.publisher.failover {
+            self.failover_request.notify_one();
         }
         self.log_temporary_options(&session);
         session.reader.policy = self.catch_up;

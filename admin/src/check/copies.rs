@@ -64,7 +64,7 @@ async fn databases(
     if let Some(subscriber) = &subscriber {
         findings.push(connections(config, subscriber).await?);
     }
-    let Ok(publisher) = session::publisher(config, APPLICATION).await else {
+    let Ok(publisher) = session::primary(config, APPLICATION).await else {
         return Ok(());
     };
     findings.push(connections(config, &publisher).await?);

@@ -65,7 +65,7 @@ SELECT EXISTS (SELECT FROM pg_class WHERE relrowsecurity OR relforcerowsecurity)
 /// Other checks report a server that cannot be reached.
 pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let publisher = session::publisher(config, "walbraid check").await.ok();
+    let publisher = session::primary(config, "walbraid check").await.ok();
     if let Some(publisher) = &publisher {
         let found = check_publisher(config, publisher, is_set_up).await;
         findings.extend(found.unwrap_or_else(|stop| vec![Finding::error(CAPTURE, stop)]));

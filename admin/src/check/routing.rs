@@ -25,7 +25,7 @@ pub(super) async fn findings(config: &Config) -> Vec<Finding> {
         return Vec::new();
     }
     // Another finding reports a publisher that cannot be reached.
-    let Ok(publisher) = session::publisher(config, "walbraid check").await else {
+    let Ok(publisher) = session::primary(config, "walbraid check").await else {
         return Vec::new();
     };
     let mut findings = Vec::new();

@@ -16,7 +16,7 @@ pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
     if !config.consumer_options.replicates_sequences || !config.sides.publisher {
         return Vec::new();
     }
-    let Ok(publisher) = session::publisher(config, "walbraid check").await else {
+    let Ok(publisher) = session::primary(config, "walbraid check").await else {
         return Vec::new();
     };
     let mut subscriber = None;

@@ -99,6 +99,10 @@ impl ConfigDraft {
         if read("snapshot.mode") == "initial" {
             reverse.set("snapshot.mode", "as_needed");
         }
+        // The first publisher may have been too old for a failover slot.
+        if self.get("publisher.failover").is_none() {
+            reverse.set("publisher.failover", "auto");
+        }
         if self.get("export.topic_prefix").is_some() {
             reverse.set("export.snapshot", "never");
             reverse.0.remove("export.start_lsn");
@@ -195,6 +199,7 @@ mod tests {
         );
         assert_eq!(reverse.get("snapshot.mode").unwrap(), "as_needed");
         assert_eq!(reverse.get("kafka.group.id"), None);
+        assert_eq!(reverse.get("publisher.failover").unwrap(), "auto");
         for key in NAMES {
             assert_ne!(reverse.get(key), draft.get(key));
             assert_eq!(reverse.reverse().get(key), draft.get(key));

@@ -27,6 +27,8 @@ pub(crate) enum ConfigKeyKind {
     List,
     /// `true` or `false`.
     Flag,
+    /// The same, or `auto`.
+    FlagOrAuto,
     /// A whole number between two limits, both allowed.
     Integer {
         /// The smallest value allowed.
@@ -62,7 +64,7 @@ pub(crate) enum KeyPresence {
     Default(&'static str),
 }
 
-use ConfigKeyKind::{Choice, Flag, Integer, List, Text};
+use ConfigKeyKind::{Choice, Flag, FlagOrAuto, Integer, List, Text};
 use KeyPresence::{Default, Optional, Required};
 
 const fn key(
@@ -147,7 +149,7 @@ const KEYS: &[ConfigKey] = &[
         Default("off"),
         "",
     ),
-    key("publisher.failover", Flag, Default("false"), ""),
+    key("publisher.failover", FlagOrAuto, Default("false"), ""),
     key(
         "publisher.origin",
         Choice(&["any", "none"]),

@@ -38,11 +38,17 @@ impl ConfigValue {
                 Ok(Self::List(items))
             }
             (ConfigKeyKind::List, RawValue::List(items)) => Self::items(name, items),
-            (ConfigKeyKind::Flag, RawValue::Flag(flag)) => Ok(Self::Flag(flag)),
-            (ConfigKeyKind::Flag, RawValue::Text(text)) => text
-                .parse()
-                .map(Self::Flag)
-                .map_err(|_| format!("key \"{name}\" must be true or false, not \"{text}\"")),
+            (ConfigKeyKind::Flag | ConfigKeyKind::FlagOrAuto, RawValue::Flag(flag)) => {
+                Ok(Self::Flag(flag))
+            }
+            (ConfigKeyKind::FlagOrAuto, RawValue::Text(text)) if text == "auto" => {
+                Ok(Self::Text(text))
+            }
+            (kind @ (ConfigKeyKind::Flag | ConfigKeyKind::FlagOrAuto), RawValue::Text(text)) => {
+                text.parse()
+                    .map(Self::Flag)
+                    .map_err(|_| format!("key \"{name}\" must be {}, not \"{text}\"", wanted(kind)))
+            }
             (
                 ConfigKeyKind::Integer { min, max },
                 RawValue::Integer(text) | RawValue::Text(text),
@@ -146,6 +152,7 @@ fn wanted(kind: ConfigKeyKind) -> String {
         ConfigKeyKind::Text => "a string".to_owned(),
         ConfigKeyKind::List => "a string or a list of strings".to_owned(),
         ConfigKeyKind::Flag => "true or false".to_owned(),
+        ConfigKeyKind::FlagOrAuto => "true, false or \"auto\"".to_owned(),
         ConfigKeyKind::Integer { .. } => "a whole number".to_owned(),
         ConfigKeyKind::IntegerOr { word, .. } => format!("a whole number or \"{word}\""),
         ConfigKeyKind::Duration => "a duration from 1ms to 3650d, in ms, s, min, h or d".to_owned(),
@@ -216,6 +223,8 @@ mod tests {
         );
         let auto = Ok(ConfigValue::Text("auto".to_owned()));
         check("consumer.workers", text("auto"), auto);
+        let auto = Ok(ConfigValue::Text("auto".to_owned()));
+        check("publisher.failover", text("auto"), auto);
         check(
             "consumer.workers",
             RawValue::Flag(true),

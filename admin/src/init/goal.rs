@@ -52,6 +52,7 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
             options.publication.as_ref().unwrap_or(&slot),
         ),
         ("publisher.slot", &slot),
+        ("publisher.failover", "auto"),
         ("publisher.keyless_tables", "full"),
         ("kafka.bootstrap.servers", &options.kafka),
         ("kafka.topic", &topic),

@@ -12,6 +12,7 @@ use walbraid_subscriber::store::streams::{self, Stream};
 use super::{SetupRun, copy};
 use crate::session::OrStop;
 use crate::startup::same_database;
+use crate::stream_slot;
 use crate::subscriber;
 use crate::subscriber::fan_out::JoinableStream;
 use crate::subscriber::unknown_stream;
@@ -25,14 +26,18 @@ impl SetupRun<'_> {
         subscriber::refuse_before_setup(self.subscriber).await?;
         same_database::refuse(self.publisher, self.subscriber).await?;
         let known = self.known(stream).await?;
-        if !matches!(known, Some((_, true)))
+        let is_ready = matches!(known, Some((_, true)));
+        let adopts = !is_ready && self.may_adopt(known.is_some()).await?;
+        if !is_ready
+            && !adopts
             && let Some(joinable) = self.joinable(known.is_some()).await?
         {
             self.config.reach_registry().await?;
             self.check_copy_targets().await?;
             return Ok(Some(joinable));
         }
-        self.refuse_slot(&stream.slot, known.as_ref()).await?;
+        self.refuse_slot(&stream.slot, known.as_ref(), adopts)
+            .await?;
         let incarnation = match known {
             // What of it is gone is for the look at the whole of it to say.
             Some((_, true)) => return Ok(None),
@@ -43,6 +48,16 @@ impl SetupRun<'_> {
         self.refuse_foreign_topic(incarnation).await?;
         self.check_copy_targets().await?;
         Ok(None)
+    }
+
+    /// Whether the slot can be adopted, and no other stream of this subscriber names it.
+    async fn may_adopt(&self, is_announced: bool) -> Result<bool, Stop> {
+        let (config, subscriber) = (self.config, self.subscriber);
+        Ok(stream_slot::is_adoptable(config, self.publisher).await?
+            && (is_announced
+                || unknown_stream::suggestion(config, subscriber)
+                    .await
+                    .is_none()))
     }
 
     /// The stream of that name on the subscriber, and whether it is ready.
@@ -63,19 +78,34 @@ impl SetupRun<'_> {
     /// Refuses a slot that was there before the stream was announced: it is not ours. And what a
     /// slot began with is copied while it is made, or never: not now, and not the rest of a copy
     /// that was cut off.
-    async fn refuse_slot(&self, name: &str, known: Option<&(Stream, bool)>) -> Result<(), Stop> {
+    async fn refuse_slot(
+        &self,
+        name: &str,
+        known: Option<&(Stream, bool)>,
+        adopts: bool,
+    ) -> Result<(), Stop> {
         let slot = slot::inspect(self.publisher, name).await;
         let Some(slot) = slot.or_stop("publisher")? else {
             return Ok(());
         };
         let Some((stream, is_ready)) = known else {
+            if adopts {
+                return Ok(());
+            }
             return Err(unknown_stream::foreign_slot(self.config, self.subscriber, &slot).await);
         };
         let is_half = !is_ready && slot.confirmed_flush_lsn == Some(stream.start_lsn);
-        match is_half || self.copy.is_some() {
-            true => Err(copy::too_late(name, is_half)),
-            false => Ok(()),
+        if is_half || self.copy.is_some() && !adopts {
+            return Err(copy::too_late(name, is_half));
         }
+        // Without a new copy, neither the slot's position nor a new one is known to fit the rows.
+        if adopts && self.copy.is_none() && !self.copies_through_kafka() {
+            let message = format!("slot \"{name}\" may be Patroni's or an interrupted setup's");
+            return Err(Stop::new(StopKind::SlotForeign, message)
+                .detail("It is unknown whether it starts where the subscriber's rows end.")
+                .hint("Run \"walbraid teardown\", and set the stream up from the beginning."));
+        }
+        Ok(())
     }
 
     /// A topic that is there must serve as a log, and hold no other.

@@ -26,6 +26,7 @@ use crate::copies::copied;
 use crate::operator::Operator;
 use crate::session::{self, OrStop};
 use crate::signals::Interrupts;
+use crate::stream_slot;
 
 /// How long the publisher may take to drop the slot of a copy that failed.
 const DROP_TIMEOUT_MS: u64 = 15_000;
@@ -39,13 +40,15 @@ impl SetupRun<'_> {
     pub(super) async fn slot_with_copy(
         &self,
         command: &str,
+        adopts: bool,
         operator: &dyn Operator,
     ) -> Result<(Lsn, Interrupts), Stop> {
         copied::warn_of_filtered(self.config, self.publisher).await?;
         let tables = copied::published(self.config, self.publisher).await?;
         let files = copied::TableFiles::read(&tables, self.publisher).await?;
-        let publisher = &self.config.producer.publisher;
-        let (start, snapshot) = slot::create_with_snapshot(publisher).await?;
+        let create = |settings| async move { slot::create_with_snapshot(&settings).await };
+        let (start, snapshot) =
+            stream_slot::create(self.config, self.publisher, adopts, create).await?;
         let mut interrupts = Interrupts::listen()?;
         let name = &snapshot.name;
         let copied = async {

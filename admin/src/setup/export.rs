@@ -20,6 +20,7 @@ use crate::export::{list_tables, roster_id};
 use crate::operator::Operator;
 use crate::options::SetupArgs;
 use crate::session::{OrStop, Session};
+use crate::stream_slot;
 use crate::subscriber::fan_out;
 
 /// Fails if the export could not start. Changes nothing.
@@ -83,6 +84,7 @@ impl SourceSetup<'_> {
         };
         let (id, roster) = (roster_id(export), fan_out::roster(config).read().await?);
         let own = roster.into_iter().find(|one| one.id == id && !one.has_left);
+        let adopts = stream_slot::is_adoptable(config, self.publisher).await?;
         let mut made = SetupProgress::new(operator);
         match (slot, newest) {
             (None, Some(_)) if own.is_some() => {
@@ -100,7 +102,7 @@ impl SourceSetup<'_> {
                 self.prepare_publisher(&mut made).await?;
                 self.join_stream(export, &slot, own, &mut made).await?;
             }
-            (Some(_), None) if own.is_none() => return Err(foreign_slot(config)),
+            (Some(_), None) if own.is_none() && !adopts => return Err(foreign_slot(config)),
             (_, None) => {
                 self.prepare_publisher(&mut made).await?;
                 let created = self.create_stream(export, own, &mut made).await;
@@ -124,15 +126,13 @@ impl SourceSetup<'_> {
         entry.created_topic = has_created || own.is_some_and(|own| own.created_topic);
         fan_out::register_founder(config, entry).await?;
         let found = self.settled_slot(&settings.slot).await?;
+        let adopts = found.is_some() && stream_slot::is_adoptable(config, self.publisher).await?;
+        let found = found.filter(|_| !adopts);
         let start = match found {
             Some(start) => start,
-            None => slot::create(settings).await?,
+            None => self.create_slot(adopts).await?,
         };
-        made.slot_stands = true;
-        made.say(
-            found.is_none(),
-            &format!("slot \"{}\" at {start}", settings.slot),
-        );
+        made.note_slot(found.is_none(), adopts, &settings.slot, start);
         let incarnation = Incarnation(Uuid::new_v4().into_bytes());
         self.first_heartbeat(incarnation, start, made)
             .await

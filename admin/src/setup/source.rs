@@ -11,6 +11,7 @@ use walbraid_wire::replication::SystemIdentity;
 use super::{SetupProgress, before};
 use crate::config::Config;
 use crate::session::{OrStop, Session};
+use crate::stream_slot;
 
 /// How often a slot that another session holds is looked at.
 const SLOT_POLL_MS: u64 = 200;
@@ -81,6 +82,12 @@ impl SourceSetup<'_> {
             }
             tokio::time::sleep(Duration::from_millis(SLOT_POLL_MS)).await;
         }
+    }
+
+    /// Returns the consistent point of the new slot.
+    pub(super) async fn create_slot(&self, adopts: bool) -> Result<Lsn, Stop> {
+        let create = |settings| async move { slot::create(&settings).await };
+        stream_slot::create(self.config, self.publisher, adopts, create).await
     }
 
     pub(super) fn usable(&self, slot: Option<&Slot>, name: &str) -> Result<(), Stop> {

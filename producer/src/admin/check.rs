@@ -26,6 +26,11 @@ use crate::stream::spool;
 /// Looks at the publisher, Kafka and the registry.
 pub async fn check(config: &Config) -> Vec<released::Finding> {
     let mut findings = publisher_findings(config).await;
+    // A publisher that cannot be queried has been reported.
+    if let Ok(sql) = connect::sql(&config.publisher).await {
+        let warnings = failover::failover_findings(&sql, &config.publisher).await;
+        findings.extend(warnings.unwrap_or_default());
+    }
     findings.extend(kafka_findings(config).await);
     findings.extend(spool_finding(config).await);
     findings.push(CheckId::RegistryConnection.report(registry(config).await));
@@ -59,12 +64,6 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
             findings.extend(settings(&facts, config));
             findings.extend(publication_findings(&sql, &facts, config).await);
             findings.extend(slot_findings(&sql, &facts, config).await);
-            match failover::failover_findings(&sql, &config.publisher).await {
-                Ok(warnings) => findings.extend(warnings),
-                Err(error) => {
-                    findings.push(Finding::error("publisher: failover", error::stop(&error)));
-                }
-            }
         }
         Err(error) => findings.push(Finding::error("publisher: server", error::stop(&error))),
     }

@@ -123,6 +123,41 @@ pub async fn inspect(client: &Client, name: &str) -> Result<Option<Slot>, Error>
         .map_err(|error| Error::Protocol(format!("row of slot \"{name}\": {error}")))
 }
 
+/// Patroni keeps a superuser's session on each node. Any role can choose that name, so the role
+/// counts too.
+const HAS_PATRONI: &str = "\
+exists (select from pg_catalog.pg_stat_activity a join pg_catalog.pg_roles r on r.oid = a.usesysid
+         where r.rolsuper and a.application_name ~ '^Patroni( |$)')";
+
+/// Whether Patroni manages the server.
+#[doc(hidden)]
+pub async fn is_under_patroni(client: &Client) -> Result<bool, Error> {
+    let select = format!("select where {HAS_PATRONI}");
+    Ok(!client.query_typed(&select, &[]).await?.is_empty())
+}
+
+/// Whether the slot is as Patroni creates one for this database, and nothing has ever read it.
+///
+/// The statistics prove that only if they cover the slot's whole life. They do not after a reset,
+/// or for a slot that is older than the server's last promotion or crash.
+#[doc(hidden)]
+pub async fn is_unclaimed(client: &Client, name: &str) -> Result<bool, Error> {
+    let select = format!(
+        "select from pg_catalog.pg_replication_slots s
+           join pg_catalog.pg_stat_replication_slots t using (slot_name)
+          where s.slot_name = $1 and s.plugin = '{PLUGIN}'
+            and s.database = pg_catalog.current_database()
+            and not s.active and not s.temporary and not s.two_phase
+            and pg_catalog.to_jsonb(s) ->> 'failover' is distinct from 'true'
+            and t.total_txns = 0 and t.stats_reset is null
+            and s.confirmed_flush_lsn > coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')
+            and {HAS_PATRONI} and {} is null",
+        select_reserver()
+    );
+    let rows = client.query_typed(&select, &[(&name, Type::TEXT)]).await?;
+    Ok(!rows.is_empty())
+}
+
 /// The process that holds or has reserved the slot, if there is one.
 pub async fn holder(client: &Client, name: &str) -> Result<Option<Holder>, Error> {
     let select = format!(

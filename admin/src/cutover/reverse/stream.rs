@@ -31,7 +31,7 @@ use crate::subscriber::{self, SetUp};
 use crate::teardown::report::TeardownReport;
 use crate::teardown::{self, OnLoss};
 use crate::text::shell_word;
-use crate::{check, setup, writers};
+use crate::{check, setup, stream_slot, writers};
 
 const APPLICATION: &str = "walbraid cutover";
 
@@ -134,7 +134,9 @@ impl ReverseStream {
         writers::require_whole_tables(forward, old, &new).await?;
         let set_up = subscriber::look(config, old, findings).await?;
         let slot = slot::inspect(&new, &config.producer.publisher.slot).await;
-        self.refuse_leftovers(set_up, slot.or_stop("subscriber")?.is_some())?;
+        let has_slot = slot.or_stop("subscriber")?.is_some()
+            && !stream_slot::is_adoptable(config, &new).await?;
+        self.refuse_leftovers(set_up, has_slot)?;
         let facts = facts::facts(&new).await.or_stop("subscriber")?;
         facts::require_usable(&facts, &config.producer.publisher)?;
         session::identify(config).await?;

@@ -1,0 +1,69 @@
+//! Whether the stream would survive a failover of the publisher, in each form of a report.
+//!
+//! A risk does not make a stream unhealthy, because its commits still arrive.
+
+use serde_json::{Value, json};
+use walbraid_producer::{FailoverProtection, FailoverState};
+use walbraid_subscriber::store::lanes::reason::Reason;
+
+use crate::config::Config;
+use crate::startup::refusal::PATIENCE;
+use crate::stream_slot;
+
+/// The protection of a stream against a failover. Empty if the publisher was not reached.
+#[derive(Default)]
+pub struct FailoverReport(Option<FailoverProtection>);
+
+impl FailoverReport {
+    /// Queries the publisher's hosts. Another part of the report names an unreachable primary.
+    pub(super) async fn read(config: &Config) -> Self {
+        let assessed = Box::pin(stream_slot::assess_protection(config, "walbraid status"));
+        let assessed = tokio::time::timeout(PATIENCE, assessed).await;
+        Self(assessed.ok().and_then(Result::ok))
+    }
+
+    /// The remark in the verdict's line, if a protection is lost.
+    pub(super) fn remark(&self) -> Option<String> {
+        let is_lost = self.0.as_ref()?.is_lost();
+        is_lost.then(|| "not protected against a failover".to_owned())
+    }
+
+    /// The state in words. `None` if the publisher has no standby, or was not reached.
+    pub fn describe(&self) -> Option<&'static str> {
+        match self.0.as_ref()?.state() {
+            FailoverState::NoStandby => None,
+            FailoverState::Protected => Some("protected"),
+            FailoverState::AtRisk => Some("at risk"),
+            _ => Some("unknown"),
+        }
+    }
+
+    /// The risks, and whatever could not be checked.
+    pub fn list_reasons(&self) -> Vec<Reason> {
+        let shown = self.0.iter().filter(|_| self.describe().is_some());
+        let warnings = shown.flat_map(FailoverProtection::list_warnings);
+        Vec::from_iter(warnings.map(|warning| {
+            let (message, detail, hint) = warning.parts();
+            Reason {
+                message: message.to_owned(),
+                detail: detail.map(str::to_owned),
+                hint: hint.map(str::to_owned),
+            }
+        }))
+    }
+
+    /// The names are stable.
+    pub(super) fn to_json(&self) -> Value {
+        let Some(protection) = &self.0 else {
+            return Value::Null;
+        };
+        let state = match protection.state() {
+            FailoverState::NoStandby => "no_standby",
+            FailoverState::Protected => "protected",
+            FailoverState::AtRisk => "at_risk",
+            _ => "unknown",
+        };
+        let problems = Vec::from_iter(self.list_reasons().into_iter().map(|one| one.message));
+        json!({"state": state, "problems": problems})
+    }
+}

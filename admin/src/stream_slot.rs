@@ -1,0 +1,88 @@
+//! Creates the stream's slot, also in place of one that a cluster manager keeps creating.
+//!
+//! Patroni creates a permanent slot as soon as it is declared, and again whenever it is dropped.
+//! Such a slot starts at an arbitrary position, and has no snapshot. It is therefore adopted by
+//! replacing it with a new slot of the same name, which Patroni takes for its own. The stream then
+//! starts exactly as on any new slot.
+
+use std::time::Duration;
+
+use walbraid_producer::FailoverProtection;
+use walbraid_producer::config::Publisher;
+use walbraid_producer::log::{reader, topic};
+use walbraid_producer::source::slot;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::Config;
+use crate::session::{self, OrStop, Session};
+
+/// The manager can create the slot between our DROP and our CREATE.
+const ATTEMPTS_MAX: u32 = 3;
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Whether `publisher.failover` leaves the kind of a new slot to the server's version.
+fn is_automatic(config: &Config) -> bool {
+    config.given.get("publisher.failover").as_deref() == Some("auto")
+}
+
+/// Whether the slot is Patroni's, nothing has read it, and the topic holds no stream.
+pub(crate) async fn is_adoptable(config: &Config, publisher: &Session) -> Result<bool, Stop> {
+    let (name, kafka) = (&config.producer.publisher.slot, &config.producer.kafka);
+    let is_unclaimed = slot::is_unclaimed(publisher, name).await;
+    Ok(is_unclaimed.or_stop("publisher")?
+        && (topic::inspect(kafka).await?.is_none()
+            || reader::inspect(kafka).await?.newest.is_none()))
+}
+
+/// Creates the slot with `create`. If `replaces`, any slot of its name is dropped first.
+///
+/// Under Patroni, `"auto"` does not turn an ordinary slot into a failover slot: Patroni would stop
+/// advancing its copies on the standbys, and they would block PostgreSQL's own.
+pub(crate) async fn create<T, F: Future<Output = Result<T, Stop>>>(
+    config: &Config,
+    publisher: &Session,
+    mut replaces: bool,
+    create: impl Fn(Publisher) -> F,
+) -> Result<T, Stop> {
+    let mut settings = config.producer.publisher.clone();
+    let name = &config.producer.publisher.slot;
+    let is_managed = slot::is_under_patroni(publisher).await;
+    let is_managed = is_managed.or_stop("publisher")?;
+    let (mut attempts, mut is_permanent) = (0, false);
+    loop {
+        attempts += 1;
+        let old = slot::inspect(publisher, name).await.or_stop("publisher")?;
+        is_permanent |= is_managed && old.is_some_and(|old| old.failover != Some(true));
+        if is_automatic(config) {
+            settings.failover = publisher.server_version().major >= 17 && !is_permanent;
+        }
+        let attempt = async {
+            if replaces {
+                slot::drop(publisher, name).await.or_stop("publisher")?;
+            }
+            create(settings.clone()).await
+        };
+        let stop = match Box::pin(attempt).await {
+            Err(stop) if is_managed && stop.kind != StopKind::OpenTransactions => stop,
+            outcome => return outcome,
+        };
+        tokio::time::sleep(ATTEMPT_PAUSE).await;
+        let is_back = slot::is_unclaimed(publisher, name).await;
+        if attempts == ATTEMPTS_MAX || !is_back.unwrap_or(false) {
+            return Err(stop);
+        }
+        replaces = true;
+    }
+}
+
+/// Whether the stream would survive a failover of the publisher now.
+pub(crate) async fn assess_protection(
+    config: &Config,
+    application: &str,
+) -> Result<FailoverProtection, Stop> {
+    let publisher = session::primary(config, application).await?;
+    let mut settings = config.producer.publisher.clone();
+    settings.connect = settings.connect.with_default_application_name(application);
+    let assessed = FailoverProtection::assess(&publisher, &settings, is_automatic(config)).await;
+    assessed.or_stop("publisher")
+}
