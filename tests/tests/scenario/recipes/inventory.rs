@@ -29,6 +29,10 @@ const NOT_RUN: &[(RecipeName, &str)] = &[
         ("docs/guides/manual-migrations.md", "ALTER PUBLICATION"),
         "it is part of the reader's own migration, and locks no table",
     ),
+    (
+        ("docs/operations/failover.md", "pg_drop_replication_slot"),
+        "it runs on a standby, and locks no table",
+    ),
     (("docs/operations/upgrading.md", "--use-list"), NEW_DATABASE),
     (("docs/operations/upgrading.md", "sed "), NEW_DATABASE),
     (
