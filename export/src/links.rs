@@ -78,6 +78,10 @@ impl<'a> LinkExporter<'a> {
         self.reader.take_inventories()
     }
 
+    pub(crate) fn take_inventory_gap(&mut self) -> bool {
+        self.reader.take_inventory_gap()
+    }
+
     /// Puts the position into the state. Call it before anything else uses the writer.
     pub(crate) fn store_position(&self, writer: &mut ExportWriter<'_>) {
         if let Some(progress) = writer.change_progress() {

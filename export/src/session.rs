@@ -27,6 +27,10 @@ const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 const TOPICS_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest time between two requests for an inventory.
 const INVENTORY_INTERVAL: Duration = Duration::from_secs(1);
+/// A request is answered with a whole inventory. For a large one, the export first waits so long
+/// for the producer's next delta, which usually settles the question.
+const DELTA_WAIT: Duration = Duration::from_secs(5);
+const DELTA_WAIT_PER_TABLE: Duration = Duration::from_millis(3);
 
 /// Why a session ended without a failure.
 pub(crate) enum SessionEnd {
@@ -43,6 +47,8 @@ pub(crate) struct ExportSession<'a> {
     replay: TableReplay<'a>,
     writer: ExportWriter<'a>,
     inventories: InventoryQueue,
+    /// Since when a table has needed a later inventory, and none was followed or requested.
+    unsettled_since: Option<Instant>,
     topics_compared_at: Instant,
     renames_settled_at: Instant,
 }
@@ -61,6 +67,7 @@ impl<'a> ExportSession<'a> {
             main: LinkExporter::new(context, reader, exported_lsn, suspect_lsn),
             replay: TableReplay::new(context, copies, suspect_lsn),
             inventories: InventoryQueue::default(),
+            unsettled_since: None,
             topics_compared_at: Instant::now(),
             renames_settled_at: Instant::now(),
             context,
@@ -148,11 +155,16 @@ impl<'a> ExportSession<'a> {
         let has_news = !inventories.is_empty() || !state.requests.is_empty();
         for inventory in inventories {
             follow_inventory(state, &self.context.config, inventory);
+            self.unsettled_since = None;
         }
         follow_requests(state);
         if self.renames_settled_at.elapsed() >= INVENTORY_INTERVAL {
             self.renames_settled_at = Instant::now();
-            if settle_renames(state) | settle_unlisted(state, &self.context.config) {
+            let is_unsettled = settle_renames(state) | settle_unlisted(state, &self.context.config);
+            let since = self.unsettled_since.unwrap_or_else(Instant::now);
+            let is_due = is_unsettled && since.elapsed() >= choose_delta_wait(state.inventory());
+            self.unsettled_since = (is_unsettled && !is_due).then_some(since);
+            if self.main.take_inventory_gap() || is_due {
                 self.replay.copies.request_inventory().await?;
             }
         }
@@ -162,4 +174,11 @@ impl<'a> ExportSession<'a> {
         }
         Ok(true)
     }
+}
+
+fn choose_delta_wait(inventory: Option<&Inventory>) -> Duration {
+    let large = inventory.filter(|one| !one.is_small());
+    large.map_or(Duration::ZERO, |one| {
+        DELTA_WAIT + DELTA_WAIT_PER_TABLE * one.members.len() as u32
+    })
 }

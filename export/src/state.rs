@@ -16,7 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use walbraid_schemas::inventory::{self, Inventory, Reassembler, TableName};
+use walbraid_schemas::inventory::{
+    self, Inventory, InventoryDelta, InventoryUpdate, Reassembler, TableName,
+};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 pub(crate) use copy::*;
@@ -37,6 +39,10 @@ const RESET_KEY: &str = "reset";
 const TABLE_PREFIX: &str = "table/";
 const ROUTE_PREFIX: &str = "route/";
 const INVENTORY_PREFIX: &str = "inventory/";
+const DELTA_PREFIX: &str = "delta/";
+
+/// The inventory is written whole again after one delta for so many of its tables.
+const TABLES_PER_DELTA: usize = 8;
 
 /// Below the lowest `export.message_bytes_max`.
 const INVENTORY_PIECE_BYTES: usize = 60_000;
@@ -61,6 +67,8 @@ pub(crate) struct ExportState {
     routed_topics: BTreeSet<String>,
     /// The inventory that `tables` was last compared with.
     inventory: Option<Inventory>,
+    /// The deltas that were written since the last whole inventory.
+    delta_count: usize,
     reassembler: Reassembler,
     changed_tables: BTreeSet<TableName>,
     changed_records: Vec<StateRecord>,
@@ -88,13 +96,28 @@ impl ExportState {
                 Some(_) => self.routed_topics.insert(topic.to_owned()),
                 None => self.routed_topics.remove(topic),
             };
-        } else if key.starts_with(INVENTORY_PREFIX) {
-            let found = value.and_then(|chunk| self.reassembler.push(ANY_INCARNATION, chunk));
-            self.inventory = found.or(self.inventory.take());
+        } else if key.starts_with(INVENTORY_PREFIX) || key.starts_with(DELTA_PREFIX) {
+            self.apply_inventory(value.unwrap_or_default());
         } else {
             self.apply_foreign(key, value)?;
         }
         Ok(())
+    }
+
+    /// Deltas that compaction has left from an earlier inventory precede the present one.
+    fn apply_inventory(&mut self, chunk: &[u8]) {
+        match self.reassembler.push_update(ANY_INCARNATION, chunk) {
+            Some(InventoryUpdate::Whole(whole)) => {
+                (self.inventory, self.delta_count) = (Some(*whole), 0);
+            }
+            Some(InventoryUpdate::Delta(delta)) => {
+                if let Some(base) = self.inventory.as_mut().filter(|base| delta.follows(base)) {
+                    delta.apply(base);
+                }
+                self.delta_count += 1;
+            }
+            None => {}
+        }
     }
 
     /// Applies a record if it is of a kind that other processes write.
@@ -183,12 +206,28 @@ impl ExportState {
                 && old.database == new.database
         };
         if !self.inventory.as_ref().is_some_and(is_same) {
-            let chunks = inventory::chunks(&new, ANY_INCARNATION, INVENTORY_PIECE_BYTES);
-            let record = |(index, chunk)| (format!("{INVENTORY_PREFIX}{index}"), Some(chunk));
-            self.changed_records
-                .extend(chunks.into_iter().enumerate().map(record));
+            if let Some(chunk) = self.encode_delta(&new) {
+                let key = format!("{DELTA_PREFIX}{}", self.delta_count);
+                self.changed_records.push((key, Some(chunk)));
+                self.delta_count += 1;
+            } else {
+                let chunks = inventory::chunks(&new, ANY_INCARNATION, INVENTORY_PIECE_BYTES);
+                let record = |(index, chunk)| (format!("{INVENTORY_PREFIX}{index}"), Some(chunk));
+                self.changed_records
+                    .extend(chunks.into_iter().enumerate().map(record));
+                self.delta_count = 0;
+            }
         }
         self.inventory = Some(new);
+    }
+
+    /// The delta to `new`, if it fits into one record and the topic does not hold too many.
+    fn encode_delta(&self, new: &Inventory) -> Option<Vec<u8>> {
+        let has_room = self.delta_count < new.members.len() / TABLES_PER_DELTA;
+        let old = self.inventory.as_ref().filter(|_| has_room)?;
+        let delta = InventoryDelta::between(old, new)?;
+        let mut chunks = delta.to_chunks(ANY_INCARNATION, INVENTORY_PIECE_BYTES);
+        chunks.pop().filter(|_| chunks.is_empty())
     }
 
     /// Forgets the inventory until the next [`Self::set_inventory`], which must precede the commit.
@@ -299,6 +338,27 @@ mod tests {
         state.remove_table(&table);
         records.extend(state.take_changes());
         assert!(replay(&records).tables.is_empty());
+    }
+
+    #[test]
+    fn a_new_table_is_stored_as_a_delta_that_survives_compaction() {
+        let (mut state, mut inventory) = (ExportState::default(), Inventory::default());
+        state.progress = Some(ExportProgress::start("here".to_owned(), Lsn(7)));
+        let mut records = Vec::new();
+        for oid in 1..=40 {
+            let mut member = inventory::Member::default();
+            (member.oid, inventory.taken.1) = (oid, oid.into());
+            inventory.members.push(member);
+            state.set_inventory(inventory.clone());
+            for record in state.take_changes() {
+                records.retain(|(key, _): &StateRecord| *key != record.0);
+                records.push(record);
+            }
+            let read = replay(&records);
+            assert_eq!(read.inventory.as_ref(), Some(&inventory));
+            assert_eq!(read.delta_count, state.delta_count);
+        }
+        assert!(records.iter().any(|one| one.0.starts_with(DELTA_PREFIX)));
     }
 
     #[test]

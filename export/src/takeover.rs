@@ -60,6 +60,7 @@ pub(crate) async fn open_session<'a>(
         reader = TransactionReader::resume(source, options, &position, true).await?;
         state.progress = Some(progress);
     }
+    reader.set_inventory(&inventory);
     follow_inventory(&mut state, config, inventory);
     let (prefix, lsn) = (&config.events.topic_prefix, reader.position().end_lsn());
     tracing::info!(

@@ -20,7 +20,10 @@ mod writer;
 use bytes::Bytes;
 
 pub use change_datum::{ChangeDatum, LargeChange, SHARED_BYTES_MIN};
-pub use codec::{EncodeError, SCHEMA, decode_change, decode_with_lanes, encode, encode_with_lanes};
+pub use codec::{
+    EncodeError, SCHEMA, decode_change, decode_with_lanes, encode, encode_with_delta,
+    encode_with_lanes,
+};
 pub use version::{Version, decode};
 
 pub use crate::datum::DecodeError;

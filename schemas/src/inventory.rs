@@ -2,11 +2,13 @@
 //!
 //! DDL can move rows into or out of the published set without writing WAL for them. The producer
 //! therefore reads the publisher's catalog and writes an inventory to the topic ([`chunks`]). Each
-//! subscriber keeps the last one it has seen and looks for [`differences`] from the next. An
-//! inventory is complete, so the producer keeps no state and a missed one loses nothing lasting.
+//! subscriber keeps the last one it has seen and looks for [`differences`] from the next. A claim
+//! starts with a whole inventory, so the producer stores nothing and a missed one loses nothing
+//! lasting. Later ones are usually written as an [`InventoryDelta`].
 
 mod chunk;
 mod column;
+mod delta;
 mod difference;
 mod trail;
 
@@ -14,8 +16,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use chunk::{HEADER, Reassembler, chunks};
+pub use chunk::{HEADER, InventoryUpdate, Reassembler, chunks};
 pub use column::{ALTERED, COLUMN_KIND, ColumnHistory, MemberColumn};
+pub use delta::{InventoryDelta, InventoryScope};
 pub use difference::{Difference, Remedy, differences};
 #[doc(hidden)]
 pub use trail::TableTrail;

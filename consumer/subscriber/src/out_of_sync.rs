@@ -11,9 +11,10 @@ pub mod narrowing;
 pub mod old_shape;
 
 pub use baseline::{pending, published_tables, set_baseline};
-pub use known::{known_members, row_filters, written_tables};
+pub use known::{known_members, written_tables};
 pub use marker::MarkTracker;
 
+pub use crate::store::inventories::row_filters;
 pub use crate::store::marks::{
     Mark, MarkSnapshot, NARROWED, REPAIR_HINT, clear, insert, is_available, read, withhold,
 };

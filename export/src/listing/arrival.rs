@@ -13,6 +13,9 @@ use crate::state::{ExportState, TableListing};
 /// An inventory is complete, so a later one stands in for one that is discarded.
 const INVENTORIES_MAX: usize = 8;
 
+/// Fewer wait if together they would have more tables than this, but at least two.
+const WAITING_TABLES_MAX: usize = 24_000;
+
 /// The inventories that are ahead of the stream. The next session requests a new one instead.
 #[derive(Default)]
 pub(crate) struct InventoryQueue {
@@ -23,7 +26,8 @@ impl InventoryQueue {
     /// Adds the inventories that have been read, and removes those that were taken up to `lsn`.
     pub(crate) fn take_reached(&mut self, read: Vec<Inventory>, lsn: Lsn) -> Vec<Inventory> {
         for inventory in read {
-            self.waiting.truncate(INVENTORIES_MAX - 1);
+            let room = WAITING_TABLES_MAX / inventory.members.len().max(1);
+            self.waiting.truncate(room.clamp(2, INVENTORIES_MAX) - 1);
             self.waiting.push_back(inventory);
         }
         let reached = self.waiting.iter().rposition(|one| one.taken.1 <= lsn.0);

@@ -49,6 +49,8 @@ pub(crate) struct AddressedRecord {
     pub info: Option<LaneInfo>,
     /// Set for a notice.
     pub remedy: Option<Remedy>,
+    /// Set for a heartbeat with an inventory delta: the id of the schema of envelope version 3.
+    pub delta_schema_id: Option<i32>,
 }
 
 /// A lane that has been claimed.
@@ -96,6 +98,7 @@ impl WriterConfig {
             envelope,
             info,
             remedy: None,
+            delta_schema_id: None,
         }
     }
 
@@ -219,8 +222,13 @@ pub(crate) fn fill(
     record: &AddressedRecord,
 ) -> Result<(), ProducerFailure> {
     buffer.clear();
-    frame::write(schema_id, buffer);
-    envelope::encode_with_lanes(&record.envelope, record.info.as_ref(), buffer).map_err(|error| {
+    frame::write(record.delta_schema_id.unwrap_or(schema_id), buffer);
+    let (own, info) = (&record.envelope, record.info.as_ref());
+    let encoded = match record.delta_schema_id {
+        Some(_) => envelope::encode_with_delta(own, info, buffer),
+        None => envelope::encode_with_lanes(own, info, buffer),
+    };
+    encoded.map_err(|error| {
         ProducerFailure::Definite(Stop::new(StopKind::Internal, error.to_string()))
     })
 }
@@ -233,9 +241,12 @@ pub(crate) fn headers_of(record: &AddressedRecord) -> OwnedHeaders {
         all = all.take().map(|all| all.insert(Header { key, value }));
     };
     headers::visit(&record.envelope, &mut add);
-    if record.info.is_some() {
-        let version = envelope::Version::V2.number().to_string();
-        add(headers::VERSION, version.as_bytes());
+    let version = match record.delta_schema_id {
+        Some(_) => Some(envelope::Version::V3),
+        None => record.info.is_some().then_some(envelope::Version::V2),
+    };
+    if let Some(version) = version {
+        add(headers::VERSION, version.number().to_string().as_bytes());
     }
     if let Some(remedy) = record.remedy {
         add(headers::REMEDY, remedy.name().as_bytes());

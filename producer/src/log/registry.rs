@@ -49,7 +49,7 @@ impl SchemaRegistry {
         Ok(self.client.register(&subject, envelope::SCHEMA).await?)
     }
 
-    /// Registers the envelope's schemas up to `version`, oldest first, and returns its id.
+    /// Registers the envelope's first schema and then that of `version`, and returns its id.
     pub(crate) async fn envelope_of(
         &self,
         version: envelope::Version,

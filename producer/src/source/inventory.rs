@@ -5,11 +5,13 @@
 
 mod catalog;
 mod membership;
+mod output;
 mod probe;
 mod selection;
 mod survey;
 mod watcher;
 
+pub(crate) use output::OutgoingInventory;
 pub(crate) use selection::{TableSelection, selections};
 pub use survey::take_inventory;
 pub(crate) use watcher::InventoryWatcher;

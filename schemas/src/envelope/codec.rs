@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::reader::{read_change, read_envelope};
 use super::writer::write_envelope;
-use super::{Change, DecodeError, Envelope};
+use super::{Change, DecodeError, Envelope, Version};
 use crate::datum::DatumReader;
 use crate::lanes::{self, LaneInfo};
 
@@ -22,6 +22,17 @@ pub(super) static SCHEMA_V2: LazyLock<String> = LazyLock::new(|| {
     let info = include_str!("../../avsc/lanes.avsc");
     format!(r#"{fields}, {{"name": "lanes", "type": ["null", {info}], "default": null}}]{end}"#)
 });
+
+/// The schema of version 3: that of version 2 with the field `has_inventory_delta` appended.
+pub(super) static SCHEMA_V3: LazyLock<String> = LazyLock::new(|| {
+    let (fields, end) = SCHEMA_V2.rsplit_once(']').unwrap_or_default();
+    let field = r#"{"name": "has_inventory_delta", "type": "boolean", "default": false}"#;
+    format!("{fields}, {field}]{end}")
+});
+
+/// The Avro encodings of a null `lanes` and of a true `has_inventory_delta`.
+const NO_LANES: u8 = 0;
+const HAS_DELTA: u8 = 1;
 
 /// Why a record cannot be written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,22 +58,47 @@ pub fn encode_with_lanes(
     Ok(())
 }
 
+/// Like [`encode_with_lanes`], but writes version 3, for a heartbeat with an inventory delta.
+pub fn encode_with_delta(
+    envelope: &Envelope,
+    info: Option<&LaneInfo>,
+    out: &mut Vec<u8>,
+) -> Result<(), EncodeError> {
+    encode_with_lanes(envelope, info, out)?;
+    out.extend(info.is_none().then_some(NO_LANES));
+    out.push(HAS_DELTA);
+    Ok(())
+}
+
 /// Decodes an envelope of any version, with the lane information that version 2 adds.
 pub fn decode_with_lanes(datum: &Bytes) -> Result<(Envelope, Option<LaneInfo>), DecodeError> {
     let mut input = DatumReader { rest: datum };
     let envelope = read_envelope(&mut input, datum)?;
-    let info = match input.rest.len() {
-        0 => None,
-        left => Some(lanes::codec::read(input.rest).ok_or(DecodeError::TrailingBytes(left))?),
-    };
-    Ok((envelope, info))
+    Ok((envelope, read_appended(input.rest)?.1))
 }
 
-/// Reads a version 2 envelope without its lane information.
-pub(super) fn decode_v2(datum: &Bytes) -> Result<Envelope, DecodeError> {
-    match decode_with_lanes(datum)? {
-        (envelope, Some(_)) => Ok(envelope),
-        (_, None) => Err(DecodeError::Datum("field \"lanes\" is missing".to_owned())),
+/// Reads the fields that later versions append, which also show the version.
+fn read_appended(rest: &[u8]) -> Result<(Version, Option<LaneInfo>), DecodeError> {
+    let with_lanes = |version, bytes: &[u8]| Some((version, Some(lanes::codec::read(bytes)?)));
+    match rest {
+        [] => Ok((Version::V1, None)),
+        [NO_LANES, HAS_DELTA] => Ok((Version::V3, None)),
+        _ => with_lanes(Version::V2, rest)
+            .or_else(|| with_lanes(Version::V3, rest.strip_suffix(&[HAS_DELTA])?))
+            .ok_or(DecodeError::TrailingBytes(rest.len())),
+    }
+}
+
+/// Reads an envelope of exactly `version`, without its lane information.
+pub(super) fn decode_later(datum: &Bytes, version: Version) -> Result<Envelope, DecodeError> {
+    let mut input = DatumReader { rest: datum };
+    let envelope = read_envelope(&mut input, datum)?;
+    match read_appended(input.rest)?.0 {
+        found if found == version => Ok(envelope),
+        found => Err(DecodeError::Datum(format!(
+            "the envelope has version {}",
+            found.number()
+        ))),
     }
 }
 

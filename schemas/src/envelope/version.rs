@@ -26,6 +26,9 @@ pub enum Version {
     V1 = 1,
     /// Adds [`crate::lanes::LaneInfo`]. Only streams with several lanes use it.
     V2 = 2,
+    /// Only for a heartbeat with an [`crate::inventory::InventoryDelta`]. Earlier readers would
+    /// ignore that header and miss out-of-sync marks, so the version stops them.
+    V3 = 3,
 }
 
 impl Version {
@@ -33,7 +36,7 @@ impl Version {
     pub const CURRENT: Version = Version::V1;
 
     /// Every released version, newest first.
-    pub const ALL: &[Version] = &[Version::V2, Version::V1];
+    pub const ALL: &[Version] = &[Version::V3, Version::V2, Version::V1];
 
     /// The number in the version header.
     pub fn number(self) -> u32 {
@@ -45,6 +48,7 @@ impl Version {
         match self {
             Version::V1 => codec::SCHEMA,
             Version::V2 => codec::SCHEMA_V2.as_str(),
+            Version::V3 => codec::SCHEMA_V3.as_str(),
         }
     }
 
@@ -52,7 +56,7 @@ impl Version {
     pub fn decode(self, datum: &Bytes) -> Result<Envelope, DecodeError> {
         match self {
             Version::V1 => codec::decode_v1(datum),
-            Version::V2 => codec::decode_v2(datum),
+            Version::V2 | Version::V3 => codec::decode_later(datum, self),
         }
     }
 

@@ -1,11 +1,11 @@
-//! Splits an inventory into Kafka header values, and reassembles it.
+//! Splits an inventory or a delta into Kafka header values, and reassembles it.
 //!
 //! A value is the line `<incarnation> <fingerprint> <index> <count>` and a piece of the JSON text.
 //! Chunks may be repeated, or interleaved with those of a superseded producer.
 
 use std::collections::VecDeque;
 
-use super::Inventory;
+use super::{Inventory, InventoryDelta};
 use crate::{Incarnation, fingerprint};
 
 /// The header of a heartbeat that carries a chunk.
@@ -20,7 +20,19 @@ const BYTES_MAX: usize = 128 << 20;
 /// The header values for `inventory`, each with at most `piece_bytes` of its text.
 pub fn chunks(inventory: &Inventory, incarnation: Incarnation, piece_bytes: usize) -> Vec<Vec<u8>> {
     let text = serde_json::to_string(inventory).expect("an inventory contains no map");
-    let id = fingerprint::of(&text);
+    split_text(&text, incarnation, piece_bytes)
+}
+
+impl InventoryDelta {
+    /// The header values for the delta, each with at most `piece_bytes` of its text.
+    pub fn to_chunks(&self, incarnation: Incarnation, piece_bytes: usize) -> Vec<Vec<u8>> {
+        let text = serde_json::to_string(self).expect("a delta contains no map");
+        split_text(&text, incarnation, piece_bytes)
+    }
+}
+
+fn split_text(text: &str, incarnation: Incarnation, piece_bytes: usize) -> Vec<Vec<u8>> {
+    let id = fingerprint::of(text);
     let pieces = text.as_bytes().chunks(piece_bytes.max(1));
     let count = pieces.len();
     let chunk = |(index, piece)| {
@@ -28,6 +40,15 @@ pub fn chunks(inventory: &Inventory, incarnation: Incarnation, piece_bytes: usiz
         [head.as_bytes(), piece].concat()
     };
     pieces.enumerate().map(chunk).collect()
+}
+
+/// The content of a complete set of chunks.
+#[derive(Clone, Debug, PartialEq)]
+pub enum InventoryUpdate {
+    /// An inventory of all published tables.
+    Whole(Box<Inventory>),
+    /// The changes since the previous inventory.
+    Delta(Box<InventoryDelta>),
 }
 
 /// Collects chunks until an inventory is complete.
@@ -44,9 +65,21 @@ struct PartialInventory {
 }
 
 impl Reassembler {
-    /// Returns the inventory that `chunk` completes. Ignores damaged chunks and those of another
-    /// incarnation, because anyone may write to a topic.
+    /// Like [`Self::push_update`], but ignores deltas.
     pub fn push(&mut self, incarnation: Incarnation, chunk: &[u8]) -> Option<Inventory> {
+        match self.push_update(incarnation, chunk)? {
+            InventoryUpdate::Whole(inventory) => Some(*inventory),
+            InventoryUpdate::Delta(_) => None,
+        }
+    }
+
+    /// Returns the inventory or delta that `chunk` completes. Ignores damaged chunks and those of
+    /// another incarnation, because anyone may write to a topic.
+    pub fn push_update(
+        &mut self,
+        incarnation: Incarnation,
+        chunk: &[u8],
+    ) -> Option<InventoryUpdate> {
         let mut lines = chunk.splitn(2, |byte| *byte == b'\n');
         let mut head = str::from_utf8(lines.next()?).ok()?.split(' ');
         let piece = lines.next()?;
@@ -75,7 +108,9 @@ impl Reassembler {
             return None;
         }
         let text = String::from_utf8(self.partial.remove(at)?.text).ok()?;
-        serde_json::from_str(&text)
+        let whole = serde_json::from_str(&text).map(InventoryUpdate::Whole);
+        whole
+            .or_else(|_| serde_json::from_str(&text).map(InventoryUpdate::Delta))
             .ok()
             .filter(|_| fingerprint::of(&text) == id)
     }

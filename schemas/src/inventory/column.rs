@@ -157,7 +157,7 @@ impl ColumnHistory {
 
 /// The composite types that have lost an attribute. A new one of the same name would hide that
 /// from a comparison of the schemas.
-fn list_reduced_types(old: &Inventory, new: &Inventory) -> Vec<u32> {
+pub(super) fn list_reduced_types(old: &Inventory, new: &Inventory) -> Vec<u32> {
     let is_reduced = |&&(oid, part, dropped): &&(u32, u32, u32)| {
         let at = old
             .labels

@@ -12,7 +12,7 @@ use super::{ALTERED, Difference, Inventory, Member, MemberColumn, Storage};
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(from = "(u32, i32, i32)", into = "(u32, i32, i32)")]
 pub struct TableTrail {
-    oid: u32,
+    pub(super) oid: u32,
     /// A hash of the table's names, partition tree, publications and columns.
     stamp: i32,
     /// The stamp from which on every command was captured; 0 for the table's creation.
@@ -32,7 +32,7 @@ impl From<TableTrail> for (u32, i32, i32) {
 }
 
 impl Inventory {
-    fn find_trail(&self, oid: u32) -> Option<TableTrail> {
+    pub(super) fn find_trail(&self, oid: u32) -> Option<TableTrail> {
         let at = self.trails.binary_search_by_key(&oid, |trail| trail.oid);
         Some(self.trails[at.ok()?])
     }

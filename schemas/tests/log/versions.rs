@@ -45,6 +45,24 @@ fn the_current_version_is_written_byte_for_byte() {
 }
 
 #[test]
+fn version_3_matches_its_schema_and_is_refused_by_earlier_decoders() {
+    #[derive(serde::Deserialize)]
+    struct AppendedFields {
+        has_inventory_delta: bool,
+    }
+    let schema: serde_avro_fast::Schema = Version::V3.schema().parse().unwrap();
+    for (datum, _) in golden(Version::V3) {
+        let (envelope, info) = envelope::decode_with_lanes(&datum).unwrap();
+        let mut written = Vec::new();
+        envelope::encode_with_delta(&envelope, info.as_ref(), &mut written).unwrap();
+        assert_eq!(written, datum);
+        let fields: AppendedFields = serde_avro_fast::from_datum_slice(&datum, &schema).unwrap();
+        assert!(fields.has_inventory_delta);
+        assert!(Version::V1.decode(&datum).is_err() && Version::V2.decode(&datum).is_err());
+    }
+}
+
+#[test]
 fn a_version_is_recognised_by_its_schema_and_by_its_header() {
     for &version in Version::ALL {
         let json: serde_json::Value = serde_json::from_str(version.schema()).unwrap();

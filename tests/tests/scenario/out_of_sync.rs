@@ -401,7 +401,53 @@ async fn a_consumer_that_cannot_upgrade_the_schema_exits_until_its_owner_has() {
 }
 
 mod long {
-    use super::{Bed, Stack, report_and_clear};
+    use super::{
+        ADD_INVOICE, Bed, PATIENCE, Stack, event, report_and_clear, start, until, until_marks,
+    };
+
+    const MANY_TABLES: &str = "
+        CREATE TABLE invoice (id int PRIMARY KEY);
+        CREATE TABLE root (id int PRIMARY KEY) PARTITION BY LIST (id);
+        DO $$ BEGIN FOR n IN 1..100 LOOP
+            EXECUTE format('CREATE TABLE part%s PARTITION OF root FOR VALUES IN (%1$s)', n);
+        END LOOP; END $$";
+
+    #[tokio::test]
+    async fn ddl_among_many_tables_marks_without_writing_the_whole_inventory() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        bed.both(MANY_TABLES).await;
+        let publish = "DROP PUBLICATION everything; INSERT INTO invoice VALUES (1);
+            CREATE PUBLICATION everything FOR TABLE root WITH (publish_via_partition_root)";
+        publisher.run(publish).await;
+        let mut pipeline = bed.set_up(&bed.config()).await;
+        let select = "SELECT md5(baseline) FROM walbraid.inventories";
+        let of_setup = subscriber.value(select).await;
+        start(&mut pipeline);
+        let of_producer = until("the first inventory is stored", PATIENCE, async || {
+            Some(subscriber.value(select).await).filter(|stored| *stored != of_setup)
+        })
+        .await;
+        let offsets = bed.topic.list_end_offsets(1).await;
+        publisher.run(ADD_INVOICE).await;
+        until_marks(&pipeline, &["public.invoice:added"]).await;
+        let bytes = bed.topic.count_bytes_from(&offsets).await;
+        assert!(bytes < 15_000, "{bytes}");
+
+        // A new consumer continues from the stored changes, so the cleared mark stays away.
+        let is_stored = "SELECT convert_from(changes, 'UTF8') ~ 'invoice' IS TRUE
+                         FROM walbraid.inventories";
+        crate::table_sync::until_true(&subscriber, is_stored).await;
+        assert_eq!(pipeline.run(&["mark-synced", "--all"]).await.code, 0);
+        pipeline.restart_consumer().await;
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
+        publisher.run("TRUNCATE part7").await;
+        until_marks(&pipeline, &["public.root:truncated"]).await;
+        assert_eq!(subscriber.value(select).await, of_producer);
+        pipeline.terminate().await;
+    }
 
     #[tokio::test]
     async fn tables_are_tracked_on_the_oldest_servers() {

@@ -174,10 +174,27 @@ impl TransactionReader {
     }
 
     /// The last inventories, at most two, that were read since the previous call. They can be ahead
-    /// of the position, and a resumed reader can repeat them.
+    /// of the position, and a resumed reader can repeat them. A delta is returned as the whole
+    /// inventory that it leads to, once the reader has read a whole one or been given one.
     pub fn take_inventories(&mut self) -> Vec<Inventory> {
         let first = self.lanes.first_mut();
         first.map_or_else(Vec::new, |lane| std::mem::take(&mut lane.inventories))
+    }
+
+    /// Gives a reader that has just been opened the inventory that the next deltas apply to.
+    #[doc(hidden)]
+    pub fn set_inventory(&mut self, inventory: &Inventory) {
+        if let Some(lane) = self.lanes.first_mut() {
+            let read = lane.base.take().filter(|one| one.taken >= inventory.taken);
+            lane.base = read.or_else(|| Some(inventory.clone()));
+        }
+    }
+
+    /// Whether the deltas have stopped adding up to inventories since the previous call.
+    #[doc(hidden)]
+    pub fn take_inventory_gap(&mut self) -> bool {
+        let first = self.lanes.first_mut();
+        first.is_some_and(|lane| std::mem::take(&mut lane.has_inventory_gap))
     }
 
     /// A reader without lanes, and the newest layout of the topic.

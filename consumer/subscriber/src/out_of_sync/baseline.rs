@@ -1,12 +1,14 @@
 //! The last inventory that a subscriber has seen, and the marks that the next one causes.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use tokio_postgres::Client;
 use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::inventory::{self, Difference, Entry, Inventory, Member, Remedy, TableName};
+use walbraid_schemas::inventory::{
+    self, Difference, Entry, Inventory, InventoryDelta, Member, Remedy, TableName,
+};
 use walbraid_schemas::mark_cause::MarkCause;
 
 use super::local::{self, LocalTables};
@@ -57,35 +59,37 @@ pub async fn pending(
         && baseline.inventory.taken < inventory.taken
     {
         baseline.forget_columns(client).await?;
-        return Ok(baseline.marks(inventory, &LocalTables::read(client).await?, options));
+        let local = LocalTables::read(client).await?;
+        return Ok(baseline.marks(&baseline.inventory, inventory, &local, options));
     }
     Ok(Vec::new())
 }
 
 impl Baseline {
-    /// The marks for what changed between this baseline and `next`.
+    /// The marks for what changed between `old` and `next`. These are the baseline's inventory and
+    /// a later one, or the parts of both in the scope of a delta.
     pub(super) fn marks(
         &self,
+        old: &Inventory,
         next: &Inventory,
         local: &LocalTables,
         options: &Options,
     ) -> Vec<Mark> {
-        let mut differences = inventory::differences(&self.inventory, next);
-        differences.extend(self.columns.differences(&self.inventory, next));
-        let is_carried =
-            |oid| options.replicates_ddl && self.inventory.is_table_captured_until(next, oid);
+        let mut differences = inventory::differences(old, next);
+        differences.extend(self.columns.differences(old, next));
+        let is_carried = |oid| options.replicates_ddl && old.is_table_captured_until(next, oid);
         differences.retain(|one| {
             !is_carried(one.member.oid)
                 || MarkCause::from_name(one.cause).is_missed_by_ddl_replication()
         });
         if options.replicates_ddl {
-            differences.extend(self.inventory.find_unseen_columns(next));
+            differences.extend(old.find_unseen_columns(next));
         }
         let mut marks: Vec<Mark> = differences
             .iter()
-            .filter_map(|one| self.mark(one, local))
+            .filter_map(|one| self.mark(one, old, local))
             .collect();
-        let known: HashSet<u32> = self.oids().chain(self.retired.iter().copied()).collect();
+        let is_known = |oid: u32| old.find_member(oid).is_some() || self.retired.contains(&oid);
         let is_swap_carried = |oid: u32, table: &TableName| {
             let mut successors = next.members.iter().filter(|one| one.table == *table);
             is_carried(oid) && successors.all(|one| is_carried(one.oid))
@@ -93,7 +97,7 @@ impl Baseline {
         for (_, table) in next
             .displaced
             .iter()
-            .filter(|(oid, table)| !known.contains(oid) && !is_swap_carried(*oid, table))
+            .filter(|(oid, table)| !is_known(*oid) && !is_swap_carried(*oid, table))
         {
             let reason = "on the publisher, it was replaced by another table";
             marks.push(Mark::with_cause(table.clone(), MarkCause::Replaced, reason));
@@ -102,7 +106,7 @@ impl Baseline {
             for member in next
                 .members
                 .iter()
-                .filter(|one| self.was_emptied(one, &known))
+                .filter(|one| was_emptied(one, old) && !is_known(one.oid))
             {
                 let reason = "on the publisher, it may have been truncated before it was published";
                 marks.push(Mark::with_cause(
@@ -123,16 +127,12 @@ impl Baseline {
         marks
     }
 
-    /// Whether a table that was not published got a new file before it joined without rows. In
-    /// two-way replication, it may have held this node's rows.
-    fn was_emptied(&self, member: &Member, known: &HashSet<u32>) -> bool {
-        matches!(member.entry, Entry::Empty | Entry::FilledLater)
-            && member.file != member.oid
-            && member.oid <= self.inventory.last_oid
-            && !known.contains(&member.oid)
-    }
-
-    fn mark(&self, difference: &Difference<'_>, local: &LocalTables) -> Option<Mark> {
+    fn mark(
+        &self,
+        difference: &Difference<'_>,
+        old: &Inventory,
+        local: &LocalTables,
+    ) -> Option<Mark> {
         let Difference {
             member,
             cause,
@@ -149,10 +149,8 @@ impl Baseline {
             None => Mark::new(target, cause, format!("on the publisher, it {event}")),
         };
         // The subscriber may have created its copy after the baseline was taken.
-        let copy = self.copies.get(&member.oid).copied().or_else(|| {
-            let members = &self.inventory.members;
-            namesake(members.iter().find(|was| was.oid == member.oid)?, local)
-        });
+        let copy = self.copies.get(&member.oid).copied();
+        let copy = copy.or_else(|| namesake(old.find_member(member.oid)?, local));
         mark.until = match remedy {
             Some(Remedy::Remove) => {
                 // A subscriber without the table has no stale rows.
@@ -173,34 +171,70 @@ impl Baseline {
 
     /// Makes `next` the baseline.
     pub(super) fn advance(&mut self, next: Inventory, local: &LocalTables) {
+        self.stored = None;
         self.columns.record(&self.inventory, &next);
         let previous = std::mem::replace(&mut self.inventory, next);
-        let mut known: HashSet<u32> = self.oids().collect();
-        self.copies.retain(|oid, _| known.contains(oid));
-        known.extend(&self.retired);
-        let displaced = self.inventory.displaced.iter().map(|(oid, _)| *oid);
-        let former = previous
-            .members
-            .iter()
-            .map(|member| member.oid)
-            .chain(displaced);
-        self.retired.extend(former.filter(|oid| known.insert(*oid)));
-        self.retired
-            .drain(..self.retired.len().saturating_sub(RETIRED_MAX));
+        self.retire_tables(&previous);
         self.find_copies(local);
     }
 
-    /// Updates which local relation holds each member's rows, and returns whether any changed. A
-    /// missing relation is remembered: the subscriber may be the first to drop or rename it.
+    /// Applies a delta that follows the baseline. `old` is the part that it replaces. Returns false
+    /// if the baseline lacks changes of other tables.
+    pub(super) fn advance_part(
+        &mut self,
+        old: &Inventory,
+        delta: &InventoryDelta,
+        local: &LocalTables,
+        options: &Options,
+    ) -> bool {
+        self.columns.record(old, &delta.after);
+        let is_complete = delta.apply(&mut self.inventory);
+        self.retire_tables(old);
+        for member in &old.members {
+            self.excluded.remove(&member.oid);
+        }
+        for member in &delta.after.members {
+            note_copy(&mut self.copies, member, local);
+            if is_excluded(member, options) {
+                self.excluded.insert(member.oid);
+            }
+        }
+        if let Some(stored) = &mut self.stored {
+            stored.changed.include(&delta.scope());
+            let displaced = delta.after.displaced.iter().map(|(oid, _)| *oid);
+            stored.changed.tables.extend(displaced);
+        }
+        is_complete
+    }
+
+    /// Remembers the members of `previous` and the displaced tables that are no members now.
+    fn retire_tables(&mut self, previous: &Inventory) {
+        let displaced = self.inventory.displaced.iter().map(|(oid, _)| *oid);
+        let former = previous.members.iter().map(|one| one.oid).chain(displaced);
+        let gone = Vec::from_iter(former.filter(|oid| self.inventory.find_member(*oid).is_none()));
+        if gone.is_empty() {
+            return;
+        }
+        let mut known: HashSet<u32> = self.retired.iter().copied().collect();
+        for oid in gone {
+            self.copies.remove(&oid);
+            if known.insert(oid) {
+                self.retired.push(oid);
+            }
+        }
+        self.retired
+            .drain(..self.retired.len().saturating_sub(RETIRED_MAX));
+    }
+
+    /// Updates which local relation holds each member's rows, and returns whether any changed.
     pub(super) fn find_copies(&mut self, local: &LocalTables) -> bool {
         let mut changed = false;
         for member in &self.inventory.members {
-            let known = self.copies.get(&member.oid).copied();
-            if let Some(copy) = namesake(member, local)
-                .or(known)
-                .or(local.oid(member.target()))
-            {
-                changed |= self.copies.insert(member.oid, copy) != Some(copy);
+            if note_copy(&mut self.copies, member, local) {
+                changed = true;
+                if let Some(stored) = &mut self.stored {
+                    stored.changed.tables.insert(member.oid);
+                }
             }
         }
         changed
@@ -208,11 +242,14 @@ impl Baseline {
 
     /// Updates which members the consumer skips, and returns whether any changed.
     pub(super) fn find_excluded(&mut self, options: &Options) -> bool {
-        let is_excluded =
-            |one: &&Member| options.excludes(&one.target().schema, &one.target().name);
-        let members = self.inventory.members.iter().filter(is_excluded);
+        let members = self.inventory.members.iter();
+        let members = members.filter(|one| is_excluded(one, options));
         let excluded = BTreeSet::from_iter(members.map(|one| one.oid));
-        std::mem::replace(&mut self.excluded, excluded) != self.excluded
+        let has_changed = std::mem::replace(&mut self.excluded, excluded) != self.excluded;
+        if has_changed {
+            self.stored = None;
+        }
+        has_changed
     }
 
     /// Forgets the earlier columns that the subscriber has changed too. Returns whether it did.
@@ -229,10 +266,28 @@ impl Baseline {
             kind.map(String::as_str)
         }))
     }
+}
 
-    fn oids(&self) -> impl Iterator<Item = u32> {
-        self.inventory.members.iter().map(|member| member.oid)
-    }
+/// Whether a table that is not published in `old` got a new file before it joined without rows. In
+/// two-way replication, it may have held this node's rows.
+fn was_emptied(member: &Member, old: &Inventory) -> bool {
+    matches!(member.entry, Entry::Empty | Entry::FilledLater)
+        && member.file != member.oid
+        && member.oid <= old.last_oid
+}
+
+fn is_excluded(member: &Member, options: &Options) -> bool {
+    options.excludes(&member.target().schema, &member.target().name)
+}
+
+/// Updates which local relation holds the member's rows, and returns whether that changed. A
+/// missing relation is remembered: the subscriber may be the first to drop or rename it.
+fn note_copy(copies: &mut BTreeMap<u32, u32>, member: &Member, local: &LocalTables) -> bool {
+    let known = copies.get(&member.oid).copied();
+    let copy = namesake(member, local)
+        .or(known)
+        .or(local.oid(member.target()));
+    copy.is_some_and(|copy| copies.insert(member.oid, copy) != Some(copy))
 }
 
 /// The subscriber's table or partition that has the member's name and receives its changes.
@@ -260,7 +315,12 @@ mod tests {
             member.routes.push((1, 1));
             next.members.push(member);
             baseline
-                .marks(&next, &LocalTables::default(), &options)
+                .marks(
+                    &baseline.inventory,
+                    &next,
+                    &LocalTables::default(),
+                    &options,
+                )
                 .len()
         };
         assert_eq!(count_marks(20_001, true), 1);

@@ -1,12 +1,11 @@
 //! The publisher's tables as the subscriber last knew them, for a recovery that follows renames.
 
-use serde::Deserialize;
 use tokio_postgres::Client;
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Member, TableName};
 
-use crate::store::inventories::{Baseline, load_fields};
+use crate::store::inventories::Baseline;
 use crate::store::marks;
 
 /// The members of the last inventory, each with the subscriber's relation that holds its rows.
@@ -44,29 +43,4 @@ pub async fn written_tables(
             relations.copied().collect(),
         )
     }))
-}
-
-/// The row filters of the last inventory, by table. They come from the topic, and are unchecked.
-pub async fn row_filters(
-    client: &Client,
-    stream: &str,
-) -> Result<Vec<(TableName, String)>, Failure> {
-    #[derive(Deserialize)]
-    struct BaselineFilters {
-        inventory: InventoryFilters,
-    }
-    #[derive(Deserialize)]
-    struct InventoryFilters {
-        members: Vec<MemberFilter>,
-    }
-    #[derive(Deserialize)]
-    struct MemberFilter {
-        table: TableName,
-        root: Option<TableName>,
-        row_filter: Option<String>,
-    }
-    let stored = load_fields::<BaselineFilters>(client, stream).await?;
-    let members = stored.into_iter().flat_map(|one| one.inventory.members);
-    let filter = |one: MemberFilter| Some((one.root.unwrap_or(one.table), one.row_filter?));
-    Ok(members.filter_map(filter).collect())
 }

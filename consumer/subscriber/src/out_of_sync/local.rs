@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::iter::successors;
 
-use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{COLUMN_KIND, TableName};
 
@@ -16,6 +17,20 @@ JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 LEFT JOIN pg_catalog.pg_inherits i ON i.inhrelid = c.oid AND c.relispartition
 WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'";
 
+/// A further condition for `TABLES`: the tables with these names or OIDs, and their ancestors.
+const WANTED: &str = "
+AND c.oid = ANY (ARRAY(
+    WITH RECURSIVE wanted (id) AS (
+        SELECT (SELECT t.oid FROM pg_catalog.pg_class t
+                WHERE t.relname = named.relation::name AND t.relnamespace = (
+                    SELECT s.oid FROM pg_catalog.pg_namespace s
+                    WHERE s.nspname = named.namespace::name))
+        FROM ROWS FROM (pg_catalog.unnest($1), pg_catalog.unnest($2)) named (namespace, relation)
+        UNION SELECT pg_catalog.unnest($3)
+        UNION SELECT (SELECT inhparent FROM pg_catalog.pg_inherits WHERE inhrelid = id LIMIT 1)
+        FROM wanted)
+    SELECT id FROM wanted))";
+
 /// Names and partition trees of the subscriber's tables.
 #[derive(Default)]
 pub(super) struct LocalTables {
@@ -25,8 +40,38 @@ pub(super) struct LocalTables {
 
 impl LocalTables {
     pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
+        Self::from_rows(client.query_typed(TABLES, &[]).await?)
+    }
+
+    /// Reads only enough to answer for these names and relations.
+    pub(super) async fn read_some(
+        client: &Client,
+        names: &[&TableName],
+        relations: &[u32],
+    ) -> Result<Self, Failure> {
+        let schemas = Vec::from_iter(names.iter().map(|one| one.schema.as_str()));
+        let tables = Vec::from_iter(names.iter().map(|one| one.name.as_str()));
+        // The subscriber's encoding may lack a character of a table that it does not have.
+        let is_plain = |name: &&str| name.is_ascii() && !name.contains('\0');
+        if !schemas.iter().chain(&tables).all(is_plain) {
+            return Self::read(client).await;
+        }
+        let rows = client
+            .query_typed(
+                &format!("{TABLES}{WANTED}"),
+                &[
+                    (&schemas, Type::TEXT_ARRAY),
+                    (&tables, Type::TEXT_ARRAY),
+                    (&relations, Type::OID_ARRAY),
+                ],
+            )
+            .await?;
+        Self::from_rows(rows)
+    }
+
+    fn from_rows(rows: Vec<Row>) -> Result<Self, Failure> {
         let mut tables = Self::default();
-        for row in client.query_typed(TABLES, &[]).await? {
+        for row in rows {
             let (oid, schema, name): (u32, &str, &str) =
                 (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
             tables.oids.insert(TableName::new(schema, name), oid);

@@ -3,6 +3,8 @@
 //! Changes are queued, and written by [`MarkTracker::save`]. The caller saves before it passes on
 //! later records, so no progress is committed past a mark that a crash could lose. Marks are
 //! written before the baseline, and each write can be repeated, so a save may be interrupted.
+//!
+//! An inventory delta is compared and stored without the tables that it does not name.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -11,7 +13,9 @@ use futures_util::future::try_join;
 use prometheus_client::metrics::gauge::Gauge;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::{Inventory, Member, Reassembler, TableName};
+use walbraid_schemas::inventory::{
+    Inventory, InventoryDelta, InventoryUpdate, Member, Reassembler, TableName,
+};
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Incarnation, Lsn};
 use walbraid_wire::Sql;
@@ -39,9 +43,11 @@ pub struct MarkTracker {
     is_loaded: bool,
     baseline: Option<Baseline>,
     baseline_changed: bool,
+    /// The log says already that the baseline has missed an inventory.
+    is_gap_reported: bool,
     listed_at: Instant,
     chunks: Reassembler,
-    inventories: VecDeque<Inventory>,
+    inventories: VecDeque<InventoryUpdate>,
     to_add: Vec<Mark>,
     to_remove: Vec<Mark>,
     needs_save: bool,
@@ -60,6 +66,7 @@ impl MarkTracker {
             is_loaded: false,
             baseline: None,
             baseline_changed: false,
+            is_gap_reported: false,
             listed_at: Instant::now(),
             chunks: Reassembler::default(),
             inventories: VecDeque::new(),
@@ -115,7 +122,7 @@ impl MarkTracker {
 
     /// Takes a chunk of an inventory from the topic.
     pub fn receive(&mut self, chunk: &[u8]) {
-        if let Some(inventory) = self.chunks.push(self.incarnation, chunk) {
+        if let Some(inventory) = self.chunks.push_update(self.incarnation, chunk) {
             self.inventories.push_back(inventory);
             self.needs_save = true;
         }
@@ -138,14 +145,14 @@ impl MarkTracker {
     /// Writes what is queued, and notices marks that were cleared. Cancel-safe.
     pub async fn save(&mut self, sql: &Sql) -> Result<(), Failure> {
         if !self.is_loaded {
-            let (baseline, marks) = try_join(
-                Baseline::load(sql, &self.stream),
-                marks::select(sql, &self.stream),
-            )
-            .await?;
-            self.baseline = baseline.or(self.baseline.take());
-            if let Some(baseline) = self.baseline.as_mut().filter(|_| self.is_leader) {
+            let marks = marks::select(sql, &self.stream).await?;
+            if self.is_leader {
+                let baseline = Baseline::load(sql, &self.stream).await?;
+                self.baseline = baseline.or(self.baseline.take());
+            }
+            if let Some(baseline) = &mut self.baseline {
                 self.baseline_changed |= baseline.find_excluded(&self.options);
+                self.baseline_changed |= baseline.lacks_row_filters();
             }
             for Mark {
                 table,
@@ -168,14 +175,27 @@ impl MarkTracker {
             true => RESOLVE_INTERVAL,
             false => LIST_INTERVAL,
         };
-        if self.is_leader && (!self.inventories.is_empty() || self.listed_at.elapsed() >= interval)
-        {
+        let is_list_due = self.listed_at.elapsed() >= interval;
+        if self.is_leader && (!self.inventories.is_empty() || is_list_due) {
+            let is_whole = |one: &InventoryUpdate| matches!(one, InventoryUpdate::Whole(_));
             let stored = marks::select(sql, &self.stream);
-            let (marks, local) = try_join(stored, LocalTables::read(sql)).await?;
+            let (marks, local) = if is_list_due || self.inventories.iter().any(is_whole) {
+                try_join(stored, LocalTables::read(sql)).await?
+            } else {
+                let marks = stored.await?;
+                let local = self.read_affected(sql, &marks).await?;
+                (marks, local)
+            };
             if let Some(baseline) = &mut self.baseline {
                 self.baseline_changed |= baseline.forget_columns(sql).await?;
             }
             self.compare(marks, &local);
+            if is_list_due {
+                self.listed_at = Instant::now();
+                if let Some(baseline) = &mut self.baseline {
+                    self.baseline_changed |= baseline.find_copies(&local);
+                }
+            }
         }
         self.write(sql).await?;
         let marks = marks::select(sql, &self.stream).await?;
@@ -187,34 +207,114 @@ impl MarkTracker {
         Ok(())
     }
 
+    /// The subscriber's tables that the received deltas and `marks` concern.
+    async fn read_affected(&self, sql: &Sql, marks: &[Mark]) -> Result<LocalTables, Failure> {
+        let (mut names, mut relations) = (HashSet::new(), Vec::new());
+        for mark in marks {
+            if let Some(until) = mark.until {
+                names.insert(&mark.table);
+                relations.push(until.relation);
+            }
+        }
+        for update in &self.inventories {
+            let InventoryUpdate::Delta(delta) = update else {
+                continue;
+            };
+            let mut members = Vec::from_iter(&delta.before.members);
+            members.extend(&delta.after.members);
+            if let Some(baseline) = &self.baseline {
+                for oid in delta.scope().tables {
+                    members.extend(baseline.inventory.find_member(oid));
+                    relations.extend(baseline.copies.get(&oid).copied());
+                }
+            }
+            for member in members {
+                names.extend([&member.table, member.target()]);
+            }
+            names.extend(delta.after.displaced.iter().map(|(_, table)| table));
+        }
+        LocalTables::read_some(sql, &Vec::from_iter(names), &relations).await
+    }
+
     /// Queues the consequences of DDL on the subscriber and of the received inventories.
     fn compare(&mut self, mut marks: Vec<Mark>, local: &LocalTables) {
         for mark in marks.extract_if(.., |mark| local.resolves(mark)) {
             self.unmark(mark.table, &mark.cause, &mark.subject);
         }
-        if self.inventories.is_empty() {
-            self.listed_at = Instant::now();
-            if let Some(baseline) = &mut self.baseline {
-                self.baseline_changed |= baseline.find_copies(local);
-            }
-        }
-        while let Some(next) = self.inventories.pop_front() {
-            let found = match &self.baseline {
-                Some(baseline) if next.taken <= baseline.inventory.taken => continue,
-                Some(baseline) => baseline.marks(&next, local, &self.options),
-                None => Vec::new(),
+        while let Some(update) = self.inventories.pop_front() {
+            let taken = match &update {
+                InventoryUpdate::Whole(next) => next.taken,
+                InventoryUpdate::Delta(delta) => delta.after.taken,
             };
-            let carried = self.follow_renames(&marks, &next, local);
-            for mark in found.into_iter().chain(carried) {
-                marks.push(mark.clone());
-                self.mark(mark);
+            let is_ahead = |baseline: &Baseline| taken <= baseline.inventory.taken;
+            if self.baseline.as_ref().is_some_and(is_ahead) {
+                continue;
             }
-            self.keep_reused(&marks, &next);
-            let baseline = self.baseline.get_or_insert_default();
-            baseline.advance(next, local);
-            baseline.find_excluded(&self.options);
-            self.baseline_changed = true;
+            match update {
+                InventoryUpdate::Whole(next) => self.follow_whole(*next, &mut marks, local),
+                InventoryUpdate::Delta(delta) => self.follow_delta(&delta, &mut marks, local),
+            }
         }
+    }
+
+    fn follow_whole(&mut self, next: Inventory, marks: &mut Vec<Mark>, local: &LocalTables) {
+        let known = self.baseline.take();
+        match &known {
+            Some(baseline) => self.add_marks(baseline, (&baseline.inventory, &next), marks, local),
+            None => self.keep_reused(marks, &next),
+        }
+        let baseline = self.baseline.insert(known.unwrap_or_default());
+        baseline.advance(next, local);
+        baseline.find_excluded(&self.options);
+        (self.baseline_changed, self.is_gap_reported) = (true, false);
+    }
+
+    /// A delta that cannot be applied still sets its own marks. The next whole inventory sets those
+    /// for whatever was missed.
+    fn follow_delta(&mut self, delta: &InventoryDelta, marks: &mut Vec<Mark>, local: &LocalTables) {
+        let mut known = self.baseline.take();
+        let is_complete = match &mut known {
+            Some(baseline) if delta.follows(&baseline.inventory) => {
+                let old = baseline.inventory.select(&delta.scope());
+                self.add_marks(baseline, (&old, &delta.after), marks, local);
+                self.baseline_changed = true;
+                baseline.advance_part(&old, delta, local, &self.options)
+            }
+            other => {
+                let empty = Baseline::default();
+                let baseline = other.as_ref().unwrap_or(&empty);
+                self.add_marks(baseline, (&delta.before, &delta.after), marks, local);
+                false
+            }
+        };
+        self.baseline = known;
+        if !is_complete && !self.is_gap_reported {
+            tracing::warn!(
+                event = "inventory_incomplete",
+                hint = "Restart the producer to have it list all tables now. Otherwise it does so \
+                        within a day.",
+                "the consumer has missed a part of the table inventory, so some out-of-sync marks \
+                 may be set late"
+            );
+        }
+        self.is_gap_reported = !is_complete;
+    }
+
+    /// Queues the marks for the changes between two inventories, and adds them to `marks`.
+    fn add_marks(
+        &mut self,
+        baseline: &Baseline,
+        (old, next): (&Inventory, &Inventory),
+        marks: &mut Vec<Mark>,
+        local: &LocalTables,
+    ) {
+        let found = baseline.marks(old, next, local, &self.options);
+        let carried = self.follow_renames(marks, (old, next), local);
+        for mark in found.into_iter().chain(carried) {
+            marks.push(mark.clone());
+            self.mark(mark);
+        }
+        self.keep_reused(marks, next);
     }
 
     /// Returns copies of `marks` for tables that are now published under another name. The original
@@ -222,17 +322,14 @@ impl MarkTracker {
     fn follow_renames(
         &mut self,
         marks: &[Mark],
-        next: &Inventory,
+        (earlier, next): (&Inventory, &Inventory),
         local: &LocalTables,
     ) -> Vec<Mark> {
         let mut renames: HashSet<(TableName, TableName)> = HashSet::new();
         // A replicated rename moves the marks itself.
         let replicates_ddl = self.options.replicates_ddl;
-        let earlier = self.baseline.iter().map(|one| &one.inventory);
-        let uncarried = earlier.flat_map(|one| {
-            let is_carried = move |oid| replicates_ddl && one.is_table_captured_until(next, oid);
-            one.members.iter().filter(move |was| !is_carried(was.oid))
-        });
+        let is_carried = |oid| replicates_ddl && earlier.is_table_captured_until(next, oid);
+        let uncarried = earlier.members.iter().filter(|was| !is_carried(was.oid));
         for was in uncarried {
             if let Ok(at) = next.members.binary_search_by_key(&was.oid, |now| now.oid)
                 && next.members[at].target() != was.target()
@@ -285,9 +382,9 @@ impl MarkTracker {
             self.to_remove.pop();
         }
         if self.baseline_changed
-            && let Some(baseline) = &self.baseline
+            && let Some(baseline) = &mut self.baseline
         {
-            baseline.save(sql, &self.stream).await?;
+            baseline.save_changes(sql, &self.stream).await?;
             self.baseline_changed = false;
         }
         Ok(())

@@ -328,7 +328,22 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
     sql.query(&query, &[]).await?.iter().map(table).collect()
 }
 
-/// A cheap value that changes whenever the snapshot would. `None` if this is not `server`.
+/// The rows that the server's statistics count as written to the catalogs of [`version`]. `None` on
+/// PostgreSQL 14, where reading one counter loads those of all tables.
+pub(super) async fn count_writes(sql: &Sql) -> Result<Option<i64>, Error> {
+    if sql.server_version().major < 15 {
+        return Ok(None);
+    }
+    let query = "
+        select sum(pg_stat_get_tuples_inserted(c) + pg_stat_get_tuples_updated(c)
+                   + pg_stat_get_tuples_deleted(c))::int8
+          from unnest('{pg_class, pg_attribute, pg_namespace, pg_constraint, pg_enum,
+                        pg_event_trigger, pg_inherits, pg_publication, pg_publication_rel,
+                        pg_publication_namespace}'::regclass[]) c";
+    Ok(sql.query_one(query, &[]).await?.try_get(0)?)
+}
+
+/// A value that changes whenever the snapshot would. `None` if this is not `server`.
 pub(super) async fn version(sql: &Sql, server: ServerInstance) -> Result<Option<String>, Error> {
     let mut catalogs = vec![
         "pg_class where relkind in ('r', 'p') and relpersistence <> 't'",

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::inventory::{Inventory, Member, RowAge, Storage, TableName};
+use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_wire::{Error, Sql};
 
+use super::output::{InventoryPlanner, OutgoingInventory};
 use super::{catalog, survey};
 use crate::config::Publisher;
 use crate::source::connect::ServerInstance;
@@ -28,6 +29,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The pause grows with the number of published tables, which limits the cost of polling.
 const PAUSE_PER_TABLE: Duration = Duration::from_millis(1);
 
+/// Reading the catalog's version scans the columns of all tables. While the server's statistics
+/// show no write to the catalog, it is read only once in this time for each table.
+const SCAN_PAUSE_PER_TABLE: Duration = Duration::from_millis(6);
+
 /// How long polling continues after the last WAL. A commit is decoded before it becomes visible.
 const LINGER: Duration = Duration::from_secs(3);
 
@@ -39,7 +44,7 @@ const POSTPONEMENTS_MAX: u32 = 5;
 
 /// The handle of the task. Dropping it cancels the task.
 pub(crate) struct InventoryWatcher {
-    inventories: mpsc::Receiver<Arc<Inventory>>,
+    inventories: mpsc::Receiver<OutgoingInventory>,
     relations: mpsc::UnboundedSender<(u32, TableName)>,
     received: Arc<AtomicU64>,
     task: JoinSet<()>,
@@ -63,7 +68,9 @@ impl InventoryWatcher {
             session: None,
             version: None,
             latest: None,
-            previous: None,
+            write_count: None,
+            scanned_at: Instant::now(),
+            planner: InventoryPlanner::default(),
             input,
             relations: BTreeSet::new(),
             postponements: 0,
@@ -100,7 +107,7 @@ impl InventoryWatcher {
     }
 
     /// The next inventory to write. Cancel-safe.
-    pub(crate) async fn next(&mut self) -> Option<Arc<Inventory>> {
+    pub(crate) async fn next(&mut self) -> Option<OutgoingInventory> {
         self.inventories.recv().await
     }
 
@@ -118,8 +125,10 @@ struct InventoryPoller {
     /// The catalog version of `latest`.
     version: Option<String>,
     latest: Option<Arc<Inventory>>,
-    /// The last inventory that was sent, or a later one that was no news.
-    previous: Option<Arc<Inventory>>,
+    /// The count of catalog writes before `version` was last read, and the time of that.
+    write_count: Option<i64>,
+    scanned_at: Instant,
+    planner: InventoryPlanner,
     input: mpsc::UnboundedReceiver<(u32, TableName)>,
     /// Tables seen in the stream that are not in `latest`.
     relations: BTreeSet<(u32, TableName)>,
@@ -130,16 +139,18 @@ struct InventoryPoller {
 }
 
 impl InventoryPoller {
-    async fn run(mut self, received: Arc<AtomicU64>, output: mpsc::Sender<Arc<Inventory>>) {
-        let (mut lsn, mut active_at, mut polled_at) = (0, Instant::now(), Instant::now());
+    async fn run(mut self, received: Arc<AtomicU64>, output: mpsc::Sender<OutgoingInventory>) {
+        let (mut lsn, mut active_at) = (0, Instant::now());
         let mut monitor = PollMonitor::new(LIMIT, LIMIT).counting_first_poll();
         loop {
+            if self.planner.is_whole_due(Instant::now()) {
+                (self.is_requested, self.version) = (true, None);
+            }
             let now = received.load(Ordering::Relaxed);
             if std::mem::replace(&mut lsn, now) != now || self.version.is_none() {
                 active_at = Instant::now();
             }
-            if polled_at < active_at + LINGER || polled_at.elapsed() >= LIMIT {
-                polled_at = Instant::now();
+            if self.scanned_at < active_at + LINGER || self.scanned_at.elapsed() >= LIMIT {
                 if let Err(PollFailure {
                     error,
                     needs_warning,
@@ -160,16 +171,17 @@ impl InventoryPoller {
             } else if let Some(sql) = self.session.take() {
                 let _ = tokio::time::timeout(PAUSE_MIN, sql.close()).await;
             }
-            let tables = self
-                .latest
-                .as_ref()
-                .map_or(0, |latest| latest.members.len());
-            let pause = (PAUSE_PER_TABLE * tables as u32).clamp(PAUSE_MIN, PAUSE_MAX);
+            let pause = (PAUSE_PER_TABLE * self.count_tables()).clamp(PAUSE_MIN, PAUSE_MAX);
             let requested = tokio::time::timeout(pause, self.request.notified());
             if requested.await.is_ok() {
                 (self.is_requested, self.version) = (true, None);
             }
         }
+    }
+
+    fn count_tables(&self) -> u32 {
+        let latest = self.latest.as_ref();
+        latest.map_or(0, |latest| latest.members.len() as u32)
     }
 
     async fn poll(&mut self) -> Result<(), Error> {
@@ -189,6 +201,18 @@ impl InventoryPoller {
             Some(sql) => sql,
             None => survey::open(&self.settings).await?,
         };
+        // Statistics arrive late, or not at all, so they only put the scan off.
+        let write_count = catalog::count_writes(&sql).await?;
+        let scan_pause = (SCAN_PAUSE_PER_TABLE * self.count_tables()).min(LIMIT);
+        if self.version.is_some()
+            && self.relations.is_empty()
+            && write_count == self.write_count
+            && self.scanned_at.elapsed() < scan_pause
+        {
+            self.session = Some(sql);
+            return Ok(());
+        }
+        (self.write_count, self.scanned_at) = (write_count, Instant::now());
         let version = catalog::version(&sql, self.server).await?;
         if version.is_none() {
             return Err(Error::Closed { source: None });
@@ -228,42 +252,12 @@ impl InventoryPoller {
             .collect()
     }
 
-    /// Sends the latest inventory if it is news. The previous one goes first. A consumer that was
-    /// upgraded after the producer has no baseline, and any other may have outdated file nodes.
-    async fn send(&mut self, output: &mpsc::Sender<Arc<Inventory>>) {
+    async fn send(&mut self, output: &mpsc::Sender<OutgoingInventory>) {
         let Some(latest) = &self.latest else { return };
         // Without a version, the poll was put off and `latest` is older than the request.
         let is_requested = self.version.is_some() && std::mem::take(&mut self.is_requested);
-        let previous = self.previous.replace(Arc::clone(latest));
-        if previous.as_ref().is_none_or(|one| is_news(one, latest)) {
-            for inventory in previous.into_iter().chain([Arc::clone(latest)]) {
-                let _ = output.send(inventory).await;
-            }
-        } else if is_requested {
-            let _ = output.send(Arc::clone(latest)).await;
+        for one in self.planner.plan(latest, is_requested, Instant::now()) {
+            let _ = output.send(one).await;
         }
     }
-}
-
-/// TRUNCATE and VACUUM FULL of an ordinary table are not worth an inventory.
-fn is_news(previous: &Inventory, latest: &Inventory) -> bool {
-    let significant = |member: &Member| {
-        let mut member = member.clone();
-        if member.root.is_none()
-            && member.storage != Storage::Rewritten
-            && member.first_row != RowAge::Same
-        {
-            (member.storage, member.first_row) = (Storage::Other, RowAge::Earlier);
-            member.file = 0;
-        }
-        member
-    };
-    let [before, after] = [previous, latest].map(|one| one.members.iter().map(significant));
-    previous.taken != latest.taken
-        && (previous.publications != latest.publications
-            || previous.capture != latest.capture
-            || previous.labels != latest.labels
-            || previous.has_restarted_trail(latest)
-            || !latest.displaced.is_empty()
-            || before.ne(after))
 }

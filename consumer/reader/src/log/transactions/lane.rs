@@ -2,7 +2,7 @@
 
 use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::inventory::{Inventory, Reassembler};
+use walbraid_schemas::inventory::{Inventory, InventoryUpdate, Reassembler};
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Part, Stop, StopKind};
@@ -28,6 +28,12 @@ pub(super) struct LaneReader {
     reassembler: Reassembler,
     /// The last two inventories that were read and not taken.
     pub(super) inventories: Vec<Inventory>,
+    /// The inventory that the next delta applies to.
+    pub(super) base: Option<Inventory>,
+    /// Whether a whole inventory has been read, and every delta since then has completed it.
+    is_base_current: bool,
+    /// A delta did not complete such an inventory, and nobody has been told.
+    pub(super) has_inventory_gap: bool,
 }
 
 /// Where reading resumed, and the earlier offsets to try if that was too late.
@@ -54,6 +60,31 @@ impl LaneReader {
             resumed: None,
             reassembler: Reassembler::default(),
             inventories: Vec::new(),
+            base: None,
+            is_base_current: false,
+            has_inventory_gap: false,
+        }
+    }
+
+    /// The whole inventory after `update`, if it is known.
+    fn complete_inventory(&mut self, update: InventoryUpdate) -> Option<Inventory> {
+        let taken = self.base.as_ref().map(|base| base.taken);
+        match update {
+            InventoryUpdate::Whole(whole) => {
+                if taken <= Some(whole.taken) {
+                    (self.base, self.is_base_current) = (Some((*whole).clone()), true);
+                }
+                Some(*whole)
+            }
+            InventoryUpdate::Delta(delta) if Some(delta.after.taken) <= taken => None,
+            InventoryUpdate::Delta(delta) => {
+                let base = self.base.as_mut().filter(|base| delta.follows(base));
+                if base.is_some_and(|base| delta.apply(base)) {
+                    return self.base.clone();
+                }
+                self.has_inventory_gap |= std::mem::take(&mut self.is_base_current);
+                None
+            }
         }
     }
 
@@ -120,7 +151,8 @@ impl LaneReader {
                 continue;
             }
             for chunk in &record.inventory_chunks {
-                let inventory = self.reassembler.push(self.incarnation, chunk);
+                let update = self.reassembler.push_update(self.incarnation, chunk);
+                let inventory = update.and_then(|one| self.complete_inventory(one));
                 self.inventories.extend(inventory);
                 self.inventories
                     .drain(..self.inventories.len().saturating_sub(2));

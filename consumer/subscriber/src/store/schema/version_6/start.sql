@@ -12,7 +12,7 @@ DECLARE
         SELECT string_agg(relation::text, ', ' ORDER BY place)
         FROM unnest(ARRAY[
             'table_sync_writer', 'deferred_ddl_writer', 'ddl_reports_writer',
-            'former_labels_writer', 'promotions', 'lanes', 'streams'
+            'former_labels_writer', 'inventories_writer', 'promotions', 'lanes', 'streams'
         ]) WITH ORDINALITY AS wanted (name, place), to_regclass('walbraid.' || name) AS relation);
 BEGIN
     IF NOT pg_has_role(owner, 'USAGE') THEN
