@@ -26,8 +26,7 @@ FROM reached JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnames
 
 /// Holds for a row that the transaction itself has written before its TRUNCATE. No other
 /// uncommitted row is visible.
-const IS_NEW_ROW: &str = "CASE WHEN age(xmin) <= 0 THEN pg_xact_status(
-    (pg_current_xact_id()::text::int8 - age(xmin))::text::xid8) = 'in progress' END";
+const IS_NEW_ROW: &str = "walbraid.is_own_write(xmin)";
 
 const HINT: &str = "To keep the other rows, skip the transaction and delete this publisher's rows \
     yourself. If all rows may go, empty the table on the subscriber and restart the consumer. See \
