@@ -11,22 +11,23 @@
 pub mod copies;
 mod drift;
 pub mod export;
+pub mod failover;
 pub mod health;
 pub mod lane;
 pub mod out_of_sync;
 mod prepared;
 pub mod report;
 mod silence;
+pub mod stages;
+mod stall_cause;
 pub mod verdict;
 
 use std::time::SystemTime;
 
-use futures_util::future::join_all;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::config::LaneOrder;
-use walbraid_reader::log::transactions::survey::TopicSurvey;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::Mark;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
@@ -43,15 +44,20 @@ use crate::startup::refusal;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
 use crate::subscriber::{progress, unknown_stream};
 use export::ExportReport;
+use failover::FailoverReport;
 use lane::LaneReport;
 use prepared::{OnPublisher, PreparedSummary};
 use report::StreamReport;
+use stall_cause::StallFacts;
 
 /// What the publisher says.
 pub struct PublisherStatus {
     pub lsn: Lsn,
     pub now: SystemTime,
     pub prepared: Vec<OnPublisher>,
+    /// The time up to which the producer reports that everything is in the topic.
+    watermark: Option<SystemTime>,
+    stall: StallFacts,
 }
 
 /// The subscriber's record of the stream.
@@ -74,6 +80,7 @@ pub struct SubscriberStatus {
 /// Queries the servers. Fails only if the stream is not set up.
 pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
     let mut report = StreamReport::ask_servers(config).await?;
+    Box::pin(report.read_producer_lag()).await;
     for number in 0..report.lane_count() {
         let lane = report.read_lane(number).await;
         report.lanes.push(lane);
@@ -83,9 +90,7 @@ pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
     for lane in &mut report.lanes {
         lane.note_passed(&applied);
     }
-    if config.consumer_options.is_delayed() {
-        Box::pin(report.read_next_commits()).await;
-    }
+    Box::pin(report.read_reader_lags()).await;
     Ok(report)
 }
 
@@ -96,12 +101,13 @@ impl<'a> StreamReport<'a> {
         let slot = &config.producer.publisher.slot;
         // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
         // count against the databases' timeouts.
-        let (ends, registry_away, mut export, subscriber, mut publisher) = tokio::join!(
+        let (ends, registry_away, mut export, subscriber, mut publisher, failover) = tokio::join!(
             inspect_all(&config.producer.kafka, refusal::PATIENCE),
             unreachable_registry(config),
             Box::pin(ask_export(config)),
             promptly("subscriber", sides.subscriber, ask_subscriber(config)),
             promptly("publisher", sides.publisher, ask_publisher(config, slot)),
+            Box::pin(FailoverReport::read(config)),
         );
         match &subscriber {
             Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
@@ -132,9 +138,14 @@ impl<'a> StreamReport<'a> {
         away.extend(export.as_ref().err().filter(|_| ends.is_ok()).cloned());
         Ok(Self {
             config,
+            now: (publisher.as_ref()).map_or_else(SystemTime::now, |one| one.now),
+            lag_limit: stages::DEFAULT_LAG_LIMIT,
+            producer_lag: None,
+            export_lag: None,
             subscriber,
             publisher,
             export: export.ok().flatten(),
+            failover,
             state,
             lanes: Vec::new(),
             ends,
@@ -161,13 +172,10 @@ impl<'a> StreamReport<'a> {
         let end = self.ends.iter().flatten().nth(number as usize);
         let producer = state.is_producer_alive();
         let intervals = &self.config.producer.intervals;
-        let silent = match (producer, publisher, end) {
+        let silent = match (publisher, end) {
             _ if first.is_some() => first.and_then(|first| first.silent),
-            (StreamAnswer::Yes, Some(publisher), Some(end)) => {
-                silence::of_producer(self.config, publisher.lsn, end).await
-            }
-            (_, None, Some(end)) => silence::of_topic(intervals, end),
-            _ => None,
+            (None, Some(end)) => silence::of_topic(intervals, end),
+            _ => self.producer_lag.and_then(|lag| lag.silent),
         };
         let notice = end.and_then(find_notice).cloned();
         let refusal = match (producer, &notice) {
@@ -192,6 +200,8 @@ impl<'a> StreamReport<'a> {
             consumer: state.is_consumer_alive(number),
             producer,
             silent,
+            producer_lag: self.producer_lag.unwrap_or_default().waited,
+            stall_cause: publisher.and_then(|one| one.stall.explain()),
             refusal,
             away: away.map(|stop| stop.message.clone()),
             kafka_is_away: kafka_away.is_some(),
@@ -211,28 +221,12 @@ impl<'a> StreamReport<'a> {
         }
     }
 
-    /// Finds the transactions that a delayed subscriber waits for. Without them, its lag counts
-    /// from the last one that it applied, which can only overstate it.
-    async fn read_next_commits(&mut self) {
-        let Some(subscriber) = &self.subscriber else {
-            return;
-        };
-        let survey = TopicSurvey {
-            config: &self.config.consumer,
-            incarnation: subscriber.stream.incarnation,
-            lane_count: self.lane_count(),
-        };
-        let read = async |lane: &mut LaneReport| {
-            let unapplied = Lsn(lane.seen().0 + 1)..=Lsn(u64::MAX);
-            let time = survey.find_commit_time(lane.row.lane, unapplied);
-            let time = tokio::time::timeout(refusal::PATIENCE, time).await;
-            lane.next_commit_time = time.ok().and_then(Result::ok).flatten();
-        };
-        let waiting = self
-            .lanes
-            .iter_mut()
-            .filter(|lane| lane.link_lsn > Some(lane.seen()));
-        join_all(waiting.map(read)).await;
+    async fn read_producer_lag(&mut self) {
+        let is_running = self.state.is_producer_alive() == StreamAnswer::Yes;
+        if let (Some(publisher), Some(end)) = (&self.publisher, self.ends.iter().flatten().next()) {
+            let lag = silence::measure_producer(self.config, publisher, end, is_running).await;
+            self.producer_lag = lag;
+        }
     }
 
     /// Why a producer would not start, if it would not.
@@ -333,7 +327,16 @@ async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, 
     let (lsn, now) = inspect::wal_position(&publisher)
         .await
         .or_stop("publisher")?;
+    let watermark = inspect::read_watermark(&publisher, slot).await;
+    let stall = StallFacts::read(&publisher, slot).await?;
     let slot = SlotState::read_with_mode(config, &publisher, slot).await?;
     let prepared = prepared::on_publisher(&publisher).await?;
-    Ok((PublisherStatus { lsn, now, prepared }, slot))
+    let status = PublisherStatus {
+        lsn,
+        now,
+        prepared,
+        watermark: watermark.or_stop("publisher")?,
+        stall,
+    };
+    Ok((status, slot))
 }

@@ -86,6 +86,59 @@ groups:
             publisher. Start or fix the slot's reader, end the oldest open transaction, or add disk
             space.
 
+      - alert: WalbraidFailoverAtRisk
+        expr: max by (stream) (walbraid_producer_failover_at_risk) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Stream {{ $labels.stream }} would not survive a failover of its publisher.
+            `walbraid check` names the cause.
+
+      # These judge each stage by how long committed work has waited for it, as `status` does.
+      - alert: WalbraidProducerBehind
+        expr: max by (stream) (walbraid_producer_lag_seconds) > 60
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The publisher's commits have waited {{ $value | humanizeDuration }} for the producer of
+            stream {{ $labels.stream }}. `walbraid status` names the cause, such as a standby in
+            synchronized_standby_slots that is down.
+      # Unlike WalbraidBehind, this also counts what the consumer has not read, and needs no clocks.
+      - alert: WalbraidConsumerBehind
+        expr: >-
+          count by (stream) (
+          (walbraid_consumer_applied_lsn and walbraid_consumer_running == 1
+          unless ignoring (lane) walbraid_consumer_delay_milliseconds > 0)
+          < on (stream) group_left () max by (stream) (walbraid_producer_published_lsn offset 1m))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Transactions of stream {{ $labels.stream }} have waited in the topic for over a minute
+            without being applied. Run `walbraid status` for the cause and remedy.
+      - alert: WalbraidExportBehind
+        expr: >-
+          count by (stream) (
+          (walbraid_export_exported_lsn and walbraid_export_active == 1)
+          < on (stream) group_left () max by (stream) (walbraid_producer_published_lsn offset 1m))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Transactions of stream {{ $labels.stream }} have waited in the topic for over a minute
+            without being exported. Run `walbraid status` for the cause and remedy.
+      # From `walbraid status --listen`, which sees all stages from outside their processes.
+      - alert: WalbraidNotHealthy
+        expr: min by (stream) (walbraid_stream_healthy) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Stream {{ $labels.stream }} is not known to be healthy. The status page and
+            `walbraid status` list its problems.
+
       - alert: WalbraidBehind
         expr: max by (stream) (walbraid_consumer_lag_milliseconds) / 1000 > 60
         for: 5m

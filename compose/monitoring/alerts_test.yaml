@@ -218,3 +218,81 @@ tests:
           - {labels: '{alertname="WalbraidExportStopped", stream="bad"}', value: 1}
           - {labels: '{alertname="WalbraidExportStalled", stream="stalled"}', value: 1}
           - {labels: '{alertname="WalbraidExportMarked", stream="marked"}', value: 1}
+
+  - name: committed work that waits for a stage
+    interval: 1m
+    input_series:
+      - series: walbraid_producer_lag_seconds{stream="stalled"}
+        values: 0+60x10
+      - series: walbraid_producer_lag_seconds{stream="burst"}
+        values: 0 0 0 0 0 0 0 0 0 90 0
+      - series: walbraid_stream_healthy{stream="stalled"}
+        values: 1 0x9
+      - series: walbraid_stream_healthy{stream="burst"}
+        values: 1x8 0 1
+      - series: walbraid_producer_published_lsn{stream="slow"}
+        values: 1000+100x10
+      - series: walbraid_consumer_applied_lsn{stream="slow", lane="0"}
+        values: 1000+10x10
+      - series: walbraid_consumer_running{stream="slow", lane="0"}
+        values: 1x10
+      - series: walbraid_export_exported_lsn{stream="slow"}
+        values: 1000+10x10
+      - series: walbraid_export_active{stream="slow"}
+        values: 1x10
+      - series: walbraid_producer_published_lsn{stream="busy"}
+        values: 1000+100x10
+      - series: walbraid_consumer_applied_lsn{stream="busy", lane="0"}
+        values: 990+100x10
+      - series: walbraid_consumer_running{stream="busy", lane="0"}
+        values: 1x10
+      - series: walbraid_export_exported_lsn{stream="busy"}
+        values: 990+100x10
+      - series: walbraid_export_active{stream="busy"}
+        values: 1x10
+      - series: walbraid_producer_published_lsn{stream="idle"}
+        values: 1000x10
+      - series: walbraid_consumer_applied_lsn{stream="idle", lane="0"}
+        values: 1500x10
+      - series: walbraid_consumer_running{stream="idle", lane="0"}
+        values: 1x10
+      - series: walbraid_export_exported_lsn{stream="idle"}
+        values: 1500x10
+      - series: walbraid_export_active{stream="idle"}
+        values: 1x10
+      # Standbys keep their last positions, and a delay is intended.
+      - series: walbraid_consumer_applied_lsn{stream="busy", lane="0", instance="standby"}
+        values: 5x10
+      - series: walbraid_consumer_running{stream="busy", lane="0", instance="standby"}
+        values: 0x10
+      - series: walbraid_export_exported_lsn{stream="busy", instance="standby"}
+        values: 0x10
+      - series: walbraid_export_active{stream="busy", instance="standby"}
+        values: 0x10
+      - series: walbraid_consumer_applied_lsn{stream="busy", lane="0", instance="delayed"}
+        values: 5x10
+      - series: walbraid_consumer_running{stream="busy", lane="0", instance="delayed"}
+        values: 1x10
+      - series: walbraid_consumer_delay_milliseconds{stream="busy", instance="delayed"}
+        values: 3600000x10
+    promql_expr_test:
+      - expr: count by (alertname, stream) (ALERTS{alertstate="firing", alertname=~".*(Behind|Healthy)"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WalbraidProducerBehind", stream="stalled"}', value: 1}
+          - {labels: '{alertname="WalbraidNotHealthy", stream="stalled"}', value: 1}
+          - {labels: '{alertname="WalbraidConsumerBehind", stream="slow"}', value: 1}
+          - {labels: '{alertname="WalbraidExportBehind", stream="slow"}', value: 1}
+
+  - name: a protection that stays lost, but not one that a switchover interrupts
+    interval: 1m
+    input_series:
+      - series: walbraid_producer_failover_at_risk{stream="lost"}
+        values: 0 1x20
+      - series: walbraid_producer_failover_at_risk{stream="switched"}
+        values: 0x10 1x2 0x10
+    promql_expr_test:
+      - expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="WalbraidFailoverAtRisk", stream="lost"}', value: 1}

@@ -186,6 +186,7 @@ async fn consume(
             left = lanes.follow(events, &mut trouble, shutdown) => left,
             never = &mut building => match never {},
         };
+        lanes.metrics.set_standby(false);
         let finished = lanes.finish().await;
         layout = StoredLayout {
             has_new_lanes: false,
@@ -270,6 +271,8 @@ impl MemberLanes<'_> {
             if !self.running.is_empty() {
                 standby.works(&self.config.stream);
             }
+            let is_standby = matches!(standby, StandbyNotice::Told) && !trouble.is_failing();
+            self.metrics.set_standby(is_standby);
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(MembershipEnd::Asked),
                 () = standby.is_told(), if self.running.is_empty() => {

@@ -11,6 +11,7 @@ metric_set! {
     /// The metrics of one exporter.
     pub(crate) struct ExportMetrics {
         pub(crate) active: Gauge => "active", "1 while this process exports, otherwise 0";
+        pub(crate) standby: Gauge => "standby", "1 while this process waits to take over";
         pub(crate) stopped: Gauge => "stopped",
             "1 while this process's export is stopped at an error, otherwise 0";
         pub(crate) quiet_seconds: Gauge => "quiet_seconds",

@@ -112,7 +112,7 @@ async fn run_member(context: &SessionContext, stops: &mut StopTracker<'_>) -> Re
     let grace = Duration::from_millis(config.source.shutdown_timeout_ms);
     let ended = async {
         loop {
-            let assigned = await_assignment(config, &mut events, stops);
+            let assigned = await_assignment(context, &mut events, stops);
             let assigned = shutdown.run_until_cancelled(assigned);
             assigned.await.ok_or(Failure::Shutdown)??;
             let overdue = async {
@@ -159,10 +159,11 @@ async fn create_state_topic(config: &ExportConfig) -> Result<(), Failure> {
 }
 
 async fn await_assignment(
-    config: &ExportConfig,
+    context: &SessionContext,
     events: &mut mpsc::UnboundedReceiver<Membership>,
     stops: &mut StopTracker<'_>,
 ) -> Result<(), Failure> {
+    let (config, standby) = (&context.config, &context.metrics.standby);
     if let Ok(assigned) = timeout(STANDBY_NOTICE, await_change(config, events, true)).await {
         return assigned;
     }
@@ -172,7 +173,10 @@ async fn await_assignment(
         "standing by in consumer group \"{}\"",
         config.group()
     );
-    await_change(config, events, true).await
+    standby.set(1);
+    let assigned = await_change(config, events, true).await;
+    standby.set(0);
+    assigned
 }
 
 /// Waits until the member gets the partition, or loses it. Cancel-safe.

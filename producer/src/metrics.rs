@@ -103,6 +103,10 @@ metric_set! {
             "Memory used by streamed transactions in progress";
         pub(crate) spool_disk_bytes: LsnGauge => "spool_disk_bytes",
             "Disk space used by streamed transactions in progress";
+        pub(crate) lag_seconds: Gauge => "lag_seconds",
+            "Time for which the publisher's oldest flushed WAL has waited to reach the topic";
+        pub(crate) failover_at_risk: LsnGauge => "failover_at_risk",
+            "1 while the stream would not survive a failover of the publisher";
         pub(crate) snapshot: snapshot::SnapshotMetrics;
         pub(crate) catch_up: catch_up::CatchUpMetrics;
         pub(crate) ddl: ddl::DdlMetrics;

@@ -3,12 +3,14 @@
 pub(crate) mod catch_up;
 pub(crate) mod connect;
 pub(crate) mod ddl;
+mod decoding_memory;
 pub mod facts;
 pub(crate) mod failover;
 pub(crate) mod feedback;
 pub(crate) mod heartbeat_request;
 pub(crate) mod inventory;
 pub(crate) mod keys;
+pub(crate) mod lag;
 pub(crate) mod message;
 mod poll_monitor;
 pub mod publication;

@@ -126,6 +126,7 @@ pub(super) async fn bound_by_publisher(config: &Config, mut limit: ApplyLimit) -
         let publisher = session::primary(config, APPLICATION).await.ok()?;
         let (_, now) = inspect::wal_position(&publisher).await.ok()?;
         let end = inspect::committed_lsn(&publisher).await.ok()?;
+        inspect::request_heartbeat(&publisher).await;
         (count_micros(now) > time_us).then_some(end)
     };
     limit.lsn = tokio::time::timeout(PATIENCE, find_end())

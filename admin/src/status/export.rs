@@ -1,6 +1,6 @@
 //! The export's part of `walbraid status`.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
@@ -84,6 +84,11 @@ impl ExportReport {
     pub(super) fn count_pending(&self) -> usize {
         let tables = self.status.tables.iter();
         tables.filter(|table| table.copied_rows.is_some()).count()
+    }
+
+    /// The LSN up to which all is exported, and the commit time of the last transaction before it.
+    pub(super) fn position(&self) -> Option<(Lsn, Option<SystemTime>)> {
+        Some((self.status.exported_lsn?, self.status.commit_time))
     }
 
     /// The WAL between the export and the last transaction in the topic.

@@ -43,10 +43,14 @@ pub struct LaneReport {
     pub(super) passed_commit_time: Option<SystemTime>,
     /// `consumer.delay`, which does not count as lag.
     pub(super) delay: Duration,
-    /// With a delay, the commit time of the lane's first transaction that is not applied.
+    /// The commit time of the lane's first transaction that is not applied, if it was looked up.
     pub(super) next_commit_time: Option<SystemTime>,
     /// For how long a producer that runs has not followed the publisher's WAL.
     pub(super) silent: Option<Duration>,
+    /// For how long the publisher's WAL has waited for the producer.
+    pub(super) producer_lag: Duration,
+    /// The publisher's explanation of that.
+    pub(super) stall_cause: Option<Reason>,
     /// What a producer would not start for, where none runs.
     pub(super) refusal: Option<Stop>,
     /// Why Kafka or the registry cannot be asked from here.
@@ -105,15 +109,22 @@ impl ReasonSource {
     }
 }
 
-/// Such as "1.5 s (20.00 KiB)".
-pub(super) fn describe_lag(time: Option<Duration>, bytes: Option<u64>) -> String {
-    let time = time.map(|time| match time.as_secs() {
+pub(super) fn count_millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+pub(super) fn describe_time(time: Duration) -> String {
+    match time.as_secs() {
         0 => format!("{} ms", time.as_millis()),
         1..60 => format!("{:.1} s", time.as_secs_f64()),
         seconds @ 60..3_600 => format!("{} min {} s", seconds / 60, seconds % 60),
         seconds => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
-    });
-    match (time, bytes.map(HumanBytes)) {
+    }
+}
+
+/// Such as "1.5 s (20.00 KiB)".
+pub(super) fn describe_lag(time: Option<Duration>, bytes: Option<u64>) -> String {
+    match (time.map(describe_time), bytes.map(HumanBytes)) {
         (Some(time), Some(bytes)) => format!("{time} ({bytes})"),
         (None, Some(bytes)) => bytes.to_string(),
         (_, None) => "unknown".to_owned(),
@@ -233,14 +244,7 @@ impl LaneReport {
                         "the producer has written nothing for {} s and may not be running",
                         silent.as_secs()
                     )),
-                    Some(silent) => own(&format!(
-                        "the producer has written nothing for {} s although the publisher's WAL \
-                         is advancing. Possible causes: Kafka or the registry rejects its writes \
-                         (see the producer's log), a large transaction is still open, the \
-                         publisher is decoding older WAL, or it is waiting for a standby listed \
-                         in synchronized_standby_slots",
-                        silent.as_secs()
-                    )),
+                    Some(silent) => Some(ReasonSource::Lane(self.explain_silence(silent))),
                     None if self.consumer == StreamAnswer::Unknown => {
                         own("the producer is running; the consumer's state is unknown")
                             .filter(|_| self.producer == StreamAnswer::Yes)
@@ -248,6 +252,24 @@ impl LaneReport {
                     None => self.row.reason.clone().map(ReasonSource::Lane),
                 },
             },
+        }
+    }
+
+    fn explain_silence(&self, silent: Duration) -> Reason {
+        let silence = format!(
+            "the producer has written nothing for {} s",
+            silent.as_secs()
+        );
+        match &self.stall_cause {
+            Some(cause) => Reason {
+                message: format!("{silence}: {}", cause.message),
+                ..cause.clone()
+            },
+            None => Reason::of(format!(
+                "{silence} although the publisher's WAL is advancing. Possible causes: Kafka or \
+                 the registry rejects its writes (see the producer's log), the producer is frozen, \
+                 or the publisher is decoding a large transaction or older WAL"
+            )),
         }
     }
 
@@ -288,19 +310,34 @@ impl LaneReport {
         self.known(self.publisher?.0.bytes_since(self.seen()))
     }
 
-    /// Age of the newest transaction applied, by the publisher's clock, while more is waiting in
-    /// the log or the producer does not carry what the publisher commits; 0 otherwise. With a
-    /// delay, the time by which the next transaction is overdue.
+    /// The age of the oldest commit that has not arrived, by the publisher's clock, or an upper
+    /// bound of it. A delay does not count.
     pub fn lag_ms(&self) -> Option<u64> {
         let (publisher_lsn, now) = self.known(self.publisher?)?;
         let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
         let follows = self.producer == StreamAnswer::Yes && self.silent.is_none();
-        if publisher_lsn <= self.seen() || !waiting && follows {
-            return Some(0);
+        if publisher_lsn <= self.seen() {
+            Some(0)
+        } else if !waiting && follows {
+            Some(count_millis(self.producer_lag.saturating_sub(self.delay)))
+        } else {
+            self.measure_backlog_age(now).map(count_millis)
         }
+    }
+
+    /// For how long the lane's records in the topic have waited for the consumer.
+    pub(super) fn measure_wait(&self, now: SystemTime) -> Option<Duration> {
+        if self.known(self.link_lsn?)? <= self.seen() {
+            return Some(Duration::ZERO);
+        }
+        self.measure_backlog_age(now)
+    }
+
+    /// Counts from the next transaction if that was looked up, and otherwise from the last one.
+    fn measure_backlog_age(&self, now: SystemTime) -> Option<Duration> {
         let applied = self.row.applied_commit_time.max(self.passed_commit_time);
-        let age = now.duration_since(self.next_commit_time.or(applied)? + self.delay);
-        Some(age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+        let due = self.next_commit_time.or(applied)? + self.delay;
+        Some(now.duration_since(due).unwrap_or_default())
     }
 
     /// Notes the progress of all lanes. An idle lane is as current as the transactions that it has

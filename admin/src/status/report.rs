@@ -1,7 +1,7 @@
 //! The state of a whole stream at one moment, and its JSON form.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
@@ -9,7 +9,9 @@ use walbraid_producer::log::reader::LaneEnd;
 use walbraid_schemas::{Lsn, Stop};
 
 use super::export::ExportReport;
-use super::lane::{LaneReport, describe_lag};
+use super::failover::FailoverReport;
+use super::lane::{LaneReport, count_millis, describe_lag};
+use super::silence::ProducerLag;
 use super::verdict::StreamVerdict;
 use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::Config;
@@ -20,6 +22,12 @@ use crate::stream_state::{StreamAnswer, StreamState};
 /// The answers of all servers. A server that is not configured or not reachable has no part.
 pub struct StreamReport<'a> {
     pub config: &'a Config,
+    /// The publisher's clock, or this host's if the publisher was not queried.
+    pub(super) now: SystemTime,
+    /// A stage with a longer lag is a problem. Zero for no limit.
+    pub lag_limit: Duration,
+    pub(super) producer_lag: Option<ProducerLag>,
+    pub(super) export_lag: Option<Duration>,
     pub state: StreamState,
     /// The end of each lane.
     pub(super) ends: Result<Vec<LaneEnd>, Stop>,
@@ -27,6 +35,7 @@ pub struct StreamReport<'a> {
     pub publisher: Option<PublisherStatus>,
     pub subscriber: Option<SubscriberStatus>,
     pub export: Option<ExportReport>,
+    pub failover: FailoverReport,
     /// Why the registry cannot be used, if it cannot.
     pub(super) registry_away: Option<Stop>,
     /// The errors of the servers that failed.
@@ -121,6 +130,8 @@ impl StreamReport<'_> {
             "stream": stream,
             "health": verdict.health().name(),
             "problems": Vec::from_iter(verdict.problems.iter().map(|one| one.summarize())),
+            "stage_lag_ms": self.stage_lags_to_json(),
+            "max_lag_ms": count_millis(self.lag_limit),
             "retained_wal_bytes": self.retained_bytes(),
             "producer_catching_up": self.is_catching_up(),
             "delay_ms": u64::try_from(self.config.consumer_options.delay.as_millis()).ok(),
@@ -135,6 +146,7 @@ impl StreamReport<'_> {
             "schema_notes": self.schema_notes_to_json(),
             "schema_change": schema_change.map(RunningSchemaChange::to_json),
             "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
+            "failover": self.failover.to_json(),
             "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),
             "not_configured": self.config.sides.omitted().as_slice(),
         })

@@ -1,13 +1,15 @@
 //! Decides whether a stream is healthy, and why not.
 //!
 //! Invariant: a stream is healthy only if every server that it has was queried and answered, and
-//! no problem was found. Lag alone is no problem, because only the user knows its limit.
+//! no problem was found. Committed work that has waited longer than the limit is a problem.
+
+use std::time::Duration;
 
 use indicatif::HumanBytes;
 use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::stops::StoppedLane;
 
-use super::lane::LaneReport;
+use super::lane::{LaneReport, describe_time};
 use super::report::StreamReport;
 use crate::copies::copy_targets::count;
 use crate::drift::DRIFT_HINT;
@@ -18,6 +20,13 @@ use crate::text::count_of;
 
 /// The length of a message in the verdict's line.
 const SUMMARY_CHARS_MAX: usize = 100;
+
+const PRODUCER_HINT: &str = "The publisher may be decoding a large transaction or a backlog. \
+    Check the producer's log, and whether the lag shrinks.";
+const CONSUMER_HINT: &str = "Run \"walbraid explain\" to see why transactions wait, and \
+    \"walbraid doctor\" to find locks on the subscriber.";
+const EXPORT_HINT: &str = "Check the exporter's log and the load of Kafka, and whether the lag \
+    shrinks.";
 
 /// The kinds of problems, the most urgent first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -86,6 +95,7 @@ impl StreamVerdict {
             verdict.note_causes(&subscriber.stopped);
         }
         verdict.judge_servers(report);
+        verdict.judge_lags(report);
         if report.config.consumer_options.is_delayed() {
             let delay = describe_delay(report.config.consumer_options.delay);
             verdict.remarks.push(format!("delayed by {delay}"));
@@ -93,6 +103,7 @@ impl StreamVerdict {
         verdict.judge_tables(report);
         verdict.judge_drift(report);
         verdict.judge_export(report);
+        verdict.remarks.extend(report.failover.remark());
         verdict.problems.sort_by_key(|problem| problem.kind);
         verdict
     }
@@ -193,6 +204,57 @@ impl StreamVerdict {
                 hint: Some("Raise max_slot_wal_keep_size on the publisher now.".to_owned()),
             };
             self.add(ProblemKind::Down, "the slot is at risk", Some(reason));
+        }
+    }
+
+    /// Judges the stages that are at work. The state of any other is a problem already.
+    fn judge_lags(&mut self, report: &StreamReport<'_>) {
+        let limit = report.lag_limit;
+        if limit.is_zero() || report.ends.is_err() {
+            return;
+        }
+        let is_working = |state: &str| ProblemKind::of_state(state).is_none();
+        let is_silent = report.producer_lag.is_some_and(|lag| lag.silent.is_some());
+        if report.state.is_producer_alive() == StreamAnswer::Yes && !is_silent {
+            let cause = (report.publisher.as_ref()).and_then(|one| one.stall.explain());
+            let lag = report.producer_lag.map(|lag| lag.waited);
+            self.judge_lag("producer", lag, limit, cause, PRODUCER_HINT);
+        }
+        let lanes = report.lanes.iter().filter(|lane| is_working(lane.state()));
+        let waits = lanes.map(|lane| (lane.measure_wait(report.now), lane));
+        if let Some((lag, lane)) =
+            waits.max_by_key(|(lag, _)| (lag.is_some_and(|lag| lag > limit), lag.is_none(), *lag))
+        {
+            let change = (report.subscriber.as_ref()).and_then(|one| one.schema_change.as_ref());
+            let cause = lane.explain();
+            let cause = cause.or_else(|| change.map(|change| Reason::of(change.to_string())));
+            self.judge_lag("consumer", lag, limit, cause, CONSUMER_HINT);
+        }
+        if (report.export.as_ref()).is_some_and(|export| is_working(export.state())) {
+            self.judge_lag("export", report.export_lag, limit, None, EXPORT_HINT);
+        }
+    }
+
+    fn judge_lag(
+        &mut self,
+        stage: &str,
+        lag: Option<Duration>,
+        limit: Duration,
+        cause: Option<Reason>,
+        hint: &str,
+    ) {
+        let Some(lag) = lag else {
+            let title = format!("the lag of the {stage} is unknown");
+            let reason = Reason::of("the topic could not be read in time");
+            return self.add(ProblemKind::Unknown, title, Some(reason));
+        };
+        if lag > limit {
+            let limit = describe_time(limit);
+            let message = format!("committed work has waited longer than {limit} (--max-lag)");
+            let mut reason = cause.unwrap_or_else(|| Reason::of(message));
+            reason.hint.get_or_insert_with(|| hint.to_owned());
+            let title = format!("the {stage} is {} behind", describe_time(lag));
+            self.add(ProblemKind::Delayed, title, Some(reason));
         }
     }
 
@@ -327,158 +389,4 @@ pub fn describe_activity(lanes: &[LaneReport]) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use walbraid_schemas::notice::{FailedTransaction, LaneStop};
-    use walbraid_schemas::{Lsn, Stop, StopKind};
-    use walbraid_wire::Environment;
-
-    use super::*;
-    use crate::config::{self, ServerSides};
-    use crate::status::lane::tests::lane;
-    use crate::stream_state::StreamState;
-    use crate::stream_state::tests::slot;
-
-    #[test]
-    fn a_stream_is_healthy_only_if_every_server_answered_and_nothing_is_wrong() {
-        let check = |has_publisher: bool, change: fn(&mut StreamReport<'_>), expected: &str| {
-            let text = r#"stream = "shop"
-                publisher = { url = "postgres://p/shop", publication = "shop", slot = "shop" }
-                kafka = { "bootstrap.servers" = "127.0.0.1:9092", topic = "shop" }
-                registry = { url = "http://127.0.0.1:8081" }
-                subscriber = { url = "postgres://s/shop" }"#;
-            let user = Environment::empty().with_user("me");
-            let mut config = config::parse("", text, [], &[], &user, ServerSides::BOTH).unwrap();
-            config.sides.publisher = has_publisher;
-            let mut report = StreamReport {
-                config: &config,
-                state: StreamState::default(),
-                ends: Ok(Vec::new()),
-                lanes: vec![lane()],
-                publisher: None,
-                subscriber: None,
-                export: None,
-                registry_away: None,
-                away: Vec::new(),
-            };
-            change(&mut report);
-            let headline = StreamVerdict::judge(&report).headline(&report);
-            assert!(headline.starts_with(expected), "{headline}");
-        };
-        check(
-            true,
-            |_| {},
-            r#"stream "shop" is healthy: lag 0 ms (20 B), "#,
-        );
-        check(
-            false,
-            |_| {},
-            r#"the health of stream "shop" is unknown: the publisher was not queried: "#,
-        );
-        check(
-            false,
-            |report| report.lanes[0].consumer = StreamAnswer::No,
-            r#"stream "shop" is not healthy: lane 0 is down: no consumer is running (and 1 more"#,
-        );
-        check(
-            true,
-            |report| report.away = vec![Stop::new(StopKind::KafkaUnreachable, "no broker")],
-            r#"stream "shop" is not healthy: unavailable: no broker; lag "#,
-        );
-        check(
-            true,
-            |report| {
-                let row = report.state.slot.insert(slot(true)).row.as_mut();
-                row.unwrap().wal_status = Some("unreserved".to_owned());
-            },
-            r#"stream "shop" is not healthy: the slot is at risk: "#,
-        );
-    }
-
-    fn stop(lane: &mut LaneReport, message: &str) {
-        lane.row.stop_kind = Some("row-refused".to_owned());
-        lane.row.reason = Some(Reason::of(message));
-    }
-
-    #[test]
-    fn equal_problems_of_lanes_are_one_and_the_worst_is_first() {
-        let check = |change: fn(&mut LaneReport), health, expected: &[&str]| {
-            let mut lanes = vec![lane(); 3];
-            for (lane, number) in lanes.iter_mut().zip(0..) {
-                lane.row.lane = number;
-                change(lane);
-            }
-            let mut verdict = StreamVerdict::default();
-            verdict.judge_lanes(&lanes, true);
-            verdict.problems.sort_by_key(|problem| problem.kind);
-            let found = Vec::from_iter(verdict.problems.iter().map(StreamProblem::summarize));
-            assert_eq!(found, expected);
-            assert_eq!(verdict.health(), health);
-        };
-        let unhealthy = StreamHealth::Unhealthy;
-        check(|_| {}, StreamHealth::Healthy, &[]);
-        check(
-            |lane| lane.row.state = "idle".to_owned(),
-            unhealthy,
-            &["all 3 lanes are idle"],
-        );
-        check(
-            |lane| lane.row.state = "unknown".to_owned(),
-            StreamHealth::Unknown,
-            &["all 3 lanes are unknown"],
-        );
-        check(
-            |lane| stop(lane, "null value"),
-            unhealthy,
-            &["all 3 lanes are stopped: null value"],
-        );
-        check(
-            |lane| match lane.row.lane {
-                1 => stop(lane, "null value\nin a row"),
-                _ => lane.row.state = "retrying".to_owned(),
-            },
-            unhealthy,
-            &["lane 1 is stopped: null value", "lanes 0, 2 are retrying"],
-        );
-        check(
-            |lane| {
-                stop(lane, "null value");
-                lane.producer = StreamAnswer::No;
-            },
-            unhealthy,
-            &[
-                "all 3 lanes are stopped: null value",
-                "the producer is down: no producer is running",
-            ],
-        );
-    }
-
-    #[test]
-    fn a_failed_transaction_is_summarized_by_its_stored_cause() {
-        let mut lane = lane();
-        stop(&mut lane, "any words");
-        let failed = FailedTransaction {
-            xid: 7,
-            commit_lsn: Lsn(16),
-            end_lsn: None,
-            is_skippable: true,
-            cause: "null value".to_owned(),
-        };
-        let facts = LaneStop::at_transaction(Stop::new(StopKind::RowRefused, ""), failed).facts;
-        let (row, mut verdict) = (lane.row.clone(), StreamVerdict::default());
-        verdict.judge_lanes(&[lane], true);
-        verdict.note_causes(&[StoppedLane { row, facts }]);
-        let summary = verdict.explain();
-        assert_eq!(summary.as_deref(), Some("lane 0 is stopped: null value"));
-    }
-
-    #[test]
-    fn a_long_message_is_cut_between_characters() {
-        let mut verdict = StreamVerdict::default();
-        let reason = Reason::of("é".repeat(SUMMARY_CHARS_MAX + 1));
-        verdict.add(ProblemKind::Stopped, "stopped", Some(reason));
-        verdict.add(ProblemKind::Down, "down", None);
-        let start = "é".repeat(SUMMARY_CHARS_MAX);
-        let expected = format!("stopped: {start}... (and 1 more problem)");
-        assert_eq!(verdict.explain(), Some(expected));
-    }
-}
+mod tests;

@@ -4,6 +4,7 @@
 //! is as new as its rows. Both commands that tell where a lane is ask for it here.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio_postgres::types::PgLsn;
 use walbraid_producer::inspect;
@@ -20,20 +21,24 @@ const FLUSH: &str = "
 SELECT max(pg_catalog.pg_replication_origin_progress(roname, true))
 FROM pg_catalog.pg_replication_origin WHERE pg_catalog.starts_with(roname, $1)";
 
-/// Makes an idle producer of a two-way stream report the present end of the WAL.
+/// A publisher that is slower than this is not waited for, because a heartbeat follows anyway.
+const WAKE_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Makes an idle producer report the present end of the WAL.
 pub(crate) async fn request_heartbeat(config: &Config, publisher: &Session) {
-    if config.producer.publisher.local_origin_only {
+    if config.sides.publisher {
         inspect::request_heartbeat(publisher).await;
     }
 }
 
 /// The same on a session of its own, if the publisher is configured and reachable.
 pub(crate) async fn wake_producer(config: &Config, application: &str) {
-    if config.producer.publisher.local_origin_only
-        && let Ok(publisher) = session::publisher(config, application).await
-    {
-        inspect::request_heartbeat(&publisher).await;
-    }
+    let wake = async {
+        if let Ok(publisher) = session::publisher(config, application).await {
+            inspect::request_heartbeat(&publisher).await;
+        }
+    };
+    let _ = tokio::time::timeout(WAKE_TIME_MAX, Box::pin(wake)).await;
 }
 
 /// End LSN of the newest transaction that a reader of the subscriber sees.

@@ -10,13 +10,13 @@ use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
-use super::{LOG_POLL_MS, OLD_STOP_MS, because};
+use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::copies::copy_targets::{count, list};
 use crate::export::{describe_marks, describe_stop, list_tables, require_state};
 use crate::startup::refusal;
 use crate::stream_state::{find_notice, poll};
-use crate::subscriber::out_of_sync;
+use crate::subscriber::{out_of_sync, progress};
 
 const POLL: Duration = Duration::from_millis(20);
 const CREATION_POLL: Duration = Duration::from_millis(250);
@@ -55,6 +55,7 @@ impl<'a> ExportWait<'a> {
 
     /// Waits, and then warns of marked tables and returns their number.
     pub async fn run(mut self, deadline: Option<Instant>) -> Result<usize, Stop> {
+        progress::wake_producer(self.config, APPLICATION).await;
         match deadline {
             Some(deadline) => match timeout_at(deadline, self.await_export()).await {
                 Ok(reached) => reached?,

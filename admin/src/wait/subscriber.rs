@@ -67,15 +67,19 @@ impl<'a> SubscriberWait<'a> {
         let subscriber = session::subscriber(config, APPLICATION).await?;
         let stream = unknown_stream::require(config, &subscriber).await?;
         let (inventory, target) = match lsn {
-            Some(lsn) => (None, WalTarget::at(lsn)),
+            Some(lsn) => {
+                progress::wake_producer(config, APPLICATION).await;
+                (None, WalTarget::at(lsn))
+            }
             None => {
                 let inventory = copies::inventory(config).await?;
                 let earlier = StreamState::read_lanes(&subscriber, &stream.name).await?;
                 let publisher = session::primary(config, APPLICATION).await?;
-                (inventory, WalTarget::read(&publisher, &earlier).await?)
+                let target = WalTarget::read(&publisher, &earlier).await?;
+                progress::request_heartbeat(config, &publisher).await;
+                (inventory, target)
             }
         };
-        progress::wake_producer(config, APPLICATION).await;
         let wait = Self {
             config,
             stream,

@@ -29,4 +29,8 @@ pub(crate) struct StatusArgs {
     /// Exits with code 4 unless the stream is known to be healthy; use this for monitoring
     #[arg(long, conflicts_with = "listen")]
     pub(crate) strict: bool,
+    /// The stream is not healthy if committed work has waited longer than this for the producer,
+    /// the consumer or the export; 0 for no limit [default: 60]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    pub(crate) max_lag: Option<Duration>,
 }

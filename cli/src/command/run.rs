@@ -168,9 +168,10 @@ async fn run(
     shutdown: CancellationToken,
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
-    let page = Arc::new(StatusPage::new(&config.stream, role, registry));
+    let mut page = StatusPage::new(&config.stream, role, registry);
+    page.shutdown = shutdown.clone();
     let listener = match config.listen {
-        Some(address) => Some(HttpListener::bind(address, page).await?),
+        Some(address) => Some(HttpListener::bind(address, Arc::new(page)).await?),
         None => None,
     };
     let listening = CancellationToken::new();

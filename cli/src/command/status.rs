@@ -1,5 +1,6 @@
 //! `walbraid status`: shows the report as text or JSON, repeats it, or serves it as a page.
 
+mod metrics;
 mod monitor;
 mod serve;
 mod text;
@@ -20,7 +21,7 @@ pub(crate) async fn run(config: &Config, options: &StatusArgs) -> Result<(), Sto
     let fallback = DriftFallback::default();
     let print = async || print_report(config, options, &fallback).await;
     match (options.listen, options.watch) {
-        (Some(address), interval) => serve::run(config, address, interval).await,
+        (Some(address), _) => serve::run(config, address, options).await,
         (None, Some(interval)) => monitor::watch(options, interval, print).await,
         (None, None) => print().await,
     }
@@ -33,6 +34,7 @@ async fn print_report(
     fallback: &DriftFallback,
 ) -> Result<(), Stop> {
     let mut report = read_report(config).await?;
+    report.lag_limit = options.max_lag.unwrap_or(report.lag_limit);
     report.complete_drift(fallback).await;
     monitor::begin_report(options);
     if options.json {

@@ -1,8 +1,8 @@
-//! The status page, `/metrics` and `/health` over HTTP, for those who watch a process or a stream.
+//! The status page, `/metrics`, `/health` and `/ready` of a process or a stream, over HTTP.
 //!
 //! Owns the listening socket and the connections on it. `/metrics` is the registry's text,
 //! `/health` says that the process runs: it tells nothing of other servers, because who restarts a
-//! process for their failures only adds one of its own.
+//! process for their failures only adds one of its own. `/ready` says that it works or stands by.
 //!
 //! Invariant: the listener ends when its command does. At the connection limit, a new connection
 //! replaces the oldest one, so that clients that stall cannot block the others.
@@ -47,7 +47,7 @@ pub(crate) struct HttpListener {
 impl HttpListener {
     /// Binds the address, so that a port in use is known before anything starts.
     pub(crate) async fn bind(address: SocketAddr, page: Arc<StatusPage>) -> Result<Self, Stop> {
-        let setting = if page.has_metrics() {
+        let setting = if page.is_of_process() {
             "metrics.listen"
         } else {
             "--listen"
@@ -63,7 +63,7 @@ impl HttpListener {
         };
         let socket = TcpListener::bind(address).await.map_err(refuse)?;
         let address = socket.local_addr().map_err(refuse)?;
-        if page.has_metrics() {
+        if page.is_of_process() {
             tracing::info!(
                 event = "metrics_served", %address,
                 "metrics are served at http://{address}/metrics"
@@ -144,7 +144,7 @@ fn respond(method: &Method, path: &str, page: &StatusPage) -> Response<Full<Byte
         );
     }
     match path {
-        "/metrics" if page.has_metrics() => {
+        "/metrics" => {
             let mut text = String::new();
             match encode(&mut text, &page.registry) {
                 Ok(()) => answer(StatusCode::OK, METRICS, text),
@@ -160,11 +160,14 @@ fn respond(method: &Method, path: &str, page: &StatusPage) -> Response<Full<Byte
         "/page.css" => answer(StatusCode::OK, "text/css", page::STYLE.to_owned()),
         "/page.json" => answer(StatusCode::OK, "application/json", page.json()),
         "/health" => answer(StatusCode::OK, TEXT, "ok\n".to_owned()),
-        _ if !page.has_metrics() => answer(StatusCode::NOT_FOUND, TEXT, "see /\n".to_owned()),
+        "/ready" => match page.explain_unreadiness() {
+            Some(why) => answer(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{why}\n")),
+            None => answer(StatusCode::OK, TEXT, "ready\n".to_owned()),
+        },
         _ => answer(
             StatusCode::NOT_FOUND,
             TEXT,
-            "see /, /metrics and /health\n".to_owned(),
+            "see /, /metrics, /health and /ready\n".to_owned(),
         ),
     }
 }
@@ -215,6 +218,11 @@ mod tests {
             "walbraid_things_total 1",
         )
         .await;
+        check(Method::GET, "/health", StatusCode::OK, "ok").await;
+        check(Method::GET, "/ready", StatusCode::OK, "ready").await;
+        page.shutdown.cancel();
+        let unavailable = StatusCode::SERVICE_UNAVAILABLE;
+        check(Method::GET, "/ready", unavailable, "shutting down").await;
         check(Method::GET, "/health", StatusCode::OK, "ok").await;
         check(Method::GET, "/", StatusCode::OK, "Lanes").await;
         check(Method::GET, "/other", StatusCode::NOT_FOUND, "/metrics").await;

@@ -3,6 +3,7 @@
 //! The page shows either this process's metrics, or the whole stream as `status --listen` last read
 //! it. A request is answered from memory, and never waits for another server.
 
+mod readiness;
 mod stream;
 
 use std::collections::VecDeque;
@@ -13,6 +14,7 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
 use serde_json::json;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::stream::{PagePanel, PageProblem, StreamBoard, StreamView};
 use crate::report::last_error;
@@ -34,6 +36,8 @@ pub(crate) struct StatusPage {
     history: Mutex<VecDeque<MetricTotals>>,
     /// Present if the page shows the whole stream.
     board: Option<Arc<StreamBoard>>,
+    /// A process that was asked to end is not ready.
+    pub(crate) shutdown: CancellationToken,
 }
 
 /// Totals over all lanes. A value is absent if it is unknown, or the process lacks that metric.
@@ -72,22 +76,36 @@ impl StatusPage {
     }
 
     /// The page of a whole stream. The caller fills the board and records the history.
-    pub(crate) fn of_stream(stream: &str, board: Arc<StreamBoard>) -> Self {
+    pub(crate) fn of_stream(stream: &str, registry: Registry, board: Arc<StreamBoard>) -> Self {
         Self {
             board: Some(board),
-            ..Self::new(stream, "status", Registry::default())
+            ..Self::new(stream, "status", registry)
         }
     }
 
     /// Whether it is the page of a process.
-    pub(super) fn has_metrics(&self) -> bool {
+    pub(super) fn is_of_process(&self) -> bool {
         self.board.is_none()
+    }
+
+    /// Why the process is not ready, if it is not.
+    pub(super) fn explain_unreadiness(&self) -> Option<&'static str> {
+        let mut text = String::new();
+        if self.shutdown.is_cancelled() {
+            Some("the process is shutting down")
+        } else if let Some(board) = &self.board {
+            (!board.has_state()).then_some("the first report is being made")
+        } else if encode(&mut text, &self.registry).is_err() {
+            Some("the metrics cannot be read")
+        } else {
+            readiness::find_unready_part(&text)
+        }
     }
 
     /// Adds the current metrics to the history.
     pub(super) fn sample(&self) {
         let mut text = String::new();
-        if !self.has_metrics() || encode(&mut text, &self.registry).is_err() {
+        if !self.is_of_process() || encode(&mut text, &self.registry).is_err() {
             return;
         }
         let sum = |name| values(&text, name).reduce(|sum, value| sum + value);

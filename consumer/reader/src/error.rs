@@ -299,6 +299,12 @@ impl Retry {
         BACK_OFF.pause(self.tries)
     }
 
+    /// Whether the last try has failed.
+    #[doc(hidden)]
+    pub fn is_failing(&self) -> bool {
+        self.failing.is_some()
+    }
+
     /// It worked: says so if it had failed before.
     pub fn worked(&mut self) {
         if let Some(failing) = self.failing.take() {

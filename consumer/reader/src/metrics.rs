@@ -201,6 +201,7 @@ metric_set! {
     struct StreamGauges {
         schema_drift: Gauge => "schema_drift",
             "Objects whose schema has drifted from the publisher's";
+        standby: Gauge => "standby", "1 while this process has no lane and waits for one";
         delay_ms: Gauge => "delay_milliseconds",
             "The configured delay, which the lag and the latency do not include";
     }
@@ -233,6 +234,11 @@ impl Metrics {
     #[doc(hidden)]
     pub fn set_delay(&self, delay: Duration) {
         (self.gauges.delay_ms).set(i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
+    }
+
+    #[doc(hidden)]
+    pub fn set_standby(&self, is_standby: bool) {
+        self.gauges.standby.set(i64::from(is_standby));
     }
 
     #[doc(hidden)]

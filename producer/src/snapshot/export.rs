@@ -23,7 +23,6 @@ pub(super) struct SnapshotExport {
     pub lsn: Lsn,
     name: String,
     walsender: Connection,
-    is_two_way: bool,
 }
 
 impl SnapshotExport {
@@ -52,7 +51,6 @@ impl SnapshotExport {
                 lsn: slot.consistent_point,
                 name: slot.snapshot.unwrap_or_default(),
                 walsender,
-                is_two_way: publisher.local_origin_only,
             }),
             Err(error) => Err(explain(publisher, error).await),
         }
@@ -64,7 +62,8 @@ impl SnapshotExport {
             parameters: PINNED_SETTINGS,
             ..Startup::default()
         };
-        let mut session = Connection::connect(&publisher.connect, &startup).await?;
+        let primary = publisher.connect.clone().with_required_primary();
+        let mut session = Connection::connect(&primary, &startup).await?;
         if session.server_version().major >= 17 {
             session.simple_query("set transaction_timeout = 0").await?;
         }
@@ -79,11 +78,9 @@ impl SnapshotExport {
 
     /// Drops the slot. Sessions keep the snapshot that they have imported.
     pub(super) async fn release(mut self) -> Result<(), Error> {
-        if self.is_two_way {
-            // The loader waits for the lanes to pass the snapshot. Any later heartbeat also does.
-            let request = heartbeat_request::statement();
-            let _ = self.walsender.simple_query(&request).await;
-        }
+        // The loader waits for the lanes to pass the snapshot. Any later heartbeat also does.
+        let request = heartbeat_request::statement();
+        let _ = self.walsender.simple_query(&request).await;
         self.walsender.close().await
     }
 }

@@ -1,7 +1,7 @@
 //! Asks the producers of a database for a heartbeat, with a logical message that none replicates.
 //!
-//! An idle producer of a two-way stream does not follow the WAL by itself (see
-//! `writer::heartbeat`). Whoever waits for it to pass a position must ask.
+//! An idle producer follows the WAL only at long intervals (see `writer::heartbeat`).
+//! Whoever waits for it to pass a position must ask.
 
 use tokio_postgres::Client;
 

@@ -17,8 +17,10 @@
 
 mod catch_up;
 mod ddl;
+mod inventory;
 mod kept;
 mod names;
+mod pace;
 mod routing;
 mod table_facts;
 
@@ -29,22 +31,23 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
-use walbraid_schemas::inventory::{Inventory, TableName};
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sequences::SequenceBatch;
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, XLogData};
 
 use crate::config::Publisher;
 use crate::error::ProducerFailure;
 use crate::log::registry::SchemaRegistry;
-use crate::metrics::{ProducerMetrics, RetryCause};
+use crate::metrics::ProducerMetrics;
 use crate::retry;
 use crate::source::connect::ServerInstance;
 use crate::source::feedback::FeedbackSender;
 use crate::source::heartbeat_request::PREFIX as HEARTBEAT_REQUEST_PREFIX;
-use crate::source::inventory::InventoryWatcher;
+use crate::source::inventory::{InventoryWatcher, OutgoingInventory};
+use crate::source::lag::LagWatcher;
 use crate::source::sequences::SequenceWatcher;
 use crate::source::slot_reader::SlotReader;
 use crate::source::walsender::POSTGRES_EPOCH_US;
@@ -142,10 +145,15 @@ pub(crate) struct ReplicationLoop<'a> {
     sent_time_us: i64,
     watcher: InventoryWatcher,
     /// An inventory that waits for the end of the open transaction.
-    inventory: Option<Arc<Inventory>>,
+    inventory: Option<OutgoingInventory>,
+    /// The id of the schema of envelope version 3, once it has been needed.
+    delta_schema_id: Option<i32>,
     sequence_watcher: Option<SequenceWatcher>,
     /// Sequence values that wait for the end of the open transaction.
     sequences: Option<SequenceBatch>,
+    lag_watcher: LagWatcher,
+    /// The position of the last request for a heartbeat.
+    requested: Lsn,
 }
 
 impl<'a> ReplicationLoop<'a> {
@@ -172,6 +180,8 @@ impl<'a> ReplicationLoop<'a> {
                 .replicates_sequences
                 .then(|| SequenceWatcher::start(publisher, server, metrics.sequences.clone())),
             sequences: None,
+            lag_watcher: LagWatcher::start(publisher, server, metrics.lag_seconds.clone()),
+            requested: Lsn::INVALID,
             facts: loop_config.serves_export.then(TableFactsState::default),
             watcher: InventoryWatcher::start(
                 publisher,
@@ -201,6 +211,7 @@ impl<'a> ReplicationLoop<'a> {
             sent_time_us: 0,
             ddl,
             inventory: None,
+            delta_schema_id: None,
         }
     }
 
@@ -213,6 +224,9 @@ impl<'a> ReplicationLoop<'a> {
     ) -> Result<ClaimEnd, ProducerFailure> {
         if self.loop_config.local_origin_only {
             self.lane.ignore_bookkeeping();
+        }
+        if let Some(until) = self.loop_config.until {
+            self.lane.request_heartbeat(until);
         }
         let registry = Arc::clone(&self.registry);
         let ended = tokio::select! {
@@ -235,6 +249,7 @@ impl<'a> ReplicationLoop<'a> {
             }
         };
         self.watcher.stop().await;
+        self.lag_watcher.stop().await;
         if let Some(watcher) = self.sequence_watcher {
             watcher.stop().await;
         }
@@ -259,13 +274,9 @@ impl<'a> ReplicationLoop<'a> {
         loop {
             self.watcher.received(self.received);
             if let Some(inventory) = self.inventory.take_if(|_| self.assembler.is_idle()) {
-                self.lane
-                    .inventory(&inventory, self.loop_config.record_bytes_max)
-                    .await?;
+                Box::pin(self.write_inventory(inventory)).await?;
             }
-            if let Some(watcher) = &self.sequence_watcher {
-                watcher.received(self.received);
-            }
+            self.share_progress();
             if let Some(batch) = self.sequences.take_if(|_| self.assembler.is_idle()) {
                 let record_bytes_max = self.loop_config.record_bytes_max;
                 self.lane.sequences(&batch, record_bytes_max).await?;
@@ -330,32 +341,6 @@ impl<'a> ReplicationLoop<'a> {
 
     fn is_drained(&self) -> bool {
         self.is_draining && self.assembler.is_idle() && self.lane.is_past_horizon()
-    }
-
-    fn wake_at(&self, idle: bool, reading: bool) -> Instant {
-        const FAR: Duration = Duration::from_secs(3_600);
-        let heartbeat = idle.then(|| self.lane.heartbeat_due());
-        let silence = reading.then(|| self.heard + self.loop_config.silence);
-        [heartbeat, silence, self.lane.align_due()]
-            .into_iter()
-            .flatten()
-            .min()
-            .unwrap_or_else(|| Instant::now() + FAR)
-    }
-
-    fn check_silence(&self, reading: bool) -> Result<(), ProducerFailure> {
-        let limit = self.loop_config.silence;
-        if !reading || self.heard.elapsed() < limit {
-            return Ok(());
-        }
-        // No words come from a walsender that waits for a lock.
-        let message = format!(
-            "publisher was silent for {} s (is a system catalog locked, perhaps by a \
-             transaction in pg_prepared_xacts?)",
-            limit.as_secs()
-        );
-        let stop = Stop::new(StopKind::ServerUnreachable, message);
-        Err(ProducerFailure::Transient(RetryCause::Publisher, stop))
     }
 
     /// Takes a message, and those that were read with it. None is read that is not taken.
@@ -434,6 +419,7 @@ impl<'a> ReplicationLoop<'a> {
             self.step(event).await?;
         }
         self.release();
+        self.pass_received();
         Ok(())
     }
 
@@ -468,6 +454,7 @@ impl<'a> ReplicationLoop<'a> {
                 return Ok(());
             }
             Event::Message(ref message) if message.prefix == HEARTBEAT_REQUEST_PREFIX => {
+                self.requested = message.lsn;
                 self.lane.request_heartbeat(message.lsn);
                 return Ok(());
             }

@@ -7,6 +7,9 @@
 //! lane, or the slot's place in the log is lost: one record every `idle_interval_ms`, whatever
 //! happens.
 //!
+//! Other databases can keep the WAL moving all year. An idle stream therefore *paces* those
+//! heartbeats, unless somebody waits for one or much WAL has accumulated.
+//!
 //! In two-way replication, the WAL never stands still: the opposite stream's consumer records its
 //! progress there, and each heartbeat gives it more to record. Such a stream therefore follows the
 //! WAL only shortly after a link, on request, or when much WAL has accumulated.
@@ -16,11 +19,22 @@
 
 use walbraid_schemas::Lsn;
 
-/// For how long after a link a two-way stream follows the WAL.
+/// For how long after a link a stream follows the WAL at every interval.
 const ACTIVE_MS: u64 = 3_000;
 
 /// WAL that an idle two-way stream may leave unconfirmed.
 const BOOKKEEPING_BYTES_MAX: u64 = 4 << 20;
+
+/// WAL after which a paced stream writes a heartbeat early.
+const PACED_BYTES_MAX: u64 = 1 << 30;
+
+/// A heartbeat takes about 210 bytes in each lane. With the default interval, these numbers keep
+/// four lanes at 1.5 GB a year.
+const PACED_INTERVALS_PER_LANE: u64 = 5;
+const PACED_INTERVALS_MAX: u64 = 18;
+
+/// The `status` of 0.3.0 takes a producer for silent after 20 s without a record.
+const PACED_INTERVAL_MAX_MS: u64 = 18_000;
 
 /// The longest time between two records: as configured, or less where the topic would remove the
 /// last record before; never less than the ordinary interval.
@@ -46,6 +60,8 @@ pub(crate) struct HeartbeatSchedule {
     requested: Lsn,
     /// A record is due at each interval.
     pub is_forced: bool,
+    /// The time between the heartbeats of an idle stream while the WAL moves.
+    paced_interval_ms: u64,
 }
 
 impl HeartbeatSchedule {
@@ -67,12 +83,20 @@ impl HeartbeatSchedule {
             active_until_ms: now_ms + ACTIVE_MS,
             requested: covered,
             is_forced: false,
+            paced_interval_ms: interval_ms,
         }
     }
 
     /// The stream is two-way.
     pub(crate) fn ignore_bookkeeping(&mut self) {
         self.ignores_bookkeeping = true;
+    }
+
+    /// Paces the heartbeats of so many lanes, or none.
+    pub(crate) fn pace(&mut self, lanes: Option<u32>) {
+        let intervals = lanes.map_or(1, |lanes| PACED_INTERVALS_PER_LANE * u64::from(lanes));
+        let paced_ms = (self.interval_ms).saturating_mul(intervals.min(PACED_INTERVALS_MAX));
+        self.paced_interval_ms = paced_ms.min(PACED_INTERVAL_MAX_MS).max(self.interval_ms);
     }
 
     /// Somebody waits for a heartbeat that covers `lsn`.
@@ -120,14 +144,18 @@ impl HeartbeatSchedule {
         }
         let idle = self.last_record_ms + self.idle_interval_ms;
         let next = self.last_heartbeat_ms + self.interval_ms;
-        let follows_wal = !self.ignores_bookkeeping
-            || next <= self.active_until_ms
-            || self.requested > self.covered
-            || self.quiet_until.bytes_since(self.covered) > BOOKKEEPING_BYTES_MAX;
-        if follows_wal && self.quiet_until > self.covered {
-            idle.min(next)
-        } else {
+        let bytes = self.quiet_until.bytes_since(self.covered);
+        if bytes == 0 {
             idle
+        } else if next <= self.active_until_ms
+            || self.requested > self.covered
+            || bytes > PACED_BYTES_MAX
+        {
+            idle.min(next)
+        } else if self.ignores_bookkeeping && bytes <= BOOKKEEPING_BYTES_MAX {
+            idle
+        } else {
+            idle.min(self.last_heartbeat_ms + self.paced_interval_ms)
         }
     }
 }
@@ -150,6 +178,26 @@ mod tests {
         assert_eq!(beats.due_at_ms(), 61_000);
         beats.quiet(Lsn(300));
         assert_eq!(beats.due_at_ms(), 2_000);
+    }
+
+    #[test]
+    fn an_idle_stream_is_paced_unless_somebody_waits_or_wal_piles_up() {
+        let check = |change: fn(&mut HeartbeatSchedule), pause_ms: u64| {
+            let mut beats = beats();
+            beats.pace(Some(4));
+            beats.beat(Lsn(200), 10_000);
+            beats.quiet(Lsn(300));
+            change(&mut beats);
+            assert_eq!(beats.due_at_ms() - 10_000, pause_ms);
+        };
+        check(|_| {}, 18_000);
+        check(|beats| beats.pace(Some(1)), 5_000);
+        check(|beats| beats.pace(None), 1_000);
+        check(|beats| beats.request(Lsn(300)), 1_000);
+        check(|beats| beats.request(Lsn(200)), 18_000);
+        check(|beats| beats.link(Lsn(250), 10_500), 1_000);
+        check(|beats| beats.quiet(Lsn(201 + PACED_BYTES_MAX)), 1_000);
+        check(|beats| beats.idle_interval_ms = 2_000, 2_000);
     }
 
     #[test]

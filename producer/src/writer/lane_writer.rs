@@ -469,6 +469,7 @@ impl ClaimedLanes {
             envelope,
             info,
             remedy: None,
+            delta_schema_id: None,
         }
     }
 

@@ -29,6 +29,8 @@ pub(in crate::status) fn lane() -> LaneReport {
         delay: Duration::ZERO,
         next_commit_time: None,
         silent: None,
+        producer_lag: Duration::ZERO,
+        stall_cause: None,
         refusal: None,
         away: None,
         kafka_is_away: false,
@@ -75,6 +77,10 @@ fn lag_in_time_is_only_while_something_waits() {
     check(
         |lane| lane.silent = Some(Duration::from_secs(20)),
         Some(2_000),
+    );
+    check(
+        |lane| lane.producer_lag = Duration::from_secs(90),
+        Some(90_000),
     );
     check(|lane| lane.link_lsn = None, Some(2_000));
     check(|lane| lane.publisher = None, None);

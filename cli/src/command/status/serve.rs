@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus_client::registry::Registry;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
@@ -19,7 +20,9 @@ use walbraid_admin::status::read_report;
 use walbraid_catalog::SchemaDifference;
 use walbraid_schemas::{Stop, StopKind};
 
+use super::metrics::StreamMetrics;
 use super::view;
+use crate::args::StatusArgs;
 use crate::report::listener::HttpListener;
 use crate::report::page::{StatusPage, StreamBoard};
 
@@ -36,19 +39,23 @@ const COMPARISON_PAUSE_FACTOR: u32 = 12;
 pub(super) async fn run(
     config: &Config,
     address: SocketAddr,
-    interval: Option<Duration>,
+    options: &StatusArgs,
 ) -> Result<(), Stop> {
-    let interval = interval.unwrap_or(DEFAULT_INTERVAL).max(INTERVAL_MIN);
+    let interval = options.watch.unwrap_or(DEFAULT_INTERVAL).max(INTERVAL_MIN);
     let mut interrupts = Interrupts::listen()?;
     let board = Arc::new(StreamBoard::new(interval.saturating_add(REPORT_TIME_MAX)));
-    let page = Arc::new(StatusPage::of_stream(&config.stream, Arc::clone(&board)));
+    let mut registry = Registry::default();
+    let metrics = StreamMetrics::register(&mut registry, &config.stream);
+    let page = StatusPage::of_stream(&config.stream, registry, Arc::clone(&board));
+    let page = Arc::new(page);
     let listener = HttpListener::bind(address, Arc::clone(&page)).await?;
     let shutdown = CancellationToken::new();
     // It has its own task, because creating a Kafka client blocks this one.
     let serving = tokio::spawn(listener.serve(shutdown.clone()));
+    let state = follow_state(config, &page, &board, &metrics, interval, options.max_lag);
     tokio::select! {
         () = interrupts.next() => {}
-        never = Box::pin(follow_state(config, &page, &board, interval)) => match never {},
+        never = Box::pin(state) => match never {},
         never = Box::pin(follow_schemas(config, &board, interval)) => match never {},
     }
     shutdown.cancel();
@@ -60,14 +67,18 @@ async fn follow_state(
     config: &Config,
     page: &StatusPage,
     board: &StreamBoard,
+    metrics: &StreamMetrics,
     interval: Duration,
+    max_lag: Option<Duration>,
 ) -> Infallible {
     let fallback = DriftFallback::default();
     loop {
         let mut report = read_report(config).await;
         if let Ok(report) = &mut report {
+            report.lag_limit = max_lag.unwrap_or(report.lag_limit);
             report.complete_drift(&fallback).await;
         }
+        metrics.update(report.as_ref().ok());
         page.record(view::measure(report.as_ref().ok()));
         board.publish_state(match &report {
             Ok(report) => view::of_report(report),

@@ -1,5 +1,7 @@
 //! The text form of a report: the verdict, one row per lane, and then the details.
 
+use std::time::Duration;
+
 use walbraid_admin::copies::copy_progress::{CopyProgress, describe};
 use walbraid_admin::ddl::reports;
 use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
@@ -13,6 +15,9 @@ use walbraid_subscriber::out_of_sync::Mark;
 
 use crate::report::hint::{advice, qualify_commands};
 use crate::report::output::line;
+
+/// The lags of the stages are listed if one is at least this long.
+const STAGE_LAG_MIN: Duration = Duration::from_secs(5);
 
 /// The number of tables in the text form.
 const COPY_LINES_MAX: usize = 20;
@@ -40,6 +45,21 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
         print_paragraph(&paragraph);
     }
     line(format_args!("producer: {}", report.describe_producer()));
+    if let Some(state) = report.failover.describe() {
+        line(format_args!("failover: {state}"));
+        for reason in report.failover.list_reasons() {
+            for text in qualify_commands(&reason.text()).lines() {
+                line(format_args!("  {text}"));
+            }
+        }
+    }
+    let is_lagging = |(_, lag): &(&str, Option<Duration>)| *lag >= Some(STAGE_LAG_MIN);
+    if is_verbose || report.list_stage_lags().iter().any(is_lagging) {
+        line(format_args!(
+            "lag by stage: {}",
+            report.describe_stage_lags()
+        ));
+    }
     if let Some(summary) = report.summarize_lanes().filter(|_| has_lanes) {
         line(summary);
     }

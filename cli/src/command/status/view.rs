@@ -49,6 +49,7 @@ pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
         reason: verdict.explain(),
         facts: vec![
             ("Lag", report.describe_lag()),
+            ("Lag by stage", report.describe_stage_lags()),
             (
                 "WAL retained on the publisher",
                 retained.unwrap_or_else(|| "unknown".to_owned()),
@@ -58,6 +59,12 @@ pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
         problems: problems.collect(),
         ..StreamView::default()
     };
+    if let Some(state) = report.failover.describe() {
+        view.facts.push(("Failover", state.to_owned()));
+        let risks = report.failover.list_reasons().into_iter();
+        view.problems
+            .extend(risks.map(|one| explain("failover", Some(one))));
+    }
     if report.config.lone_export().is_none() {
         let unknown = || PagePanel::with_note("Unknown: the subscriber was not reached.");
         let describe = |panel: fn(&SubscriberStatus) -> PagePanel| {

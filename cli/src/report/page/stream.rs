@@ -103,6 +103,11 @@ impl StreamBoard {
         *schemas = Some((Instant::now(), panel));
     }
 
+    pub(super) fn has_state(&self) -> bool {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.is_some()
+    }
+
     /// Returns at once if the page was visited since the previous return.
     pub(crate) async fn wait_for_visit(&self) {
         self.visits.notified().await;

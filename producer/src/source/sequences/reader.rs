@@ -4,6 +4,7 @@
 //! that are not locked. Each statement reads few sequences, so it holds few locks, and briefly.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
@@ -25,6 +26,10 @@ WHERE name = 'restrict_nonsystem_relation_kind'";
 
 const STATEMENT_SEQUENCES_MAX: usize = 100;
 
+/// A list is stale after this time, or after this multiple of the time that listing took.
+const LIST_AGE_MIN: Duration = Duration::from_secs(10);
+const LIST_AGE_FACTOR: u32 = 200;
+
 /// Changes when a sequence is created, altered, granted or dropped. There is no row if this is not
 /// the server whose slot is read, as can happen during a failover.
 const VERSION: &str = "
@@ -43,6 +48,7 @@ pub(super) struct SequenceReader {
     version_query: Statement,
     /// The catalog version of the lists; `None` if they must be read again.
     version: Option<String>,
+    stale_at: Instant,
     readable: Vec<PublishedSequence>,
     pub(super) unreadable: Vec<PublishedSequence>,
     /// The text and, once it is prepared, the statement for each chunk of `readable`.
@@ -57,6 +63,7 @@ impl SequenceReader {
             version_query: sql.prepare(VERSION).await?,
             sql,
             version: None,
+            stale_at: Instant::now(),
             readable: Vec::new(),
             unreadable: Vec::new(),
             statements: Vec::new(),
@@ -75,11 +82,13 @@ impl SequenceReader {
         if version == self.version && !is_forced {
             return Ok(());
         }
+        let began = Instant::now();
         let all = match published_sequences(&self.sql, &settings.publications).await {
             // Listing the published partitions can wait for a table's lock.
             Err(error) if is_locked(&error) && self.version.is_some() => return Ok(()),
             listed => listed?,
         };
+        self.stale_at = began + LIST_AGE_MIN.max(began.elapsed() * LIST_AGE_FACTOR);
         (self.readable, self.unreadable) = all
             .into_iter()
             .partition(|sequence| sequence.missing_grants.is_empty());
@@ -91,6 +100,11 @@ impl SequenceReader {
         }
         self.version = version;
         Ok(())
+    }
+
+    /// Whether it is time to look for changes that the catalog version does not show.
+    pub(super) fn is_list_stale(&self) -> bool {
+        Instant::now() >= self.stale_at
     }
 
     /// The number of sequences that are read.

@@ -27,16 +27,26 @@ use crate::source::poll_monitor::{PollFailure, PollMonitor};
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_SEQUENCE: Duration = Duration::from_micros(200);
 
+/// The pause after a poll that found nothing new, unless the stream becomes active.
+const IDLE_PAUSE_PER_SEQUENCE: Duration = Duration::from_millis(2);
+
 /// The time limit of a poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long polls may fail before a warning is logged.
 const FAILURE_GRACE: Duration = Duration::from_secs(15);
 
+/// The positions that the replication loop shares with the task.
+#[derive(Default)]
+struct StreamPositions {
+    received_lsn: AtomicU64,
+    active_lsn: AtomicU64,
+}
+
 /// The handle of the task. Dropping it cancels the task.
 pub(crate) struct SequenceWatcher {
     batches: mpsc::Receiver<SequenceBatch>,
-    received: Arc<AtomicU64>,
+    positions: Arc<StreamPositions>,
     task: JoinSet<()>,
 }
 
@@ -48,12 +58,13 @@ impl SequenceWatcher {
         metrics: SequenceMetrics,
     ) -> Self {
         let (output, batches) = mpsc::channel(1);
-        let received = Arc::default();
+        let positions = Arc::default();
         let poller = SequencePoller {
             settings: settings.clone(),
             server,
             metrics,
-            received: Arc::clone(&received),
+            positions: Arc::clone(&positions),
+            listed_lsn: 0,
             reader: None,
             schedule: SendSchedule::default(),
             reported: BTreeSet::new(),
@@ -62,14 +73,16 @@ impl SequenceWatcher {
         task.spawn(poller.run(output));
         Self {
             batches,
-            received,
+            positions,
             task,
         }
     }
 
-    /// Notes how far the walsender has read.
-    pub(crate) fn received(&self, lsn: Lsn) {
-        self.received.store(lsn.0, Ordering::Relaxed);
+    /// Notes how far the walsender has read, and where the stream was last active.
+    pub(crate) fn note_progress(&self, received: Lsn, active: Lsn) {
+        let positions = &self.positions;
+        positions.received_lsn.store(received.0, Ordering::Relaxed);
+        positions.active_lsn.store(active.0, Ordering::Relaxed);
     }
 
     /// The next values to write; `None` without a watcher. Cancel-safe.
@@ -87,7 +100,9 @@ struct SequencePoller {
     settings: Publisher,
     server: ServerInstance,
     metrics: SequenceMetrics,
-    received: Arc<AtomicU64>,
+    positions: Arc<StreamPositions>,
+    /// How far the walsender had read when the list was last renewed by force.
+    listed_lsn: u64,
     reader: Option<SequenceReader>,
     schedule: SendSchedule,
     /// The unreadable sequences that have been logged.
@@ -99,7 +114,10 @@ impl SequencePoller {
         let mut monitor = PollMonitor::new(POLL_TIMEOUT, FAILURE_GRACE);
         // The permit comes first, so that values do not wait while Kafka is stalled.
         while let Ok(permit) = output.reserve().await {
-            match monitor.run(self.poll()).await {
+            let active_lsn = self.positions.active_lsn.load(Ordering::Relaxed);
+            let polled = monitor.run(self.poll(active_lsn)).await;
+            let is_idle = matches!(polled, Ok(None));
+            match polled {
                 Ok(None) => {}
                 Ok(Some(batch)) => {
                     self.metrics.values.inc_by(batch.values.len() as u64);
@@ -120,26 +138,38 @@ impl SequencePoller {
                     }
                 }
             }
-            let count = self.reader.as_ref().map_or(0, SequenceReader::count);
-            tokio::time::sleep(PAUSE_MIN.max(PAUSE_PER_SEQUENCE * count as u32)).await;
+            let count = self.reader.as_ref().map_or(0, SequenceReader::count) as u32;
+            let idle_until = Instant::now() + IDLE_PAUSE_PER_SEQUENCE * count;
+            tokio::time::sleep(PAUSE_MIN.max(PAUSE_PER_SEQUENCE * count)).await;
+            while is_idle
+                && Instant::now() < idle_until
+                && self.positions.active_lsn.load(Ordering::Relaxed) == active_lsn
+            {
+                tokio::time::sleep(PAUSE_MIN).await;
+            }
         }
     }
 
     /// A session whose poll fails or is cancelled is dropped.
-    async fn poll(&mut self) -> Result<Option<SequenceBatch>, Error> {
+    async fn poll(&mut self, active_lsn: u64) -> Result<Option<SequenceBatch>, Error> {
         let mut reader = match self.reader.take() {
             Some(reader) => reader,
             None => SequenceReader::open(&self.settings).await?,
         };
-        let (now, received) = (Instant::now(), self.received.load(Ordering::Relaxed));
-        // A round also notices changed publications and role memberships.
-        let is_round = self.schedule.is_round_due(now, received);
+        let now = Instant::now();
+        // Changed publications and role memberships show only as WAL.
+        let received_lsn = self.positions.received_lsn.load(Ordering::Relaxed);
+        let is_forced = self.schedule.is_round_due(now, active_lsn)
+            || received_lsn != self.listed_lsn && reader.is_list_stale();
         let source = (&self.settings, self.server);
-        reader.update_list(source, is_round).await?;
+        reader.update_list(source, is_forced).await?;
+        if is_forced {
+            self.listed_lsn = received_lsn;
+        }
         self.report_unreadable(&reader.unreadable);
         let values = reader.read().await?;
         self.reader = Some(reader);
-        Ok(self.schedule.select(values, now, received))
+        Ok(self.schedule.select(values, now, active_lsn))
     }
 
     fn report_unreadable(&mut self, unreadable: &[PublishedSequence]) {

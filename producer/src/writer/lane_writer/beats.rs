@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use walbraid_schemas::inventory::{self, Inventory};
+use walbraid_schemas::inventory::{self, Inventory, InventoryDelta};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::sequences::{self, SequenceBatch};
 use walbraid_schemas::{Body, Heartbeat, Lsn};
@@ -28,6 +28,17 @@ impl ClaimedLanes {
     /// Stops following the WAL while the stream is idle and the WAL grows only a little.
     pub(crate) fn ignore_bookkeeping(&mut self) {
         self.heartbeats.ignore_bookkeeping();
+    }
+
+    /// Spaces the heartbeats of an idle stream on a busy server, or stops that.
+    pub(crate) fn pace_heartbeats(&mut self, is_paced: bool) {
+        let lanes = is_paced.then(|| self.count());
+        self.heartbeats.pace(lanes);
+    }
+
+    /// The end of the newest link in any lane.
+    pub(crate) fn last_link_lsn(&self) -> Lsn {
+        self.last_link_lsn
     }
 
     /// Writes heartbeats although the position stands still, as it does while a batch is decoded.
@@ -102,15 +113,21 @@ impl ClaimedLanes {
         Ok(())
     }
 
-    /// Writes an inventory to lane 0.
+    /// Writes an inventory to lane 0, or else its delta, in envelopes with that schema id.
     pub(crate) async fn inventory(
         &mut self,
         inventory: &Inventory,
+        delta: Option<(&InventoryDelta, i32)>,
         record_bytes_max: usize,
     ) -> Result<(), ProducerFailure> {
         let incarnation = self.config.identity.incarnation;
-        let chunks = inventory::chunks(inventory, incarnation, record_bytes_max / 2);
-        self.write_headers(inventory::HEADER, chunks).await
+        let chunks = match delta {
+            Some((delta, _)) => delta.to_chunks(incarnation, record_bytes_max / 2),
+            None => inventory::chunks(inventory, incarnation, record_bytes_max / 2),
+        };
+        let schema_id = delta.map(|(_, id)| id);
+        self.write_headers(inventory::HEADER, chunks, schema_id)
+            .await
     }
 
     /// Writes sequence values to lane 0.
@@ -120,7 +137,7 @@ impl ClaimedLanes {
         record_bytes_max: usize,
     ) -> Result<(), ProducerFailure> {
         let values = batch.encode(record_bytes_max / 2);
-        self.write_headers(sequences::HEADER, values).await
+        self.write_headers(sequences::HEADER, values, None).await
     }
 
     /// Writes each value in the header `key` of a heartbeat that covers no new WAL.
@@ -128,6 +145,7 @@ impl ClaimedLanes {
         &mut self,
         key: &str,
         values: Vec<Vec<u8>>,
+        delta_schema_id: Option<i32>,
     ) -> Result<(), ProducerFailure> {
         self.heartbeats.stay_active(self.now_ms());
         self.align()?;
@@ -135,7 +153,8 @@ impl ClaimedLanes {
             while !self.has_room() {
                 self.wait_for_reports().await?;
             }
-            let record = self.beat(0, self.lanes[0].covered);
+            let mut record = self.beat(0, self.lanes[0].covered);
+            record.delta_schema_id = delta_schema_id;
             self.send_with(&record, None, Some((key, value)))?;
         }
         Ok(())

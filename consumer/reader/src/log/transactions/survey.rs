@@ -8,7 +8,7 @@ use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::{Body, Incarnation, LinkKind, Lsn, Part};
 
 use super::build_clients;
-use super::partition::{PartitionReader, SEARCH_RECORDS_MIN};
+use super::partition::{PartitionReader, PartitionRecord, SEARCH_RECORDS_MIN};
 use crate::config::Config;
 use crate::error::Failure;
 
@@ -39,6 +39,17 @@ pub fn commits_changes(part: &Part) -> bool {
 pub fn read_commit_time(part: &Part) -> Option<SystemTime> {
     let micros = u64::try_from(part.commit_time_us).ok()?;
     (micros > 0).then(|| UNIX_EPOCH + Duration::from_micros(micros))
+}
+
+/// When the record's content came to exist on the publisher. A forwarded transaction has the commit
+/// time of its origin, so it counts from its arrival in the topic, as records without a time do.
+fn date_record(record: &PartitionRecord) -> SystemTime {
+    let committed = match &record.envelope.body {
+        Body::Part(part) if part.origin.is_none() => read_commit_time(part),
+        _ => None,
+    };
+    let written = Duration::from_millis(record.written_ms.max(0).unsigned_abs());
+    committed.unwrap_or(UNIX_EPOCH + written)
 }
 
 impl<'a> TopicSurvey<'a> {
@@ -112,6 +123,41 @@ impl<'a> TopicSurvey<'a> {
                 && let Some(time) = read_commit_time(part)
             {
                 return Ok(Some(time));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The time since which the lane's first link after `lsn` exists. `None` if there is no link.
+    pub async fn date_next_link(&self, lane: u32, lsn: Lsn) -> Result<Option<SystemTime>, Failure> {
+        let is_next = |body: &Body, end_lsn: Lsn| match body {
+            Body::Part(part) => end_lsn > lsn || !part.last && part.commit_lsn >= lsn,
+            _ => false,
+        };
+        self.date_first(lane, Lsn(lsn.0 + 1), is_next).await
+    }
+
+    /// The time at which the lane first reached `lsn`, however often it has repeated it since.
+    pub async fn date_position(&self, lane: u32, lsn: Lsn) -> Result<Option<SystemTime>, Failure> {
+        self.date_first(lane, lsn, |_, end| end >= lsn).await
+    }
+
+    /// Dates the first record from `start` on that is wanted, given its body and its end.
+    async fn date_first(
+        &self,
+        lane: u32,
+        start: Lsn,
+        is_wanted: impl Fn(&Body, Lsn) -> bool,
+    ) -> Result<Option<SystemTime>, Failure> {
+        let mut lane = self.open_lane(lane).await?;
+        let offset = lane.search_lsn(self.incarnation, start).await?;
+        lane.seek(offset, false)?;
+        while let Some(record) = lane.read().await? {
+            let envelope = &record.envelope;
+            if envelope.incarnation == self.incarnation
+                && is_wanted(&envelope.body, envelope.end_lsn)
+            {
+                return Ok(Some(date_record(&record)));
             }
         }
         Ok(None)

@@ -1,0 +1,50 @@
+//! The metrics of `status --listen`, named `walbraid_stream_…`.
+
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use walbraid_admin::status::health::StreamHealth;
+use walbraid_admin::status::report::StreamReport;
+use walbraid_admin::status::verdict::StreamVerdict;
+
+type StageLabels = [(&'static str, &'static str); 1];
+
+/// The verdict and the lags of the last report.
+#[derive(Default)]
+pub(super) struct StreamMetrics {
+    healthy: Gauge,
+    lag_seconds: Family<StageLabels, Gauge<f64, AtomicU64>>,
+}
+
+impl StreamMetrics {
+    pub(super) fn register(registry: &mut Registry, stream: &str) -> Self {
+        let metrics = Self::default();
+        let registry = registry
+            .sub_registry_with_prefix("walbraid_stream")
+            .sub_registry_with_label(("stream".into(), stream.to_owned().into()));
+        let help = "1 if the verdict of status is healthy, otherwise 0";
+        registry.register("healthy", help, metrics.healthy.clone());
+        let help = "Time for which committed work has waited for the stage; absent if unknown";
+        registry.register("lag_seconds", help, metrics.lag_seconds.clone());
+        metrics
+    }
+
+    /// Without a report, nothing is known.
+    pub(super) fn update(&self, report: Option<&StreamReport<'_>>) {
+        let health = report.map(|report| StreamVerdict::judge(report).health());
+        (self.healthy).set(i64::from(health == Some(StreamHealth::Healthy)));
+        let Some(report) = report else {
+            return self.lag_seconds.clear();
+        };
+        for (stage, lag) in report.list_stage_lags() {
+            let labels = [("stage", stage)];
+            if let Some(lag) = lag {
+                (self.lag_seconds.get_or_create(&labels)).set(lag.as_secs_f64());
+            } else {
+                self.lag_seconds.remove(&labels);
+            }
+        }
+    }
+}

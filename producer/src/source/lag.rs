@@ -1,0 +1,294 @@
+//! Measures how long the publisher's flushed WAL has waited for the producer.
+//!
+//! A walsender that is stalled looks like one that has nothing to send, so a task samples the end
+//! of the WAL on its own session. The oldest sample that the producer has not passed gives the lag.
+//!
+//! `status` must learn it also while Kafka takes no records or the producer is frozen. The session
+//! therefore holds a shared advisory lock whose key contains the *watermark*: the time, by the
+//! publisher's clock, up to which everything is in Kafka. A watermark that stands still ages by
+//! itself. There is none until the first sample is passed, because the age of the backlog that a
+//! claim starts with is not known here.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant, SystemTime};
+
+use prometheus_client::metrics::gauge::Gauge;
+use tokio::task::JoinSet;
+use tokio_postgres::types::PgLsn;
+use tokio_postgres::{Client, Statement};
+use walbraid_schemas::Lsn;
+use walbraid_wire::{Error, Sql};
+
+use super::connect::{self, ServerInstance};
+use super::poll_monitor::PollMonitor;
+use crate::config::Publisher;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_TIMEOUT: Duration = Duration::from_secs(15);
+const FAILURE_GRACE: Duration = Duration::from_secs(60);
+
+/// At this number of samples, every second one is dropped.
+const SAMPLES_MAX: usize = 4096;
+
+/// The last column says whether somebody may wait for a heartbeat without requesting one: commits
+/// that have the producer as their synchronous standby, or a command of an earlier release.
+const SAMPLE: &str = "
+SELECT pg_current_wal_flush_lsn(), floor(extract(epoch FROM clock_timestamp()))::int8,
+       strpos(standbys, '*') > 0 OR strpos(standbys, lower(current_setting('application_name'))) > 0
+       OR EXISTS (SELECT FROM pg_stat_get_activity(NULL) a JOIN pg_database d ON d.oid = a.datid
+                  WHERE d.datname = current_database() AND a.application_name
+                        ~ '^walbraid (cutover|promote|resync|schema|teardown|verify)')
+FROM lower(current_setting('synchronous_standby_names')) standbys
+WHERE pg_postmaster_start_time() = $1";
+
+/// The high half of the key identifies the slot, and the low half has the seconds since 1970.
+const MOVE_WATERMARK: &str = "
+SELECT pg_try_advisory_lock_shared(slot | $2::int8), pg_advisory_unlock_shared(slot | $3::int8)
+FROM (SELECT hashtext('walbraid watermark ' || $1::text)::int8 << 32) AS keys (slot)";
+
+/// Every role can take an advisory lock, so only the role that reads the slot counts. The session
+/// of a former producer can linger with an older watermark.
+const READ_WATERMARK: &str = "
+SELECT to_timestamp(max(l.objid::int8))
+FROM pg_catalog.pg_replication_slots s
+JOIN pg_catalog.pg_stat_activity reader ON reader.pid = s.active_pid
+JOIN pg_catalog.pg_stat_activity holder ON holder.usesysid = reader.usesysid
+JOIN pg_catalog.pg_locks l ON l.pid = holder.pid
+WHERE s.slot_name::text = $1 AND l.locktype = 'advisory' AND l.objsubid = 1
+  AND l.classid::int8 = pg_catalog.hashtext('walbraid watermark ' || $1) & 4294967295";
+
+/// The time, by the publisher's clock, up to which the slot's producer has written everything to
+/// Kafka. It is a few seconds old even if nothing waits. `None` if the producer reports none.
+#[doc(hidden)]
+pub async fn read_watermark(
+    publisher: &Client,
+    slot: &str,
+) -> Result<Option<SystemTime>, tokio_postgres::Error> {
+    let row = publisher.query_one(READ_WATERMARK, &[&slot]).await?;
+    row.try_get(0)
+}
+
+/// The end of the flushed WAL at one moment.
+#[derive(Clone, Copy)]
+struct WalSample {
+    lsn: Lsn,
+    /// By the publisher's clock, in seconds since 1970.
+    time_s: i64,
+    taken_at: Instant,
+}
+
+/// The samples that the producer has not passed, the oldest first.
+#[derive(Default)]
+struct WalHistory {
+    waiting: VecDeque<WalSample>,
+    has_passed_any: bool,
+}
+
+impl WalHistory {
+    /// Forgets the samples up to `passed`, and returns the age of the next one.
+    fn measure_lag(&mut self, passed: Lsn, now: Instant) -> Duration {
+        while self.waiting.front().is_some_and(|one| one.lsn <= passed) {
+            self.waiting.pop_front();
+            self.has_passed_any = true;
+        }
+        let oldest = self.waiting.front();
+        oldest.map_or(Duration::ZERO, |one| now - one.taken_at)
+    }
+
+    /// Returns the watermark, if there is one.
+    fn add_sample(&mut self, sample: WalSample, passed: Lsn) -> Option<i64> {
+        if self.waiting.len() >= SAMPLES_MAX {
+            self.waiting = self.waiting.iter().copied().step_by(2).collect();
+        }
+        if self.waiting.back().is_none_or(|last| last.lsn < sample.lsn) {
+            self.waiting.push_back(sample);
+        }
+        self.measure_lag(passed, sample.taken_at);
+        let oldest = self.waiting.front().unwrap_or(&sample);
+        self.has_passed_any.then_some(oldest.time_s)
+    }
+}
+
+/// The state that the task shares with the replication loop.
+#[derive(Default)]
+struct LagExchange {
+    passed_lsn: AtomicU64,
+    is_unwatched: AtomicBool,
+}
+
+/// The handle of the task, which lasts as long as a claim. Dropping it cancels the task.
+pub(crate) struct LagWatcher {
+    exchange: Arc<LagExchange>,
+    task: JoinSet<()>,
+}
+
+impl LagWatcher {
+    /// Watches `server`, and keeps `lag_seconds` current.
+    pub(crate) fn start(settings: &Publisher, server: ServerInstance, lag_seconds: Gauge) -> Self {
+        let exchange = Arc::default();
+        let poller = LagPoller {
+            settings: settings.clone(),
+            server,
+            lag_seconds,
+            exchange: Arc::clone(&exchange),
+            history: WalHistory::default(),
+            session: None,
+        };
+        let mut task = JoinSet::new();
+        task.spawn(poller.run());
+        Self { exchange, task }
+    }
+
+    /// Kafka has acknowledged every transaction that ends up to `lsn`.
+    pub(crate) fn pass(&self, lsn: Lsn) {
+        self.exchange.passed_lsn.fetch_max(lsn.0, Ordering::Relaxed);
+    }
+
+    /// Whether the last poll has shown that everybody who needs a heartbeat would request it.
+    pub(crate) fn is_unwatched(&self) -> bool {
+        self.exchange.is_unwatched.load(Ordering::Relaxed)
+    }
+
+    /// Cancels and awaits the task.
+    pub(crate) async fn stop(mut self) {
+        self.task.shutdown().await;
+    }
+}
+
+struct LagSession {
+    sql: Sql,
+    sample: Statement,
+    move_watermark: Statement,
+    watermark_s: Option<i64>,
+}
+
+impl LagSession {
+    async fn open(settings: &Publisher) -> Result<Self, Error> {
+        let sql = connect::sql(settings).await?;
+        sql.batch_execute("SET search_path = pg_catalog").await?;
+        Ok(Self {
+            sample: sql.prepare(SAMPLE).await?,
+            move_watermark: sql.prepare(MOVE_WATERMARK).await?,
+            sql,
+            watermark_s: None,
+        })
+    }
+}
+
+struct LagPoller {
+    settings: Publisher,
+    server: ServerInstance,
+    lag_seconds: Gauge,
+    exchange: Arc<LagExchange>,
+    history: WalHistory,
+    session: Option<LagSession>,
+}
+
+impl LagPoller {
+    async fn run(mut self) {
+        let mut monitor = PollMonitor::new(POLL_TIMEOUT, FAILURE_GRACE);
+        loop {
+            let lag = self.history.measure_lag(self.read_passed(), Instant::now());
+            self.lag_seconds.set(lag.as_secs().cast_signed());
+            let polled = monitor.run(self.poll()).await;
+            let is_unwatched = matches!(polled, Ok(false));
+            (self.exchange.is_unwatched).store(is_unwatched, Ordering::Relaxed);
+            match polled {
+                Ok(_) => {}
+                Err(failure) if failure.needs_warning => tracing::warn!(
+                    event = "lag_not_measured",
+                    error = failure.error,
+                    "cannot read the publisher's WAL position, so the metric \
+                     walbraid_producer_lag_seconds can be too low; retrying"
+                ),
+                Err(failure) => tracing::debug!("could not measure the lag: {}", failure.error),
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn read_passed(&self) -> Lsn {
+        Lsn(self.exchange.passed_lsn.load(Ordering::Relaxed))
+    }
+
+    /// Returns the last column of [`SAMPLE`]. A session whose poll fails is dropped with its lock.
+    async fn poll(&mut self) -> Result<bool, Error> {
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => LagSession::open(&self.settings).await?,
+        };
+        let started_at = self.server.started_at;
+        let row = session
+            .sql
+            .query_opt(&session.sample, &[&started_at])
+            .await?;
+        let row = row.ok_or(Error::Closed { source: None })?;
+        let sample = WalSample {
+            lsn: Lsn(row.try_get::<_, PgLsn>(0)?.into()),
+            time_s: row.try_get(1)?,
+            taken_at: Instant::now(),
+        };
+        let passed = self.read_passed();
+        let (old, new) = (session.watermark_s, self.history.add_sample(sample, passed));
+        if new != old {
+            let (statement, slot) = (&session.move_watermark, &self.settings.slot);
+            session.sql.execute(statement, &[slot, &new, &old]).await?;
+            session.watermark_s = new;
+        }
+        self.session = Some(session);
+        Ok(row.try_get(2)?)
+    }
+}
+
+/// Between claims, the producer's state tells that nothing is replicated.
+impl Drop for LagPoller {
+    fn drop(&mut self) {
+        self.lag_seconds.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(start: Instant, seconds: u64, lsn: u64) -> WalSample {
+        WalSample {
+            lsn: Lsn(lsn),
+            time_s: seconds.cast_signed(),
+            taken_at: start + Duration::from_secs(seconds),
+        }
+    }
+
+    #[test]
+    fn the_lag_counts_from_the_oldest_wal_that_is_not_passed() {
+        let (mut history, start) = (WalHistory::default(), Instant::now());
+        for (seconds, wal, passed, lag, watermark, case) in [
+            (0, 100, 50, 0, None, "a backlog of unknown age"),
+            (2, 100, 60, 2, None, "that backlog"),
+            (4, 100, 100, 0, Some(4), "caught up"),
+            (600, 100, 100, 0, Some(600), "idle"),
+            (602, 200, 100, 0, Some(602), "a commit after a pause"),
+            (650, 300, 100, 48, Some(602), "stalled"),
+            (700, 300, 100, 98, Some(602), "stalled while idle"),
+            (702, 400, 250, 52, Some(650), "advancing slowly"),
+            (704, 500, 400, 0, Some(704), "following a busy server"),
+        ] {
+            let sample = sample(start, seconds, wal);
+            let measured = history.measure_lag(Lsn(passed), sample.taken_at);
+            let found = (measured.as_secs(), history.add_sample(sample, Lsn(passed)));
+            assert_eq!(found, (lag, watermark), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_long_stall_keeps_its_start_in_bounded_memory() {
+        let (mut history, start) = (WalHistory::default(), Instant::now());
+        for seconds in 0..3 * SAMPLES_MAX as u64 {
+            let watermark = history.add_sample(sample(start, seconds, seconds), Lsn(0));
+            assert_eq!(watermark, Some(seconds.min(1).cast_signed()));
+        }
+        assert!(history.waiting.len() <= SAMPLES_MAX);
+    }
+}
