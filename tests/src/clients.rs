@@ -66,8 +66,16 @@ impl Client {
     }
 }
 
+/// The `bin` folder of the environment `name`, with these packages from conda-forge. It is
+/// installed on first use. That needs micromamba, so only long tests may call this.
+pub async fn install_from_conda(name: &str, packages: &[&str]) -> PathBuf {
+    let arguments = [&[name], packages].concat();
+    let folder = run_module("stack.conda", &arguments).await;
+    folder.trim_end().into()
+}
+
 /// Runs a module of `tests/stack`, and returns its output.
-pub(crate) async fn run_module(module: &str, arguments: &[&str]) -> String {
+pub async fn run_module(module: &str, arguments: &[&str]) -> String {
     let mut python = Command::new("python3");
     python
         .args(["-B", "-m", module])

@@ -2,5 +2,6 @@
 
 `bin/stack` is its command line. One file, one concept: `layout` (where things are and how they
 are remembered), `ports`, `processes`, `packages` (Debian's), `binaries` (the servers' own),
-`certificates`, one file for each kind of server, and `control`, which puts them together.
+`certificates`, one file for each kind of server, and `control`, which puts them together. The
+production site is a stack with other servers: Patroni pairs, three brokers and their monitoring.
 """

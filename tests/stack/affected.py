@@ -53,6 +53,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     "admin/src/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
+    "admin/src/status/failover": _faults("site standby"),
     "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/explain": _scenarios("dependence dependency_order") + _INTERFACE,
@@ -105,6 +106,11 @@ TABLE: dict[str, tuple[str, ...]] = {
     "bin/demo": _scenarios("scripts"),
     "bin/package": _scenarios("installation first_steps"),
     "packaging": _scenarios("installation first_steps"),
+    "packaging/helm": _faults("kubernetes"),
+    "compose/monitoring/alerts.yaml": _faults("site"),
+    **{f"tests/stack/{name}.py": _faults("site")
+       for name in ("haproxy", "patroni", "prometheus", "site")},
+    "tests/src/site": _faults("site"),
     "tests/interop": _scenarios("log"),
     **dict.fromkeys((
         ".ci", "bin/bench", "bin/fuzz", "bin/test", "compose", "producer/decode/fuzz",

@@ -8,14 +8,13 @@ distribution's, and the caller must use servers of that version. With MAJOR, the
 part of a whole installation, of that version if possible.
 """
 
-import os
 import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
-from . import binaries, layout, packages
+from . import binaries, conda, layout, packages
 from .report import Failure, say
 
 DEBIAN = Path("/usr/lib/postgresql")
@@ -27,19 +26,13 @@ def _major(program: Path) -> int:
     return int(number[0]) if number else 0
 
 
-def _fetch(major: int) -> Path:
-    """The folder of conda-forge's build, which is missing if micromamba is.
-
-    Under root, it is where the servers' system user can run it.
-    """
-    home: Path = layout.SYSTEM_HOME if os.geteuid() == 0 else layout.cache()
-    folder = home / f"postgres-clients-{major}"
-    if not (folder / "bin/pg_upgrade").exists() and shutil.which("micromamba"):
-        say(f"fetching {folder.name}")
-        shutil.rmtree(folder, ignore_errors=True)
-        create = ["micromamba", "create", "-q", "-y", "-p", str(folder), "-c", "conda-forge"]
-        subprocess.run([*create, f"postgresql={major}"], stdout=sys.stderr, check=False)
-    return folder
+def _fetch(major: int) -> list[Path]:
+    """The folder of conda-forge's build, or none if that is not available."""
+    try:
+        return [conda.install(f"postgres-clients-{major}", f"postgresql={major}").parent]
+    except Failure as failure:
+        say(str(failure))
+        return []
 
 
 def _newest(name: str, *folders: Path) -> tuple[int, Path]:
@@ -54,7 +47,7 @@ def find(name: str) -> tuple[int, Path]:
     with layout.held(layout.cache() / "lock"):
         major, path = _newest(name)
         if major < binaries.DEFAULT_POSTGRES:
-            major, path = _newest(name, _fetch(binaries.DEFAULT_POSTGRES))
+            major, path = _newest(name, *_fetch(binaries.DEFAULT_POSTGRES))
         if major == 0:
             packages.require([packages.Package("postgresql-client", f"it has {name}", name)])
             major, path = _newest(name)
@@ -66,11 +59,10 @@ def find(name: str) -> tuple[int, Path]:
 def installation(major: int) -> tuple[int, Path]:
     """The version and the `bin` folder of a whole installation, of `major` if possible."""
     with layout.held(layout.cache() / "lock"):
-        folder = DEBIAN / str(major)
-        if not (folder / "bin/pg_upgrade").exists():
-            folder = _fetch(major)
-        if (folder / "bin/pg_upgrade").exists():
-            return major, folder / "bin"
+        if (DEBIAN / f"{major}/bin/pg_upgrade").exists():
+            return major, DEBIAN / f"{major}/bin"
+        if fetched := _fetch(major):
+            return major, fetched[0] / "bin"
         if _newest("pg_upgrade")[0] == 0:
             packages.require([packages.Package("postgresql", "it has pg_upgrade", "pg_upgrade")])
         major, path = _newest("pg_upgrade")

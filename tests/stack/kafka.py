@@ -1,4 +1,4 @@
-"""Kafka of the stack: one node that is broker and controller (KRaft).
+"""Kafka of the stack: one node that is broker and controller (KRaft), or three at the site.
 
 Topics are made on request only. Sessions may be short, so that tests of members that die need not
 wait for long; the broker's own is short because a broker that comes back from a crash is let in
@@ -13,10 +13,10 @@ import struct
 import subprocess
 import uuid
 
-from . import binaries, processes
+from . import binaries, layout, processes
 from .report import Failure
 
-READY_S = 90
+READY_S = 180
 STOP_S = 30
 CLEAN_STOP = signal.SIGTERM
 HEAP = "512m"
@@ -46,6 +46,24 @@ broker.heartbeat.interval.ms=500
 broker.session.timeout.ms=4000
 """
 
+# These follow PROPERTIES and override them. The timeouts allow for three JVMs on a busy machine.
+SITE_PROPERTIES = """\
+node.id={number}
+controller.quorum.voters={voters}
+controller.quorum.fetch.timeout.ms=6000
+controller.quorum.election.timeout.ms=3000
+initial.broker.registration.timeout.ms=180000
+broker.heartbeat.interval.ms=1000
+broker.session.timeout.ms=9000
+log.cleaner.dedupe.buffer.size=2097152
+default.replication.factor=3
+min.insync.replicas=2
+offsets.topic.replication.factor=3
+transaction.state.log.replication.factor=3
+transaction.state.log.min.isr=2
+"""
+SITE_CLUSTER = "walbraid-site-clusterA"
+
 LOGGING = """\
 Configuration:
   Appenders:
@@ -61,21 +79,21 @@ Configuration:
 """
 
 
-def _java(stack, *arguments):
-    logging = stack.home / "kafka-log4j2.yaml"
+def _java(stack, name, *arguments):
+    logging = stack.home / f"{name}-log4j2.yaml"
     return ["java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
             f"-Dlog4j2.configurationFile={logging}",
             "-cp", f"{binaries.kafka()}/libs/*", *arguments]
 
 
-def _initialize(stack, text, cluster):
-    data = stack.home / "kafka"
-    properties = stack.home / "kafka.properties"
+def _initialize(stack, name, text, cluster):
+    data = stack.home / name
+    properties = stack.home / f"{name}.properties"
     if data.exists():
         return properties
-    (stack.home / "kafka-log4j2.yaml").write_text(LOGGING, encoding="ascii")
+    (stack.home / f"{name}-log4j2.yaml").write_text(LOGGING, encoding="ascii")
     properties.write_text(text, encoding="utf-8")
-    command = _java(stack, "kafka.tools.StorageTool", "format",
+    command = _java(stack, name, "kafka.tools.StorageTool", "format",
                     f"--cluster-id={cluster}", "--config", properties)
     result = subprocess.run(
         [str(word) for word in command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
@@ -87,15 +105,20 @@ def _initialize(stack, text, cluster):
 
 def launch(stack, name, text, cluster):
     """Starts a node with the properties `text`, formatting its storage on the first start."""
-    command = _java(stack, "kafka.Kafka", _initialize(stack, text, cluster))
+    command = _java(stack, name, "kafka.Kafka", _initialize(stack, name, text, cluster))
     return processes.start(stack, name, command, environment=dict(os.environ))
 
 
 def start(stack, name):
     """Starts the node and waits until it answers as a broker."""
-    text = PROPERTIES.format(broker=stack.ports["kafka"], data=stack.home / "kafka",
-                             controller=stack.ports["kafka_controller"])
+    text = PROPERTIES.format(broker=stack.ports[name], data=stack.home / name,
+                             controller=stack.ports[f"{name}_controller"])
     cluster = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+    if stack.is_site:
+        voters = ",".join(f"{number}@127.0.0.1:{stack.ports[f'{broker}_controller']}"
+                          for number, broker in enumerate(layout.BROKERS, 1))
+        text += SITE_PROPERTIES.format(number=layout.BROKERS.index(name) + 1, voters=voters)
+        cluster = SITE_CLUSTER
     process = launch(stack, name, text, cluster)
     processes.wait_until_ready(stack, name, process, lambda: ready(stack.ports[name]), READY_S)
 
@@ -116,4 +139,5 @@ def ready(port, brokers=1):
 
 
 def address(stack):
-    return f"127.0.0.1:{stack.ports['kafka']}"
+    brokers = layout.BROKERS if stack.is_site else ("kafka",)
+    return ",".join(f"127.0.0.1:{stack.ports[broker]}" for broker in brokers)

@@ -20,6 +20,10 @@ from pathlib import Path
 from .report import Failure
 
 SERVERS = ("publisher", "subscriber", "kafka", "registry")
+BROKERS = ("kafka_1", "kafka_2", "kafka_3")
+NODES = ("publisher_a", "publisher_b", "subscriber_a", "subscriber_b")
+# The servers of the production site, which has them instead.
+SITE_SERVERS = ("etcd", *NODES, *BROKERS, "registry", "haproxy", "prometheus")
 # Where servers and their programs live if their system user cannot reach them otherwise.
 # /var/lib/walbraid belongs to the installed service, and systemd closes it to other users.
 SYSTEM_HOME = Path("/var/lib/walbraid-stack")
@@ -29,6 +33,11 @@ def cache():
     """Downloads, shared by all stacks of this user."""
     base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
     return Path(base) / "walbraid"
+
+
+def programs_home():
+    """Programs that cannot be moved. Under root, the servers' system user can run them there."""
+    return SYSTEM_HOME if os.geteuid() == 0 else cache()
 
 
 def reachable(path, uid):
@@ -65,6 +74,14 @@ class Stack:
     @property
     def home(self):
         return (self.directory / "home").resolve()
+
+    @property
+    def is_site(self):
+        return NODES[0] in self.ports
+
+    @property
+    def servers(self):
+        return SITE_SERVERS if self.is_site else SERVERS
 
     def log(self, name):
         return self.directory / f"{name}.log"

@@ -10,7 +10,9 @@ from pathlib import Path
 from .report import Failure, say
 
 # A package, why it is needed, and what is there when it is: a command, a file or a Python module.
-Package = namedtuple("Package", "name reason command file module", defaults=(None, None, None))
+# `service` is a server that Debian starts at the installation, and that the stack does not want.
+Package = namedtuple("Package", "name reason command file module service",
+                     defaults=(None, None, None, None))
 
 # Each Debian has a Java of its own; the default one is there under this name in all of them.
 SERVERS = (
@@ -38,6 +40,15 @@ RUST = (
 READING = (
     Package("python3-venv", "an independent reader of the log gets its libraries by it",
             module="ensurepip"),
+)
+ETCD = (
+    Package("etcd-server", "a cluster keeps its state in it", "etcd", service="etcd"),
+)
+SITE = SERVERS + ETCD + (
+    Package("haproxy", "it leads to the site's primary", file="/usr/sbin/haproxy",
+            service="haproxy"),
+    Package("prometheus", "it evaluates the alerts", "prometheus", service="prometheus"),
+    Package("python3-venv", "Patroni is installed by it", module="ensurepip"),
 )
 ARCHIVING = (
     Package("binutils", "it strips the binary and lists its libraries", "objdump"),
@@ -77,12 +88,14 @@ def require(packages):
     say(f"installing {reasons}")
     install = ["apt-get", "install", "-y", "-q", "--no-install-recommends", *names]
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    if _quiet(install, environment).returncode == 0:
-        return
-    _quiet(["apt-get", "update", "-q"], environment)
-    result = _quiet(install, environment)
-    if result.returncode != 0:
-        raise Failure(f"{' '.join(install)} failed:\n{result.stdout[-2000:]}")
+    if _quiet(install, environment).returncode != 0:
+        _quiet(["apt-get", "update", "-q"], environment)
+        result = _quiet(install, environment)
+        if result.returncode != 0:
+            raise Failure(f"{' '.join(install)} failed:\n{result.stdout[-2000:]}")
+    services = [package.service for package in missing if package.service]
+    if services and Path("/run/systemd/system").exists():
+        _quiet(["systemctl", "disable", "--now", *services], environment)
 
 
 def _quiet(command, environment):

@@ -15,9 +15,13 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
+from . import layout
 from .report import Failure
 
 NAMES = ("publisher", "subscriber", "kafka", "kafka_controller", "registry")
+SITE_NAMES = (*layout.SITE_SERVERS, "etcd_peer", "metrics",
+              *(f"{node}_api" for node in layout.NODES),
+              *(f"{broker}_controller" for broker in layout.BROKERS))
 BLOCK = 8
 BLOCKS = 1000
 
@@ -53,7 +57,7 @@ def _owner_is_there(claim, base):
     """Whether the stack named in the file `claim` still stands on this block."""
     try:
         state = json.loads((Path(claim.read_text().strip()) / "stack.json").read_text())
-        return state["ports"][NAMES[0]] == base
+        return base in state["ports"].values()
     except (OSError, ValueError, KeyError):
         return False
 
@@ -68,30 +72,34 @@ def _free(port):
     return True
 
 
-def choose(stack):
+def choose(stack, names=NAMES):
     """Gives `stack` its ports and saves it, before another stack can look."""
+    chosen = []
     with _locked_folder() as folder:
         for base in _range():
             claim = folder / str(base)
             if claim.exists() and _owner_is_there(claim, base):
                 continue
-            if not all(_free(base + offset) for offset in range(len(NAMES))):
+            if not all(_free(base + offset) for offset in range(min(BLOCK, len(names)))):
                 continue
             try:
                 claim.unlink(missing_ok=True)
                 claim.write_text(f"{stack.directory}\n")
             except PermissionError:
                 continue
-            stack.ports = {name: base + offset for offset, name in enumerate(NAMES)}
-            stack.save()
-            return
+            chosen += range(base, base + BLOCK)
+            if len(chosen) >= len(names):
+                stack.ports = dict(zip(names, chosen))
+                stack.save()
+                return
     raise Failure("no free block of ports; bin/stack down --remove ends stacks not needed any more")
 
 
 def release(stack):
-    """Gives the block back."""
+    """Gives the blocks back."""
     with _locked_folder() as folder:
         try:
-            (folder / str(stack.ports[NAMES[0]])).unlink(missing_ok=True)
+            for base in list(stack.ports.values())[::BLOCK]:
+                (folder / str(base)).unlink(missing_ok=True)
         except PermissionError:
             pass

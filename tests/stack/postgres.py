@@ -183,14 +183,13 @@ def _initialize(stack, name, programs, user):
     part.rename(data)
 
 
-def _forget_zombie(stack, name):
+def forget_zombie(*locks):
     """Takes away the lock files of a killed server that nobody has reaped.
 
     PostgreSQL takes a zombie for a running postmaster and would refuse to start.
     """
-    socket_lock = stack.home / "sockets" / f".s.PGSQL.{stack.ports[name]}.lock"
     # A data directory restored from a copy has no lock file, so each file is read separately.
-    for lock in (_data(stack, name) / "postmaster.pid", socket_lock):
+    for lock in locks:
         try:
             pid = int(lock.read_text(encoding="ascii").split()[0])
         except (OSError, ValueError, IndexError):
@@ -217,7 +216,8 @@ def start(stack, name):
     sockets.mkdir(exist_ok=True)
     os.chown(sockets, user.uid, user.gid)
     _initialize(stack, name, programs, user)
-    _forget_zombie(stack, name)
+    forget_zombie(_data(stack, name) / "postmaster.pid",
+                  sockets / f".s.PGSQL.{stack.ports[name]}.lock")
     process = processes.start(stack, name, [programs / "postgres", "-D", _data(stack, name)],
                               user=user, environment=_environment())
     processes.wait_until_ready(stack, name, process, lambda: ready(stack.ports[name]), READY_S)

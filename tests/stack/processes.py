@@ -14,6 +14,7 @@ from pathlib import Path
 from .report import Failure
 
 POLL_S = 0.02
+REQUEST_POLL_S = 0.25
 # For a Java server that lives for minutes. The second compiler would take more of two cores than
 # the server itself, and verifying the classes delays every start.
 SHORT_LIVED_JVM = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
@@ -83,6 +84,19 @@ def descendants(pid):
     return found
 
 
+def find_by_arguments(program, *arguments):
+    """The processes of a program whose first arguments are exactly these."""
+    wanted, found = [os.fsencode(word) for word in (program, *arguments)], []
+    for entry in filter(str.isdigit, os.listdir("/proc")):
+        try:
+            path, *rest = Path(f"/proc/{entry}/cmdline").read_bytes().split(b"\0")
+        except OSError:
+            continue
+        if [os.path.basename(path), *rest[:len(arguments)]] == wanted:
+            found.append(int(entry))
+    return found
+
+
 def _signal(pid, number):
     try:
         os.kill(pid, number)
@@ -100,16 +114,26 @@ def gone(pids, deadline_s):
     return True
 
 
+def end_tree(pid, number=signal.SIGKILL):
+    """Kills a process with all below it at once. Another signal first gets time to end them."""
+    if number != signal.SIGKILL:
+        pids = [pid, *descendants(pid)]
+        _signal(pid, number)
+        if gone(pids, 10):
+            return
+    _signal(pid, signal.SIGSTOP)  # It must start no more children.
+    pids = [pid, *descendants(pid)]
+    for each in pids:
+        _signal(each, signal.SIGKILL)
+    if not gone(pids, 30):
+        raise Failure(f"process {pid} does not die")
+
+
 def kill(stack, name):
-    """SIGKILL to the whole server at once, as a crash: first no more children, then all of them."""
+    """Ends the whole server as a crash does."""
     pid = running(stack, name)
     if pid is not None:
-        _signal(pid, signal.SIGSTOP)
-        pids = [pid, *descendants(pid)]
-        for each in pids:
-            _signal(each, signal.SIGKILL)
-        if not gone(pids, 30):
-            raise Failure(f"{name} (process {pid}) does not die")
+        end_tree(pid)
     stack.pid_file(name).unlink(missing_ok=True)
 
 
@@ -126,6 +150,16 @@ def stop(stack, name, number, deadline_s):
         kill(stack, name)
     stack.pid_file(name).unlink(missing_ok=True)
     return clean
+
+
+def wait_for(what, find, deadline_s):
+    """Returns the first true result of `find`, which may be a request to a busy server."""
+    end = time.monotonic() + deadline_s
+    while not (found := find()):
+        if time.monotonic() > end:
+            raise Failure(f"waited {deadline_s} s in vain for {what}")
+        time.sleep(REQUEST_POLL_S)
+    return found
 
 
 def wait_until_ready(stack, name, process, ready, deadline_s):

@@ -2,7 +2,7 @@
 
     python3 -m stack.tools ENVIRONMENT ARGUMENT...
 
-Each environment is created on first use, in the Cargo target folder.
+Each environment is created on first use, by default in the Cargo target folder.
 """
 
 import fcntl
@@ -17,12 +17,13 @@ ENVIRONMENTS = {
     "avro": ["fastavro==1.13.1"],
     "kafka": ["confluent-kafka[avro]==2.16.2"],
     "lint": ["ruff==0.17.8", "mypy==2.5.0"],
+    "patroni": ["patroni[etcd3]==4.1.5", "psycopg[binary]==3.3.11"],
 }
 
 
-def execute(name: str, arguments: list[str]) -> NoReturn:
-    """Replaces this process with the Python of the named environment."""
-    folder = ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target") / "python" / name
+def prepare(name: str, parent: Path, base_python: str = sys.executable) -> Path:
+    """Returns the Python of the named environment in `parent`."""
+    folder = parent / name
     folder.parent.mkdir(parents=True, exist_ok=True)
     python = str(folder / "bin" / "python")
     packages = ENVIRONMENTS[name]
@@ -32,12 +33,18 @@ def execute(name: str, arguments: list[str]) -> NoReturn:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not installed.exists():
             for command in (
-                [sys.executable, "-m", "venv", "--clear", str(folder)],
+                [base_python, "-m", "venv", "--clear", str(folder)],
                 [python, "-m", "pip", "install", "--quiet", *packages],
             ):
                 subprocess.run(command, check=True, stdin=subprocess.DEVNULL, stdout=sys.stderr)
             installed.touch()
-    os.execv(python, [python, *arguments])
+    return Path(python)
+
+
+def execute(name: str, arguments: list[str]) -> NoReturn:
+    """Replaces this process with the Python of the named environment."""
+    python = prepare(name, ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target") / "python")
+    os.execv(python, [str(python), *arguments])
 
 
 if __name__ == "__main__":
