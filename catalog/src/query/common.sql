@@ -6,11 +6,11 @@
 -- $1 is the lower version of the two servers; facts that it lacks are left out.
 -- The comments with a plus sign restrict the query to the objects in $2, an array of OIDs.
 WITH member AS MATERIALIZED (
-    SELECT classid, objid FROM pg_depend
+    SELECT classid, objid FROM /*+ unnest($2::oid[]) listed, LATERAL (SELECT * FROM +*/ pg_depend
+        /*+ WHERE classid = ANY ('{pg_class,pg_type,pg_proc,pg_namespace,pg_collation}'::regclass[])
+            AND objid = listed OFFSET 0) d +*/
     WHERE objid >= 16384 AND objsubid = 0 AND (deptype = 'e' OR deptype = 'i'
         AND classid IN ('pg_proc'::regclass, 'pg_cast'::regclass, 'pg_type'::regclass))
-        /*+ AND classid = ANY ('{pg_class,pg_type,pg_proc,pg_namespace,pg_collation}'::regclass[])
-            AND objid = ANY ($2) +*/
 ), space AS /*+ NOT +*/ MATERIALIZED (
     SELECT oid, nspname::text AS schema, quote_ident(nspname) AS qualifier, nspowner
     FROM pg_namespace
@@ -35,9 +35,10 @@ WITH member AS MATERIALIZED (
     WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S')
         AND (c.tableoid, c.oid) NOT IN (SELECT * FROM member)
         /*+ AND c.oid = ANY ($2 || ARRAY(
-            SELECT objid FROM pg_depend
-            WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY ($2) AND refobjsubid > 0
-                AND deptype = 'i')) +*/
+            SELECT objid FROM unnest($2::oid[]) listed, LATERAL (
+                SELECT objid FROM pg_depend
+                WHERE (refclassid, refobjid) = ('pg_class'::regclass, listed) AND refobjsubid > 0
+                    AND deptype = 'i' OFFSET 0) d)) +*/
 ), typ AS MATERIALIZED (
     SELECT t.*, s.schema, format_type(t.oid, NULL) AS name,
         quote_ident(pg_get_userbyid(t.typowner)) AS owner

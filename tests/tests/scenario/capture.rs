@@ -1,5 +1,6 @@
 //! The DDL capture does no harm: when it is restored, broken, outdated, or in a read-only database.
 
+mod cost;
 mod drift;
 mod unseen;
 

@@ -1,5 +1,8 @@
 -- The objects that a command can have changed. An event trigger names only the object that the
 -- command names, so the others are found from the catalog rows that the transaction wrote.
+--
+-- Before PostgreSQL 17, `= ANY` on an index's second column can become a filter on all the rows that
+-- match the first. The capture therefore looks up each element with LATERAL and OFFSET 0.
 
 -- Whether the current transaction wrote a visible row. `age(xmin) <= 0` cannot tell: a frozen row
 -- keeps its xmin, which lies in the future after 2^31 transactions.
@@ -54,9 +57,10 @@ CREATE OR REPLACE FUNCTION walbraid_ddl.list_schema_tables(spaces oid[]) RETURNS
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
-        SELECT objid FROM pg_depend
-        WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY (spaces)
-            AND (SELECT relkind FROM pg_class WHERE oid = objid) IN ('r', 'p')
+        SELECT objid FROM unnest(spaces) space, LATERAL (
+            SELECT objid FROM pg_depend
+            WHERE (refclassid, refobjid) = ('pg_namespace'::regclass, space) OFFSET 0) d
+        WHERE (SELECT relkind FROM pg_class WHERE oid = objid) IN ('r', 'p')
         -- Before PostgreSQL 15, schema public has no dependencies.
         UNION SELECT oid FROM pg_class
         WHERE 2200 = ANY (spaces) AND relnamespace = 2200 AND relkind IN ('r', 'p'));
@@ -74,9 +78,10 @@ BEGIN
     ELSIF tag = 'ALTER TYPE' THEN
         -- Its typed tables.
         tops := tops || ARRAY(
-            SELECT objid FROM pg_depend
-            WHERE refclassid = 'pg_type'::regclass AND refobjid = ANY (tops) AND deptype = 'n'
-                AND classid = 'pg_class'::regclass AND objsubid = 0);
+            SELECT objid FROM unnest(tops) top, LATERAL (
+                SELECT * FROM pg_depend
+                WHERE (refclassid, refobjid) = ('pg_type'::regclass, top) OFFSET 0) d
+            WHERE deptype = 'n' AND classid = 'pg_class'::regclass AND objsubid = 0);
     ELSIF tag = 'ALTER TABLE' THEN
         -- A partition that was detached, and the foreign keys that a type change rebuilt.
         tops := tops || ARRAY(
@@ -85,18 +90,21 @@ BEGIN
         ) || ARRAY(
             SELECT (SELECT conrelid FROM pg_constraint
                     WHERE oid = d.objid AND contype = 'f' AND conparentid = 0)
-            FROM (SELECT classid, objid FROM pg_depend
-                  WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops)
-                      AND deptype = 'n' OFFSET 0) d
+            FROM unnest(tops) changed, LATERAL (
+                SELECT classid, objid FROM pg_depend
+                WHERE (refclassid, refobjid) = ('pg_class'::regclass, changed) AND deptype = 'n'
+                OFFSET 0) d
             WHERE d.classid = 'pg_constraint'::regclass AND NOT EXISTS (
                 SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (d.classid, d.objid, 0)
                 OFFSET 0));
     END IF;
     tops := walbraid_ddl.add_descendants(tops);
     RETURN tops || ARRAY(
-        SELECT objid FROM pg_depend
-        WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops) AND refobjsubid > 0
-            AND deptype = 'a' AND EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0));
+        SELECT objid FROM unnest(tops) top, LATERAL (
+            SELECT objid FROM pg_depend
+            WHERE (refclassid, refobjid) = ('pg_class'::regclass, top) AND refobjsubid > 0
+                AND deptype = 'a' OFFSET 0) d
+        WHERE EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0));
 END
 $$;
 

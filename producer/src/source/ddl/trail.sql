@@ -102,7 +102,8 @@ BEGIN
         CASE WHEN broken THEN coalesce(s.stamp, 1) ELSE coalesce((facts ->> 'since')::integer, 0) END,
         broken
     FROM walbraid_ddl.read_stamps(tables) s FULL JOIN (
-        SELECT id, facts FROM walbraid_ddl.shadow WHERE class = 0 AND id = ANY (tables) AND sub = -3
+        SELECT id, facts FROM (SELECT DISTINCT unnest(tables)) l (listed), LATERAL (
+            SELECT id, facts FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, listed, -3) OFFSET 0) k
     ) t ON t.id = s.tab, LATERAL (
         SELECT CASE
             WHEN s.tab IS NULL THEN true
@@ -235,8 +236,9 @@ DECLARE
     owners oid[];
 BEGIN
     IF event = 'sql_drop' THEN
-        DELETE FROM walbraid_ddl.shadow WHERE class = 0 AND sub = -3 AND id = ANY (ARRAY(
-            SELECT objid FROM pg_event_trigger_dropped_objects()
+        DELETE FROM walbraid_ddl.shadow WHERE ctid = ANY (ARRAY(
+            SELECT (SELECT ctid FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, objid, -3))
+            FROM pg_event_trigger_dropped_objects()
             WHERE object_type = 'table' AND NOT is_temporary));
         -- CASCADE also changes what held a dropped part. ALTER TABLE describes that at its end.
         owners := array_remove(ARRAY(
