@@ -6,6 +6,7 @@ use walbraid_wire::replication::{ReplicationOptions, ReplicationReceiver, Stream
 use walbraid_wire::{Connection, Error};
 
 use crate::config::Config;
+use crate::source::decoding_memory::write_block_size;
 use crate::source::facts::Facts;
 use crate::source::feedback::{FeedbackSender, FeedbackTask};
 
@@ -14,6 +15,9 @@ pub(crate) const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 
 /// A slot with at most this backlog counts as caught up.
 const LAG_BYTES: u64 = 16 << 20;
+
+/// Small transactions wait while a block is sent, which takes 0.5 s for the default of 64 MB.
+const BLOCK_MB: u32 = 1;
 
 /// A walsender that has started replication.
 pub(crate) struct WalsenderConnection {
@@ -31,8 +35,10 @@ impl WalsenderConnection {
         feedback: FeedbackSender,
     ) -> Result<Self, Error> {
         let mut settings = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);
-        if options.streaming == Streaming::Off && spills_early(facts, backlog_bytes) {
-            settings += "; SET logical_decoding_work_mem = '1MB'";
+        let is_streaming = options.streaming != Streaming::Off;
+        if is_streaming && facts.decoding_memory_is_default && backlog_bytes <= LAG_BYTES {
+            settings += "; ";
+            settings += &write_block_size(&options.slot, BLOCK_MB);
         }
         connection.simple_query(&settings).await?;
         let pid = connection.backend_pid();
@@ -52,13 +58,4 @@ impl WalsenderConnection {
         self.status.close().await;
         self.receiver.end(limit).await
     }
-}
-
-/// Whether the walsender gets little memory for open transactions.
-///
-/// It sends nothing while it spills, which takes 0.5 s for the default of 64 MB and delays every
-/// small transaction (`bin/bench beside`). A backlog is decoded faster with more memory. Before
-/// PostgreSQL 17, each spill examines all subtransactions, so spills must be rare.
-fn spills_early(facts: &Facts, backlog_bytes: u64) -> bool {
-    facts.decoding_memory_is_default && facts.major() >= 17 && backlog_bytes <= LAG_BYTES
 }

@@ -149,14 +149,21 @@ async fn a_publisher_that_leaves_out_rows_for_long_is_not_taken_for_one_that_is_
     producer.end().await.unwrap();
 }
 
-/// Whoever commits beside a large transaction waits for as long as the walsender writes it to disk.
+/// A spill writes one file for each subtransaction, and a block writes none.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_walsender_that_has_caught_up_writes_little_at_once_to_its_disk() {
+async fn savepoints_are_streamed_in_small_blocks_and_never_spill_early() {
     // On a shared server, the WAL of other tests would put the slot behind.
     let stack = Stack::own(18, 18).await;
-    for (told, expected) in [(None, true), (Some("64MB"), false)] {
+    let savepoints = "DO $$ BEGIN FOR i IN 1..4000 LOOP
+        BEGIN INSERT INTO a (b) VALUES (repeat('x', 300)); EXCEPTION WHEN unique_violation THEN END;
+        END LOOP; END $$";
+    for (streaming, told, is_streamed) in [
+        (Streaming::On, None, true),
+        (Streaming::On, Some("64MB"), false),
+        (Streaming::Off, None, false),
+    ] {
         let mut place = Place::on(stack.between(&stack, &stack), TABLE).await;
-        place.config.publisher.streaming = Some(Streaming::Off);
+        place.config.publisher.streaming = Some(streaming);
         let publisher = place.publisher().await;
         if let Some(memory) = told {
             let name = &place.bed.name;
@@ -164,19 +171,19 @@ async fn a_walsender_that_has_caught_up_writes_little_at_once_to_its_disk() {
             publisher.run(&alter).await;
         }
         let producer = place.run();
-        publisher
-            .run("INSERT INTO a (b) SELECT repeat('x', 100) FROM generate_series(1, 15000)")
-            .await;
+        publisher.run(savepoints).await;
         let slot = &place.config.publisher.slot;
-        let counted =
-            format!("FROM pg_stat_replication_slots WHERE slot_name = '{slot}' AND total_txns > 0");
+        let counted = format!(
+            "FROM pg_stat_replication_slots WHERE slot_name = '{slot}' AND total_bytes > 1000000"
+        );
         until("the transaction is counted", PATIENCE, async || {
             let count = format!("SELECT count(*) > 0 {counted}");
             publisher.holds(&count).await.then_some(())
         })
         .await;
-        let spilled = format!("SELECT spill_txns > 0 {counted}");
-        assert_eq!(publisher.holds(&spilled).await, expected, "{told:?}");
+        let found = format!("SELECT spill_txns || ' ' || (stream_txns > 0) {counted}");
+        let expected = format!("0 {is_streamed}");
+        assert_eq!(publisher.value(&found).await, expected, "{streaming:?}");
         producer.end().await.unwrap();
     }
 }

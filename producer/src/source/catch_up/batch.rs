@@ -19,11 +19,15 @@ use super::reservation::{CatchUpError, SlotReservation, finish_within};
 use super::rows::take_message;
 use crate::config::Config;
 use crate::source::connect::ServerInstance;
+use crate::source::decoding_memory::write_block_size;
 use crate::source::facts::PINNED_SETTINGS;
 
 /// The longest time for which a batch holds its snapshot and its temporary file.
 const TIME_LIMIT: Duration = Duration::from_secs(180);
 const CHUNK_BYTES: usize = 256 << 10;
+
+/// Small blocks stay in the processor's cache.
+const BLOCK_MB: u32 = 4;
 
 /// The WAL range and the pgoutput options of one batch.
 pub(crate) struct BatchRequest {
@@ -46,6 +50,7 @@ pub(crate) enum BatchOutcome {
 /// A session for batches, with their limits set.
 pub(crate) struct BatchSession {
     connection: Connection,
+    is_streaming: bool,
     /// How long its last batch took until the first row.
     pub decoding_time: Duration,
 }
@@ -63,13 +68,14 @@ impl BatchSession {
         };
         let mut connection = Connection::connect(&config.publisher.connect, &startup).await?;
         server.expect_behind(&mut connection).await?;
-        let limits = write_limits(is_streaming, connection.server_version().major);
+        let limits = write_limits(connection.server_version().major);
         let rows = connection.simple_query(&limits).await?;
         if rows.last().and_then(|row| row.value(0)) != Some("t") {
             return Err(CatchUpError::Obstacle(file_limit::UNLIMITED));
         }
         Ok(Self {
             connection,
+            is_streaming,
             decoding_time: Duration::ZERO,
         })
     }
@@ -149,7 +155,7 @@ impl SqlBatch {
 
 /// The server enforces the limits too, in case the producer is frozen or cut off. The last row says
 /// whether the temporary file is limited.
-fn write_limits(is_streaming: bool, major: u32) -> String {
+fn write_limits(major: u32) -> String {
     let limit_ms = TIME_LIMIT.as_millis();
     let mut sql = format!(
         "set statement_timeout = {limit_ms}; set tcp_user_timeout = {limit_ms};
@@ -157,11 +163,6 @@ fn write_limits(is_streaming: bool, major: u32) -> String {
     );
     if major >= 17 {
         sql += &format!("set transaction_timeout = {limit_ms};");
-    }
-    if is_streaming {
-        // Small blocks stay in the processor's cache.
-        sql += "select set_config(name, '4MB', false) from pg_settings
-                 where name = 'logical_decoding_work_mem' and source = 'default';";
     }
     sql + &file_limit::write_limit(major)
 }
@@ -183,6 +184,10 @@ async fn read_chunks(
         "copy (select lsn, data from pg_logical_slot_peek_binary_changes({arguments})) \
          to stdout (format binary)"
     );
+    if session.is_streaming {
+        let block_size = write_block_size(&options.slot, BLOCK_MB);
+        session.connection.simple_query(&block_size).await?;
+    }
     let started = Instant::now();
     let (mut copy, mut is_checked) = (session.connection.copy_out(&statement).await?, false);
     while let Ok(permit) = output.reserve().await {
