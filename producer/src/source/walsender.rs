@@ -35,8 +35,9 @@ impl WalsenderConnection {
         feedback: FeedbackSender,
     ) -> Result<Self, Error> {
         let mut settings = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);
-        let is_streaming = options.streaming != Streaming::Off;
-        if is_streaming && facts.decoding_memory_is_default && backlog_bytes <= LAG_BYTES {
+        // Before PostgreSQL 16, a streamed change can lack its origin, so fewer are better.
+        let wants_blocks = options.streaming != Streaming::Off && facts.major() >= 16;
+        if wants_blocks && facts.decoding_memory_is_default && backlog_bytes <= LAG_BYTES {
             settings += "; ";
             settings += &write_block_size(&options.slot, BLOCK_MB);
         }
