@@ -60,10 +60,7 @@ BEGIN
         SELECT objid FROM unnest(spaces) space, LATERAL (
             SELECT objid FROM pg_depend
             WHERE (refclassid, refobjid) = ('pg_namespace'::regclass, space) OFFSET 0) d
-        WHERE (SELECT relkind FROM pg_class WHERE oid = objid) IN ('r', 'p')
-        -- Before PostgreSQL 15, schema public has no dependencies.
-        UNION SELECT oid FROM pg_class
-        WHERE 2200 = ANY (spaces) AND relnamespace = 2200 AND relkind IN ('r', 'p'));
+        WHERE (SELECT relkind FROM pg_class WHERE oid = objid) IN ('r', 'p'));
 END
 $$;
 
