@@ -118,11 +118,15 @@ groups:
           summary: >-
             Transactions of stream {{ $labels.stream }} have waited in the topic for over a minute
             without being applied. Run `walbraid status` for the cause and remedy.
+      # The exported position stands still while a table's changes wait for its copy.
       - alert: WalbraidExportBehind
         expr: >-
           count by (stream) (
-          (walbraid_export_exported_lsn and walbraid_export_active == 1)
-          < on (stream) group_left () max by (stream) (walbraid_producer_published_lsn offset 1m))
+          (walbraid_export_exported_lsn and walbraid_export_active == 1
+          unless walbraid_export_tables_pending > 0)
+          < on (stream) group_left () max by (stream) (walbraid_producer_published_lsn offset 1m)
+          or (walbraid_export_lag_seconds > 60 and walbraid_export_tables_pending > 0
+          and walbraid_export_active == 1))
         for: 5m
         labels: {severity: warning}
         annotations:

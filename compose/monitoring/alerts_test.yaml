@@ -260,6 +260,26 @@ tests:
         values: 1500x10
       - series: walbraid_export_active{stream="idle"}
         values: 1x10
+      - series: walbraid_producer_published_lsn{stream="copying"}
+        values: 1000+100x10
+      - series: walbraid_export_exported_lsn{stream="copying"}
+        values: 1000x10
+      - series: walbraid_export_active{stream="copying"}
+        values: 1x10
+      - series: walbraid_export_tables_pending{stream="copying"}
+        values: 1x10
+      - series: walbraid_export_lag_seconds{stream="copying"}
+        values: 1x10
+      - series: walbraid_producer_published_lsn{stream="copying-slow"}
+        values: 1000+100x10
+      - series: walbraid_export_exported_lsn{stream="copying-slow"}
+        values: 1000x10
+      - series: walbraid_export_active{stream="copying-slow"}
+        values: 1x10
+      - series: walbraid_export_tables_pending{stream="copying-slow"}
+        values: 1x10
+      - series: walbraid_export_lag_seconds{stream="copying-slow"}
+        values: 90x10
       # Standbys keep their last positions, and a delay is intended.
       - series: walbraid_consumer_applied_lsn{stream="busy", lane="0", instance="standby"}
         values: 5x10
@@ -283,6 +303,7 @@ tests:
           - {labels: '{alertname="WalbraidNotHealthy", stream="stalled"}', value: 1}
           - {labels: '{alertname="WalbraidConsumerBehind", stream="slow"}', value: 1}
           - {labels: '{alertname="WalbraidExportBehind", stream="slow"}', value: 1}
+          - {labels: '{alertname="WalbraidExportBehind", stream="copying-slow"}', value: 1}
 
   - name: a protection that stays lost, but not one that a switchover interrupts
     interval: 1m

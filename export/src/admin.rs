@@ -23,6 +23,8 @@ use crate::writer::read_clock_us;
 pub struct ExportStatus {
     /// Every transaction that ends up to this LSN has been exported. `None` before the start.
     pub exported_lsn: Option<Lsn>,
+    /// The same for the tables whose changes do not wait for a copy.
+    pub unheld_lsn: Option<Lsn>,
     /// The commit time of the last exported transaction.
     pub commit_time: Option<SystemTime>,
     /// Why the exporter stopped, or keeps retrying.
@@ -94,6 +96,7 @@ impl ExportWatch {
             .filter(|one| one.renamed_lsn.is_some());
         Ok(ExportStatus {
             exported_lsn: progress.map(|one| one.exported_lsn),
+            unheld_lsn: state.progress.as_ref().map(|one| one.exported_lsn),
             commit_time: commit_time_us
                 .map(|time| SystemTime::UNIX_EPOCH + Duration::from_micros(time.unsigned_abs())),
             stop: state.stop.clone(),

@@ -86,9 +86,14 @@ impl ExportReport {
         tables.filter(|table| table.copied_rows.is_some()).count()
     }
 
-    /// The LSN up to which all is exported, and the commit time of the last transaction before it.
+    /// The LSN from which the lag counts, and the time of a commit before it. Changes that wait for
+    /// a table's copy are no lag.
     pub(super) fn position(&self) -> Option<(Lsn, Option<SystemTime>)> {
-        Some((self.status.exported_lsn?, self.status.commit_time))
+        let lsn = match self.count_pending() {
+            0 => self.status.exported_lsn,
+            _ => self.status.unheld_lsn,
+        };
+        Some((lsn?, self.status.commit_time))
     }
 
     /// The WAL between the export and the last transaction in the topic.
