@@ -4,6 +4,7 @@
 
 mod catch_up;
 mod ddl;
+pub(crate) mod lag;
 pub(crate) mod lanes;
 pub(crate) mod latency;
 pub(crate) mod sequences;
@@ -103,8 +104,7 @@ metric_set! {
             "Memory used by streamed transactions in progress";
         pub(crate) spool_disk_bytes: LsnGauge => "spool_disk_bytes",
             "Disk space used by streamed transactions in progress";
-        pub(crate) lag_seconds: Gauge => "lag_seconds",
-            "Time for which the publisher's oldest flushed WAL has waited to reach the topic";
+        pub(crate) lag: lag::LagMetrics;
         pub(crate) failover_at_risk: LsnGauge => "failover_at_risk",
             "1 while the stream would not survive a failover of the publisher";
         pub(crate) snapshot: snapshot::SnapshotMetrics;
@@ -140,6 +140,9 @@ impl ProducerMetrics {
     }
 
     pub(crate) fn set_state(&self, now: ProducerState) {
+        if now == ProducerState::Standby {
+            self.lag.reset();
+        }
         for state in ProducerState::ALL {
             let gauge = self.state.get_or_create(&StateLabel { state });
             gauge.set(i64::from(state == now));

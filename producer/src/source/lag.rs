@@ -9,12 +9,10 @@
 //! itself. There is none until the first sample is passed, because the age of the backlog that a
 //! claim starts with is not known here.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use prometheus_client::metrics::gauge::Gauge;
 use tokio::task::JoinSet;
 use tokio_postgres::types::PgLsn;
 use tokio_postgres::{Client, Statement};
@@ -24,13 +22,11 @@ use walbraid_wire::{Error, Sql};
 use super::connect::{self, ServerInstance};
 use super::poll_monitor::PollMonitor;
 use crate::config::Publisher;
+use crate::metrics::lag::{LagMetrics, WalSample};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_TIMEOUT: Duration = Duration::from_secs(15);
 const FAILURE_GRACE: Duration = Duration::from_secs(60);
-
-/// At this number of samples, every second one is dropped.
-const SAMPLES_MAX: usize = 4096;
 
 /// The last column says whether somebody may wait for a heartbeat without requesting one: commits
 /// that have the producer as their synchronous standby, or a command of an earlier release.
@@ -70,47 +66,6 @@ pub async fn read_watermark(
     row.try_get(0)
 }
 
-/// The end of the flushed WAL at one moment.
-#[derive(Clone, Copy)]
-struct WalSample {
-    lsn: Lsn,
-    /// By the publisher's clock, in seconds since 1970.
-    time_s: i64,
-    taken_at: Instant,
-}
-
-/// The samples that the producer has not passed, the oldest first.
-#[derive(Default)]
-struct WalHistory {
-    waiting: VecDeque<WalSample>,
-    has_passed_any: bool,
-}
-
-impl WalHistory {
-    /// Forgets the samples up to `passed`, and returns the age of the next one.
-    fn measure_lag(&mut self, passed: Lsn, now: Instant) -> Duration {
-        while self.waiting.front().is_some_and(|one| one.lsn <= passed) {
-            self.waiting.pop_front();
-            self.has_passed_any = true;
-        }
-        let oldest = self.waiting.front();
-        oldest.map_or(Duration::ZERO, |one| now - one.taken_at)
-    }
-
-    /// Returns the watermark, if there is one.
-    fn add_sample(&mut self, sample: WalSample, passed: Lsn) -> Option<i64> {
-        if self.waiting.len() >= SAMPLES_MAX {
-            self.waiting = self.waiting.iter().copied().step_by(2).collect();
-        }
-        if self.waiting.back().is_none_or(|last| last.lsn < sample.lsn) {
-            self.waiting.push_back(sample);
-        }
-        self.measure_lag(passed, sample.taken_at);
-        let oldest = self.waiting.front().unwrap_or(&sample);
-        self.has_passed_any.then_some(oldest.time_s)
-    }
-}
-
 /// The state that the task shares with the replication loop.
 #[derive(Default)]
 struct LagExchange {
@@ -125,15 +80,15 @@ pub(crate) struct LagWatcher {
 }
 
 impl LagWatcher {
-    /// Watches `server`, and keeps `lag_seconds` current.
-    pub(crate) fn start(settings: &Publisher, server: ServerInstance, lag_seconds: Gauge) -> Self {
+    /// Watches `server`, and keeps `metrics` current.
+    pub(crate) fn start(settings: &Publisher, server: ServerInstance, metrics: LagMetrics) -> Self {
+        metrics.begin_claim();
         let exchange = Arc::default();
         let poller = LagPoller {
             settings: settings.clone(),
             server,
-            lag_seconds,
+            metrics,
             exchange: Arc::clone(&exchange),
-            history: WalHistory::default(),
             session: None,
         };
         let mut task = JoinSet::new();
@@ -180,9 +135,8 @@ impl LagSession {
 struct LagPoller {
     settings: Publisher,
     server: ServerInstance,
-    lag_seconds: Gauge,
+    metrics: LagMetrics,
     exchange: Arc<LagExchange>,
-    history: WalHistory,
     session: Option<LagSession>,
 }
 
@@ -190,8 +144,7 @@ impl LagPoller {
     async fn run(mut self) {
         let mut monitor = PollMonitor::new(POLL_TIMEOUT, FAILURE_GRACE);
         loop {
-            let lag = self.history.measure_lag(self.read_passed(), Instant::now());
-            self.lag_seconds.set(lag.as_secs().cast_signed());
+            self.metrics.update(self.read_passed());
             let polled = monitor.run(self.poll()).await;
             let is_unwatched = matches!(polled, Ok(false));
             (self.exchange.is_unwatched).store(is_unwatched, Ordering::Relaxed);
@@ -231,7 +184,7 @@ impl LagPoller {
             taken_at: Instant::now(),
         };
         let passed = self.read_passed();
-        let (old, new) = (session.watermark_s, self.history.add_sample(sample, passed));
+        let (old, new) = (session.watermark_s, self.metrics.add_sample(sample, passed));
         if new != old {
             let (statement, slot) = (&session.move_watermark, &self.settings.slot);
             session.sql.execute(statement, &[slot, &new, &old]).await?;
@@ -239,56 +192,5 @@ impl LagPoller {
         }
         self.session = Some(session);
         Ok(row.try_get(2)?)
-    }
-}
-
-/// Between claims, the producer's state tells that nothing is replicated.
-impl Drop for LagPoller {
-    fn drop(&mut self) {
-        self.lag_seconds.set(0);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn sample(start: Instant, seconds: u64, lsn: u64) -> WalSample {
-        WalSample {
-            lsn: Lsn(lsn),
-            time_s: seconds.cast_signed(),
-            taken_at: start + Duration::from_secs(seconds),
-        }
-    }
-
-    #[test]
-    fn the_lag_counts_from_the_oldest_wal_that_is_not_passed() {
-        let (mut history, start) = (WalHistory::default(), Instant::now());
-        for (seconds, wal, passed, lag, watermark, case) in [
-            (0, 100, 50, 0, None, "a backlog of unknown age"),
-            (2, 100, 60, 2, None, "that backlog"),
-            (4, 100, 100, 0, Some(4), "caught up"),
-            (600, 100, 100, 0, Some(600), "idle"),
-            (602, 200, 100, 0, Some(602), "a commit after a pause"),
-            (650, 300, 100, 48, Some(602), "stalled"),
-            (700, 300, 100, 98, Some(602), "stalled while idle"),
-            (702, 400, 250, 52, Some(650), "advancing slowly"),
-            (704, 500, 400, 0, Some(704), "following a busy server"),
-        ] {
-            let sample = sample(start, seconds, wal);
-            let measured = history.measure_lag(Lsn(passed), sample.taken_at);
-            let found = (measured.as_secs(), history.add_sample(sample, Lsn(passed)));
-            assert_eq!(found, (lag, watermark), "{case}");
-        }
-    }
-
-    #[test]
-    fn a_long_stall_keeps_its_start_in_bounded_memory() {
-        let (mut history, start) = (WalHistory::default(), Instant::now());
-        for seconds in 0..3 * SAMPLES_MAX as u64 {
-            let watermark = history.add_sample(sample(start, seconds, seconds), Lsn(0));
-            assert_eq!(watermark, Some(seconds.min(1).cast_signed()));
-        }
-        assert!(history.waiting.len() <= SAMPLES_MAX);
     }
 }

@@ -180,7 +180,7 @@ impl<'a> ReplicationLoop<'a> {
                 .replicates_sequences
                 .then(|| SequenceWatcher::start(publisher, server, metrics.sequences.clone())),
             sequences: None,
-            lag_watcher: LagWatcher::start(publisher, server, metrics.lag_seconds.clone()),
+            lag_watcher: LagWatcher::start(publisher, server, metrics.lag.clone()),
             requested: Lsn::INVALID,
             facts: loop_config.serves_export.then(TableFactsState::default),
             watcher: InventoryWatcher::start(
