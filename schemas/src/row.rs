@@ -14,8 +14,8 @@ use crate::text::{self, TextError};
 use crate::varint;
 use crate::{Carrier, Column, Table};
 
-const NULL_BRANCH: i64 = 0;
-const VALUE_BRANCH: i64 = 1;
+pub(crate) const NULL_BRANCH: i64 = 0;
+pub(crate) const VALUE_BRANCH: i64 = 1;
 const ABSENT_BRANCH: i64 = 2;
 const UNCHANGED_TOAST: i64 = 0;
 const NOT_SENT: i64 = 1;

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::envelope::{Body, Change, LinkKind, Part, decode_change};
+use walbraid_schemas::fragments::FragmentList;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Notice, Stop, StopKind};
 
@@ -61,7 +62,7 @@ struct ArrivingLink {
     stage: ArrivalStage,
     transaction: Transaction,
     pieces_bytes: usize,
-    fragment: Vec<u8>,
+    fragment: FragmentList,
     grew_at_ms: u64,
     /// Of a prepared transaction.
     prepare: ArrivingPrepare,
@@ -485,7 +486,7 @@ impl ArrivingLink {
             stage: ArrivalStage::Collecting,
             transaction,
             pieces_bytes: 0,
-            fragment: Vec::new(),
+            fragment: FragmentList::default(),
             grew_at_ms: 0,
             prepare: ArrivingPrepare::default(),
         }
@@ -560,11 +561,11 @@ impl ArrivingLink {
             let changes = park(part.changes, &targets, place, source);
             return Ok(piece(changes, targets, size_bytes));
         };
-        self.fragment.extend_from_slice(&fragment.bytes);
+        self.fragment.push(fragment.bytes);
         if !fragment.last {
             return Ok(None);
         }
-        let datum = Bytes::from(std::mem::take(&mut self.fragment));
+        let datum = self.fragment.join();
         let size_bytes = datum.len();
         let change = decode_change(&datum).map_err(|error| self.torn(&error.to_string()))?;
         let changes = park(vec![change], &targets, place, source);

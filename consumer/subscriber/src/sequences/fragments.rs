@@ -1,4 +1,4 @@
-//! Joins the fragments of a row that is larger than a record, so that its values can be read.
+//! Keeps the fragments of a row that is larger than a record, so that its values can be read.
 //!
 //! Only the last fragment names the table. Records can be offered more than once, and those of a
 //! superseded producer or of a stored prepared transaction can come in between.
@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use walbraid_schemas::envelope::decode_change;
-use walbraid_schemas::{Change, Lsn, Part};
+use walbraid_schemas::fragments::FragmentList;
+use walbraid_schemas::{Lsn, Part};
 
 /// Incomplete rows kept at one time.
 const ROWS_MAX: usize = 4;
@@ -31,17 +31,18 @@ impl FragmentStore {
         self.0.truncate(ROWS_MAX);
     }
 
-    /// The change that `part` completes.
-    pub(super) fn join(&self, claim: i64, part: &Part) -> Option<Change> {
+    /// The fragments of the change that `part` completes.
+    pub(super) fn collect(&self, claim: i64, part: &Part) -> Option<FragmentList> {
         part.fragment.as_ref().filter(|fragment| fragment.last)?;
         let key = (claim, part.commit_lsn);
         let (_, pieces) = self.0.iter().find(|(known, _)| *known == key)?;
         let numbers = (0..=part.number).rev();
-        let mut pieces: Vec<&[u8]> = numbers
-            .map_while(|number| Some(pieces.get(&number)?.as_ref()))
-            .collect();
-        pieces.reverse();
-        decode_change(&pieces.concat().into()).ok()
+        let pieces = Vec::from_iter(numbers.map_while(|number| pieces.get(&number)));
+        let mut list = FragmentList::default();
+        for piece in pieces.into_iter().rev() {
+            list.push(piece.clone());
+        }
+        Some(list)
     }
 
     /// Drops the row that `part` ends.
