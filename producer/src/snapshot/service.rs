@@ -30,6 +30,8 @@ const TOPIC_POLL: Duration = Duration::from_secs(1);
 const DENIED_POLL: Duration = Duration::from_secs(30);
 /// Lets requests that were sent together share a snapshot, and outcomes share a batch.
 const GATHER: Duration = Duration::from_millis(25);
+/// Each pass of the service looks at all open requests, so many of them gather for longer.
+const GATHER_PER_REQUEST: Duration = Duration::from_micros(100);
 const TRIM_DELAY: Duration = Duration::from_secs(1);
 const TRIM_RETRY: Duration = Duration::from_secs(60);
 const RETRY: BackOff = BackOff {
@@ -117,7 +119,7 @@ async fn serve(context: &Arc<CopierContext>) -> Result<Infallible, Error> {
             () = timer, if wake_at.is_some() => continue,
         }
         service.trim_at.get_or_insert(Instant::now() + TRIM_DELAY);
-        let gathered = Instant::now() + GATHER;
+        let gathered = service.gather_until();
         loop {
             tokio::select! {
                 result = service.control.changed() => result?,
@@ -207,8 +209,13 @@ impl CopyService {
         }
     }
 
+    fn gather_until(&self) -> Instant {
+        let count = u32::try_from(self.requests.len()).unwrap_or(u32::MAX);
+        Instant::now() + GATHER.max(GATHER_PER_REQUEST * count)
+    }
+
     fn wake_at(&self) -> Option<Instant> {
-        let soon = Instant::now() + GATHER;
+        let soon = self.gather_until();
         let due = self
             .requests
             .values()

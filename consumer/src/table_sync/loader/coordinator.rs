@@ -1,6 +1,6 @@
 //! The loader's main loop: follows the stored requests and gives steps to idle sessions.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,12 @@ use crate::table_sync::{State, gate};
 /// with the duration of the last one.
 const TICK_MIN: Duration = Duration::from_millis(100);
 const TICK_MAX: Duration = Duration::from_secs(2);
+
+/// A tick, a survey and a handover take time for each table that is not ready. Among thousands of
+/// tables, the pause between two is at least this long for each.
+const TICK_PER_TABLE: Duration = Duration::from_micros(300);
+const SURVEY_PER_TABLE: Duration = Duration::from_millis(1);
+const HANDOVER_PER_TABLE: Duration = Duration::from_millis(3);
 
 /// How often marks are checked and the metrics updated.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,6 +80,10 @@ pub(super) struct LoadCoordinator<'a> {
     jobs: JoinSet<(Id, LoaderSession, Result<LoadOutcome, Failure>)>,
     /// The request that got the last step. Tables take turns, and alternate with chunks.
     turn: Id,
+    /// The requests that may have a step. A request returns after a step, and with each tick.
+    candidates: BTreeSet<Id>,
+    /// The requests whose changes the lanes do not park yet.
+    unparked: Vec<Id>,
     chunks_first: bool,
     /// Requests that follow a failure, and when they may be sent.
     delayed: HashMap<Uuid, Instant>,
@@ -107,6 +117,8 @@ impl<'a> LoadCoordinator<'a> {
             lanes,
             jobs: JoinSet::new(),
             turn: Id::default(),
+            candidates: BTreeSet::new(),
+            unparked: Vec::new(),
             chunks_first: false,
             delayed: HashMap::new(),
             first_failed: HashMap::new(),
@@ -128,7 +140,7 @@ impl<'a> LoadCoordinator<'a> {
             if Instant::now() >= tick_at {
                 if Instant::now() >= survey_at {
                     expects_repairs = in_time(limit, self.survey()).await?;
-                    survey_at = Instant::now() + SURVEY_INTERVAL;
+                    survey_at = Instant::now() + SURVEY_INTERVAL.max(self.scale(SURVEY_PER_TABLE));
                 }
                 let began = Instant::now();
                 let has_work = in_time(limit, self.refresh()).await?;
@@ -137,7 +149,7 @@ impl<'a> LoadCoordinator<'a> {
                 if !has_work && !expects_repairs {
                     return self.finish(failed_ddl).await;
                 }
-                tick_at = Instant::now() + tick;
+                tick_at = Instant::now() + tick.max(self.scale(TICK_PER_TABLE));
             }
             self.schedule().await?;
             let received = async {
@@ -152,6 +164,7 @@ impl<'a> LoadCoordinator<'a> {
                     received?;
                     if let Some(feed) = self.feed.as_mut().filter(|feed| feed.is_awaiting_start()) {
                         feed.update(&mut self.tables).await?;
+                        self.candidates = self.tables.keys().copied().collect();
                     }
                     continue;
                 }
@@ -172,6 +185,10 @@ impl<'a> LoadCoordinator<'a> {
             }
             in_time(limit, self.job_ended(request, result)).await?;
         }
+    }
+
+    fn scale(&self, per_table: Duration) -> Duration {
+        per_table * u32::try_from(self.tables.len()).unwrap_or(u32::MAX)
     }
 
     async fn finish(mut self, failed_ddl: &mut FailedDdlRetry) -> Result<(), Failure> {
@@ -241,6 +258,9 @@ impl<'a> LoadCoordinator<'a> {
         self.horizons
             .step(&self.sql, self.context, &mut self.tables)
             .await?;
+        self.candidates = self.tables.keys().copied().collect();
+        let unparked = self.tables.iter().filter(|(_, table)| !table.row.is_parked);
+        self.unparked = unparked.map(|(request, _)| *request).collect();
         Ok(!current.is_empty() || !self.tables.is_empty())
     }
 
@@ -341,16 +361,16 @@ impl<'a> LoadCoordinator<'a> {
 
     fn next_table_job(&mut self) -> Option<(Id, LoadJob)> {
         use std::ops::Bound::{Excluded, Unbounded};
-        let reached = self.lanes.reached;
-        let step =
-            |(request, table): (&Id, &mut SyncTable)| Some((*request, table.next_job(reached)?));
-        let later = self
-            .tables
-            .range_mut((Excluded(self.turn), Unbounded))
-            .find_map(step);
-        let next = later.or_else(|| self.tables.range_mut(..=self.turn).find_map(step))?;
-        self.turn = next.0;
-        Some(next)
+        loop {
+            let mut later = self.candidates.range((Excluded(self.turn), Unbounded));
+            let request = *later.next().or(self.candidates.first())?;
+            self.candidates.remove(&request);
+            let table = self.tables.get_mut(&request);
+            if let Some(job) = table.and_then(|table| table.next_job(self.lanes.reached)) {
+                self.turn = request;
+                return Some((request, job));
+            }
+        }
     }
 
     fn is_pause_due(&self) -> bool {
@@ -358,18 +378,22 @@ impl<'a> LoadCoordinator<'a> {
         if self.failed_pauses > 0 && elapsed < PAUSE_BACK_OFF.pause(self.failed_pauses) {
             return false;
         }
-        let (mut any, mut all) = (false, true);
-        for table in self.tables.values().filter(|table| !table.is_obsolete) {
-            // Other lanes stop promptly only after they have seen the request.
-            let is_known = || !self.lanes.has_peers || table.seen_at.elapsed() >= gate::IDLE_POLL;
-            if !table.row.is_parked && is_known() {
-                return true;
-            }
-            let can_hand_over = table.can_hand_over(self.lanes.reached);
-            any |= can_hand_over;
-            all &= can_hand_over;
+        // Other lanes stop promptly only after they have seen the request.
+        let is_known = |table: &SyncTable| {
+            !table.is_obsolete
+                && (!self.lanes.has_peers || table.seen_at.elapsed() >= gate::IDLE_POLL)
+        };
+        let mut unparked = self.unparked.iter().filter_map(|one| self.tables.get(one));
+        if unparked.any(is_known) {
+            return true;
         }
-        any && (all || elapsed >= HANDOVER_INTERVAL)
+        let interval = HANDOVER_INTERVAL.max(self.scale(HANDOVER_PER_TABLE));
+        let can_hand_over = |table: &SyncTable| table.can_hand_over(self.lanes.reached);
+        let is_finished = |table: &SyncTable| table.is_obsolete || can_hand_over(table);
+        // A table that is still loading is most likely found just after the last turn.
+        let later = self.tables.range(self.turn..).map(|(_, table)| table);
+        (elapsed >= interval || later.chain(self.tables.values()).all(is_finished))
+            && self.tables.values().any(can_hand_over)
     }
 
     async fn pause(&mut self, mut session: LoaderSession) -> Result<(), Failure> {
@@ -417,6 +441,7 @@ impl<'a> LoadCoordinator<'a> {
             .get_mut(&request)
             .expect("a table is kept until its steps end");
         table.running -= 1;
+        self.candidates.insert(request);
         match result {
             Ok(done) => table.finish(done),
             Err(Failure::Fenced) => table.is_obsolete = true,

@@ -17,6 +17,9 @@ use super::table::{SyncTable, SyncTables};
 /// Only a single large row makes a chunk exceed this size.
 const LARGE_CHUNK_BYTES: usize = 4 << 20;
 
+/// The tables whose column queries share one time limit.
+const BATCH_TABLES_MAX: usize = 256;
+
 /// The Kafka clients of a loader.
 pub(super) struct ChunkFeed {
     topics: SideTopics,
@@ -73,34 +76,34 @@ impl ChunkFeed {
                 });
             }
         }
-        let (mut requests, mut direct) = (Vec::new(), Vec::new());
-        for (&request, table) in tables {
-            if table.needs_copy() && ledger.get(request, &table.row.name).is_none() {
+        let is_due = |(request, table): &(&Id, &SyncTable)| {
+            table.needs_copy() && ledger.get(**request, &table.row.name).is_none()
+        };
+        let due = Vec::from_iter(tables.iter().filter(is_due));
+        let (mut requests, mut outcome) = (Vec::new(), Ok(()));
+        for batch in due.chunks(BATCH_TABLES_MAX) {
+            match in_time(context.answer_limit(), accept_binary(sql, batch)).await {
+                Ok(accepted) => messages.extend(accepted),
+                // The earlier batches are requested all the same, and need not be read again.
+                Err(failure) => {
+                    outcome = Err(failure);
+                    break;
+                }
+            }
+            for (request, table) in batch {
                 requests.push(Message::Request {
-                    request,
+                    request: **request,
                     subscriber: self.subscriber.clone(),
                     table: table.row.name.clone(),
                 });
-                if table.row.loads_directly() && table.row.failures == 0 {
-                    direct.push((request, &table.row.name));
-                }
             }
-        }
-        let names = Vec::from_iter(direct.iter().map(|&(_, name)| name));
-        let types = in_time(context.answer_limit(), read_binary_types(sql, &names)).await?;
-        for ((request, table), types) in direct.into_iter().zip(types) {
-            messages.push(Message::AcceptBinary {
-                request,
-                table: table.clone(),
-                types,
-            });
         }
         // The producer can start a copy as soon as it has read the request, so that comes last.
         messages.extend(requests);
         if !messages.is_empty() {
             self.control.send(&messages).await?;
         }
-        Ok(())
+        outcome
     }
 
     /// Tells each table what the producer offers, and opens or closes the chunk reader.
@@ -239,4 +242,25 @@ impl ChunkFeed {
             && Option::zip(self.reader.as_ref(), manifest)
                 .is_some_and(|(reader, manifest)| reader.has_passed(manifest))
     }
+}
+
+/// The messages that offer binary chunks for those of `tables` that can take them.
+async fn accept_binary(sql: &Sql, tables: &[(&Id, &SyncTable)]) -> Result<Vec<Message>, Failure> {
+    let (mut requests, mut names) = (Vec::new(), Vec::new());
+    for (request, table) in tables {
+        if table.row.loads_directly() && table.row.failures == 0 {
+            requests.push(**request);
+            names.push(&table.row.name);
+        }
+    }
+    let types = read_binary_types(sql, &names).await?;
+    let mut messages = Vec::new();
+    for ((request, table), types) in requests.into_iter().zip(names).zip(types) {
+        messages.push(Message::AcceptBinary {
+            request,
+            table: table.clone(),
+            types,
+        });
+    }
+    Ok(messages)
 }

@@ -13,6 +13,7 @@ use futures_util::future::try_join_all;
 use tokio_postgres::Row;
 use walbraid_apply::CopyFilter;
 use walbraid_apply::mapping::{Mapped, MappingError, ValueType};
+use walbraid_apply::table::relation::Relation;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
@@ -37,10 +38,10 @@ const PLAIN_COLUMNS: &str = "
 SELECT a.attname, t.typnamespace::regnamespace::text || '.' || t.typname, a.atttypmod,
        c.relkind = 'p'
 FROM pg_class c
-JOIN pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND a.attgenerated = ''
-JOIN pg_type t ON t.oid = a.atttypid
-WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p') AND NOT c.relhasrules
+CROSS JOIN LATERAL (SELECT * FROM pg_type WHERE oid = a.atttypid OFFSET 0) t
+WHERE c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1) AND c.relname = $2
+  AND c.relkind IN ('r', 'p') AND NOT c.relhasrules
   AND (t.typnamespace = 'pg_catalog'::regnamespace OR t.typtype = 'e')
   AND t.typname NOT IN ('char', '_char')";
 
@@ -93,7 +94,8 @@ impl LoadPlan {
         if copy.is_binary {
             return Err(refuse_binary());
         }
-        let mapped = map(session, context, Arc::new(table.clone())).await?;
+        let relation = catalog::read_for_rows(session, &table.schema, &table.name).await?;
+        let mapped = map_relation(session, context, Arc::new(table.clone()), relation).await?;
         Ok(Self {
             name,
             own_rows: mapped.relation().target_sql(),
@@ -227,7 +229,17 @@ pub(super) async fn map(
     context: &LoaderContext,
     table: Arc<Table>,
 ) -> Result<Arc<Mapped>, Failure> {
-    let Some(relation) = catalog::read(session, &table.schema, &table.name).await? else {
+    let relation = catalog::read(session, &table.schema, &table.name).await?;
+    map_relation(session, context, table, relation).await
+}
+
+async fn map_relation(
+    session: &Session,
+    context: &LoaderContext,
+    table: Arc<Table>,
+    relation: Option<Relation>,
+) -> Result<Arc<Mapped>, Failure> {
+    let Some(relation) = relation else {
         let missing = MappingError::RelationMissing {
             schema: table.schema.clone(),
             name: table.name.clone(),

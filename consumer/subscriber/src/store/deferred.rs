@@ -228,12 +228,14 @@ pub async fn find_due(
     stream: &str,
     table: Option<&TableName>,
 ) -> Result<Option<DeferredRow>, Failure> {
-    let condition = format!(
-        "error IS NULL AND {}
-         AND ((table_schema, table_name) = ($2, $3) OR $2 IS NULL AND NOT EXISTS (
-              SELECT FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'))",
-        is_due_sql()
-    );
+    let choice = match table {
+        Some(_) => "(table_schema, table_name) = ($2, $3)",
+        None => {
+            "NOT EXISTS (SELECT FROM walbraid.table_sync_writer
+                         WHERE stream = $1 AND state <> 'ready')"
+        }
+    };
+    let condition = format!("error IS NULL AND {} AND {choice}", is_due_sql());
     let (schema, name) = escape_table(sql, table);
     let rows = select(
         sql,

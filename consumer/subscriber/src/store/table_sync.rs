@@ -129,8 +129,8 @@ WITH requested AS (
         (stream, table_schema, table_name, reason, parked, relation)
     SELECT DISTINCT $1::text, s, n, $4::text,
         EXISTS (SELECT FROM walbraid.streams WHERE stream = $1 AND state = 'creating'),
-        (SELECT c.oid FROM pg_class c JOIN pg_namespace ns ON ns.oid = c.relnamespace
-         WHERE ns.nspname = s::name AND c.relname = n::name)
+        (SELECT oid FROM pg_class WHERE relname = n::name
+            AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = s::name))
     FROM unnest($2::text[], $3::text[]) AS u (s, n)
     ON CONFLICT (stream, table_schema, table_name) DO UPDATE
     SET reason = excluded.reason, state = 'pending', request = excluded.request, copy = NULL,

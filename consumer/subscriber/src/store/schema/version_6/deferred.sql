@@ -15,6 +15,8 @@ ALTER TABLE walbraid.deferred_ddl
     ADD COLUMN commit_lsn       pg_lsn,
     ADD COLUMN follow_ups       text[]  NOT NULL DEFAULT '{}';
 
+CREATE INDEX ON walbraid.deferred_ddl (stream, table_schema, table_name, id);
+
 COMMENT ON COLUMN walbraid.deferred_ddl.kind IS
     'NULL if the statement was stored as plain SQL; the later columns then mean nothing';
 COMMENT ON COLUMN walbraid.deferred_ddl.uses IS
