@@ -64,9 +64,14 @@ pub fn replace_constants(
     }
 }
 
+/// The labels in an enum's fact `labels`.
+pub fn parse_labels(fact: &str) -> Option<Vec<String>> {
+    serde_json::from_str(fact).ok()
+}
+
 /// The type and the labels of an enum.
 fn read_labels(object: &ObjectDescription) -> Option<(ConstantType, Vec<String>)> {
-    let labels = serde_json::from_str(object.facts.get("labels")?).ok()?;
+    let labels = parse_labels(object.facts.get("labels")?)?;
     Some((read_type(&object.name)?, labels))
 }
 

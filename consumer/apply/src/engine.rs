@@ -111,6 +111,8 @@ pub struct Engine {
     outdated_until: Lsn,
     /// Commit LSN of the transaction for whose sake the catalogue was read again last.
     shape_read_for: Option<Lsn>,
+    /// A failure ended this epoch, and may have come from a change that no check has seen.
+    distrusts_mappings: bool,
     /// For transactions up to this commit LSN all sessions were opened anew once, as the state of
     /// one was in doubt.
     distrusted_until: Lsn,
@@ -152,6 +154,7 @@ impl Engine {
             outdated: false,
             outdated_until: Lsn(0),
             shape_read_for: None,
+            distrusts_mappings: false,
             distrusted_until: Lsn(0),
             doubt: None,
             held: HeldBack::default(),
@@ -179,7 +182,7 @@ impl Engine {
         self.buffer = Buffer::new(position, self.config.transaction_memory_bytes);
         self.log_end = None;
         self.held.clear();
-        self.outdated = false;
+        (self.outdated, self.distrusts_mappings) = (false, false);
         self.outdated_until = Lsn(0);
         self.paused = false;
         self.offset = None;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio_postgres::types::Oid;
 use walbraid_catalog::{ConstantType, replace_constants};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, SchemaChange};
+use walbraid_schemas::ddl::{ChangeSubject, DescriptionReason, ObjectDescription, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::{LabelResolver, Session};
 use walbraid_subscriber::out_of_sync;
@@ -72,11 +72,12 @@ pub(super) async fn replace_former_labels(
     Ok(())
 }
 
-/// The unquoted columns that the command has added to the subject.
-fn list_new_columns(subject: &ChangeSubject) -> Vec<&String> {
+/// The columns that the command has added to the subject.
+pub(super) fn list_new_columns(
+    subject: &ChangeSubject,
+) -> impl Iterator<Item = &ObjectDescription> {
     let objects = subject.objects.iter();
-    let added = objects.filter(|one| one.kind == "column" && one.reason == DescriptionReason::New);
-    added.flat_map(|one| &one.columns).collect()
+    objects.filter(|one| one.kind == "column" && one.reason == DescriptionReason::New)
 }
 
 impl ChangeApplier<'_> {
@@ -102,7 +103,7 @@ impl ChangeApplier<'_> {
     /// have run before the rename, which then could not know that these tables need a copy.
     pub(super) async fn copy_new_users(&mut self) -> Result<(), Failure> {
         let (session, subjects) = (self.session, &self.change.subjects);
-        if subjects.iter().all(|one| list_new_columns(one).is_empty()) {
+        if subjects.iter().flat_map(list_new_columns).next().is_none() {
             return Ok(());
         }
         let enums = former_labels::list_reused(session).await?;
@@ -114,9 +115,8 @@ impl ChangeApplier<'_> {
             let columns: Vec<String> = row.try_get(2)?;
             let is_it = |one: &&ChangeSubject| one.schema == schema && one.name == name;
             for subject in Vec::from_iter(subjects.iter().filter(is_it)) {
-                let is_affected = columns
-                    .iter()
-                    .any(|one| list_new_columns(subject).contains(&one));
+                let is_affected = list_new_columns(subject)
+                    .any(|added| added.columns.iter().any(|one| columns.contains(one)));
                 if let Some(target) = subject.target.as_ref().filter(|_| is_affected) {
                     self.copy(target, REUSED).await?;
                 }

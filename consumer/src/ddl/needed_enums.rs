@@ -3,6 +3,7 @@
 //! A command describes the enums that it needs as they were when it ran. Another transaction can
 //! add or rename their labels, and commit first.
 
+use walbraid_catalog::parse_labels;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{DescriptionReason, ObjectDescription, SchemaChange};
 use walbraid_subscriber::database::catalog::Session;
@@ -15,10 +16,6 @@ const LABELS: &str = "labels";
 fn is_outdated(described: &[String], present: &[String], has_reused_label: bool) -> bool {
     let kept = Vec::from_iter(present.iter().filter(|one| described.contains(one)));
     kept.len() == described.len() && (has_reused_label || kept.into_iter().eq(described))
-}
-
-fn parse_labels(fact: &str) -> Vec<String> {
-    serde_json::from_str(fact).unwrap_or_default()
 }
 
 fn is_needed_enum(object: &ObjectDescription) -> bool {
@@ -35,8 +32,9 @@ pub(super) async fn keep_newer_labels(
         if is_needed_enum(object)
             && let Some(present) = former_labels::find_enum(session, &object.name).await?
         {
-            let described = parse_labels(object.facts.get(LABELS).map_or("", String::as_str));
-            let labels = parse_labels(&present.labels);
+            let described = object.facts.get(LABELS).and_then(|one| parse_labels(one));
+            let described = described.unwrap_or_default();
+            let labels = parse_labels(&present.labels).unwrap_or_default();
             if is_outdated(&described, &labels, present.has_reused_label) {
                 object.facts.insert(LABELS.to_owned(), present.labels);
             }

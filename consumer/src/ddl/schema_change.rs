@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use walbraid_catalog::{CommandPlanner, DeferredStatement, SubscriberRules, former_name};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::{
-    ChangeSubject, DescriptionReason, PublicationMove, RewriteChecksum, SchemaChange,
-};
+use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, RewriteChecksum, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, StopKind, quote};
@@ -17,9 +15,8 @@ use walbraid_subscriber::store::deferred;
 use super::context::DdlContext;
 use super::copies::{CopyLedger, note_created};
 use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
-use super::enum_labels::replace_former_labels;
+use super::enum_labels::list_new_columns;
 use super::foreign_keys;
-use super::needed_enums::keep_newer_labels;
 use super::reports::DdlReport;
 use super::steps::attempt;
 use crate::table_sync::read_statement;
@@ -47,18 +44,7 @@ pub(super) struct ChangeApplier<'a> {
 }
 
 impl ChangeApplier<'_> {
-    pub(super) async fn apply(self, rules: &SubscriberRules) -> Result<(), Failure> {
-        let mut change = self.change.clone();
-        replace_former_labels(self.session, &mut change).await?;
-        keep_newer_labels(self.session, &mut change).await?;
-        let applier = ChangeApplier {
-            change: &change,
-            ..self
-        };
-        applier.apply_change(rules).await
-    }
-
-    async fn apply_change(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
+    pub(super) async fn apply(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
         let (session, change) = (self.session, self.change);
         for command in change.reports.iter().filter(|one| !one.is_described) {
             let reason = command.reason.as_deref();
@@ -127,18 +113,20 @@ impl ChangeApplier<'_> {
     }
 
     /// Runs the statements that wait for the copy of a changed table, while their names still hold.
-    /// One that fails keeps waiting.
+    /// One that fails keeps waiting, unless the change drops an object that it uses.
     async fn run_deferred(&mut self) -> Result<(), Failure> {
         let (session, stream) = (self.session, &self.context.config.stream);
         let rows = deferred::read_without_lsn(session, stream).await?;
         let pending = Vec::from_iter(rows.iter().map(|row| (row.id, read_statement(row))));
         for (id, statement) in DeferredStatement::select_due(pending, self.change) {
+            let mut subjects = self.change.subjects.iter();
+            let is_obsolete = subjects.any(|one| one.is_dropped() && statement.is_affected_by(one));
             match &statement.checked_key {
                 Some((table, key)) => {
                     foreign_keys::postpone_check(session, stream, (table, key), Some(&statement))
                         .await?;
                 }
-                None if !self.try_deferred(&statement.sql).await? => continue,
+                None if !self.try_deferred(&statement.sql).await? && !is_obsolete => continue,
                 None => {}
             }
             deferred::delete(session, id).await?;
@@ -334,8 +322,7 @@ impl ChangeApplier<'_> {
 
 /// Whether rows from before the command have other columns than those after it.
 fn changes_columns(subject: &ChangeSubject) -> bool {
-    let mut objects = subject.objects.iter();
-    objects.any(|one| one.kind == "column" && one.reason == DescriptionReason::New)
+    list_new_columns(subject).next().is_some()
         || subject.drops.iter().any(|one| one.kind == "COLUMN")
         || subject.renames.iter().any(|one| one.kind == "COLUMN")
 }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_apply::transaction::unit::{Ending, Transaction};
 use walbraid_catalog::{former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
 use walbraid_schemas::envelope::{LinkKind, decode_change};
+use walbraid_schemas::fragments::FragmentList;
 use walbraid_schemas::{Change, Part, StopKind, Table};
 use walbraid_subscriber::prepared::store;
 use walbraid_subscriber::store::ddl_state::set_last_applied;
@@ -16,8 +16,10 @@ use walbraid_subscriber::{conflicts, sequences};
 
 use super::context::{DdlContext, DdlSession};
 use super::copies::CopyLedger;
+use super::enum_labels::replace_former_labels;
 use super::index_builds::{defer_attachment, defer_comments, find_awaited};
-use super::reports::DdlReport;
+use super::needed_enums::keep_newer_labels;
+use super::reports::{DdlReport, follow_change};
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
@@ -43,7 +45,7 @@ pub(crate) struct DdlTransaction {
     /// The running commands that write rows before their description.
     open_commands: Vec<EarlyRows>,
     /// The beginning of a change that is larger than a record.
-    fragment: Vec<u8>,
+    fragment: FragmentList,
     /// The first change, for the log, and the number of changes.
     summary: (String, u64),
 }
@@ -79,7 +81,7 @@ impl DdlTransaction {
             rows: RowMapper::default(),
             reports: Vec::new(),
             open_commands: Vec::new(),
-            fragment: Vec::new(),
+            fragment: FragmentList::default(),
             summary: Default::default(),
         })
     }
@@ -131,10 +133,8 @@ impl DdlTransaction {
         let Some(fragment) = &part.fragment else {
             return Ok(None);
         };
-        self.fragment.extend_from_slice(&fragment.bytes);
-        let datum = fragment
-            .last
-            .then(|| Bytes::from(std::mem::take(&mut self.fragment)));
+        self.fragment.push(fragment.bytes.clone());
+        let datum = fragment.last.then(|| self.fragment.join());
         let change = datum.map(|datum| decode_change(&datum)).transpose();
         change.map_err(|error| {
             let message = format!("a change at {} cannot be decoded: {error}", part.commit_lsn);
@@ -185,6 +185,9 @@ impl DdlTransaction {
             self.summary.0 = format!("{}{}", change.tag, subject.unwrap_or_default());
         }
         self.summary.1 += 1;
+        replace_former_labels(sql, &mut change).await?;
+        keep_newer_labels(sql, &mut change).await?;
+        let earlier = self.reports.len();
         let mut applier = ChangeApplier {
             session: &self.session.sql,
             context,
@@ -195,7 +198,9 @@ impl DdlTransaction {
             provisional: &mut self.rows.provisional,
         };
         applier.end_builds(&pending).await?;
-        Ok(applier.apply(&self.session.rules).await?)
+        applier.apply(&self.session.rules).await?;
+        let stream = &context.config.stream;
+        Ok(follow_change(sql, stream, &change, &mut self.reports, earlier).await?)
     }
 
     /// Commits with the progress row, and returns the session.

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use walbraid_reader::error::in_time;
+use tokio_postgres::Client;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::{Envelope, Lsn, Part};
 use walbraid_subscriber::conflicts::SkipRequest;
+use walbraid_subscriber::hold::Request;
 use walbraid_subscriber::hold::gate::HoldGate;
-
-use crate::intake::catalog_session::CatalogSession;
 
 /// How often the gate is polled during and shortly after a hold.
 const ALERT_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -50,22 +49,13 @@ impl Admission {
         self.skips.iter().any(|skip| skip.covers(part))
     }
 
-    /// Follows the current hold request. An error opens the gate, which fails that request.
-    pub(super) async fn poll(&mut self, session: &mut CatalogSession, stop: &CancellationToken) {
-        let limit = session.answer_limit;
-        let poll = async {
-            let open = session.take().await?;
-            Ok(self.gate.poll(session.put_back(open)).await?)
-        };
-        let polled = stop
-            .run_until_cancelled(Box::pin(in_time(limit, poll)))
-            .await;
-        let request = polled.unwrap_or(Ok(None)).unwrap_or_else(|failure| {
-            let error = failure.into_stop().message;
-            tracing::debug!(error, "could not poll for a hold");
-            session.reset();
-            None
-        });
+    /// Stores the gate's answer, and reads the current hold request.
+    pub(super) async fn poll(&mut self, session: &Client) -> Result<Option<Request>, Failure> {
+        Ok(self.gate.poll(session).await?)
+    }
+
+    /// Obeys the request. Without one the gate opens, which fails a hold in progress.
+    pub(super) fn follow(&mut self, request: Option<Request>) {
         self.gate.follow(request);
     }
 

@@ -1,22 +1,25 @@
 //! Maps tables to the subscriber's relations, and notices when those relations change.
 //!
-//! Mappings are cached. Every second, the watcher compares each relation's fingerprint with the
-//! one that it was read with, and forgets the mappings of those that differ.
+//! Mappings are cached with their relation's version. Every second, the watcher verifies the
+//! versions of the relations in use. Any other is verified when a record needs it, and so is every
+//! relation after a replicated schema change.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{TryFutureExt, try_join};
+use futures_util::future::{TryFutureExt, join, try_join};
 use tokio::time::Instant;
 use tokio_postgres::types::Oid;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::{Target, ValueType};
+use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::{Apply, Config, Options};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::envelope::TableRef;
 use walbraid_schemas::table::Table;
 use walbraid_subscriber::conflicts;
-use walbraid_subscriber::database::{catalog, target};
+use walbraid_subscriber::database::catalog::{self, RelationVersion, Session, TruncateScope};
+use walbraid_subscriber::database::target;
 
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::index_watch::IndexWatch;
@@ -27,6 +30,9 @@ use crate::table_sync::gate::ParkedTables;
 
 /// How often the catalog is checked for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The activity in the lane's status while an error is retried.
+const READING: &str = "reading the subscriber's catalog";
 
 /// The settings that affect how tables are mapped.
 pub(crate) struct TableRules {
@@ -52,7 +58,7 @@ impl TableRules {
     }
 }
 
-/// A mapping, and the relation and fingerprint by which it is watched.
+/// A mapping, and the relation and version by which it is watched.
 struct WatchedTarget {
     target: Target,
     watch: Option<(Oid, String)>,
@@ -93,7 +99,10 @@ impl CatalogWatcher {
 
     /// Sets the tables whose changes the next epoch parks.
     pub(crate) fn set_parked(&mut self, parked: ParkedTables) {
-        self.relations.forget_parked(&parked);
+        self.relations.forget_provisional(|_| true);
+        if parked.exceeds(&self.parked) {
+            self.relations.forget_parked(&parked);
+        }
         self.parked = parked;
     }
 
@@ -110,19 +119,72 @@ impl CatalogWatcher {
         self.session.reset();
     }
 
-    /// Forgets the mappings, because a schema change is applied.
-    pub(super) fn forget_mappings(&mut self) {
-        self.relations.forget();
+    /// Has each mapping verified before its next use, because a schema change is applied. The
+    /// engine must be idle.
+    pub(super) fn doubt_mappings(&mut self) {
+        self.relations.doubt_all();
+        self.writers = None;
     }
 
-    /// The cached mapping of a table.
-    pub(super) fn cached(&self, table: &TableRef) -> Option<&Target> {
+    /// The cached mapping of a table, unless it must be verified first.
+    pub(super) fn cached(&mut self, table: &TableRef) -> Option<Target> {
         self.relations.get(table)
     }
 
-    /// Increases whenever mappings that were returned earlier become outdated.
+    /// Increases whenever mappings that are still in use become outdated.
     pub(super) fn change_count(&self) -> u64 {
         self.relations.changes()
+    }
+
+    /// Verifies the cached mappings of `tables`. Waits for a subscriber that is unreachable.
+    pub(super) async fn verify_tables(
+        &mut self,
+        tables: &[TableRef],
+        stop: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let relations = self.relations.list_unverified(tables);
+        if relations.is_empty() {
+            return Ok(());
+        }
+        let mut retry = self.session.start_retry(READING);
+        loop {
+            let limit = self.session.answer_limit;
+            let attempt = async {
+                let session = self.session.take().await?;
+                let versions = catalog::read_versions(&session, &relations).await?;
+                self.session.put_back(session);
+                Ok(versions)
+            };
+            let outcome = stop.run_until_cancelled(in_time(limit, attempt)).await;
+            let finished = self.session.finish_attempt(outcome, &mut retry, stop);
+            if let Some(versions) = finished.await? {
+                self.relations.compare(&versions);
+                return Ok(());
+            }
+        }
+    }
+
+    /// The scope of each relation's TRUNCATE. Waits for a subscriber that is unreachable.
+    pub(super) async fn read_scopes(
+        &mut self,
+        relations: &[Arc<Relation>],
+        stop: &CancellationToken,
+    ) -> Result<Vec<Arc<TruncateScope>>, Failure> {
+        let mut retry = self.session.start_retry(READING);
+        loop {
+            let (limit, with_keys) = (self.session.answer_limit, self.rules.with_keys);
+            let attempt = async {
+                let session = self.session.take().await?;
+                let scopes = TruncateScope::read_all(&session, relations, with_keys).await?;
+                self.session.put_back(session);
+                Ok(scopes)
+            };
+            let outcome = stop.run_until_cancelled(in_time(limit, attempt)).await;
+            let finished = self.session.finish_attempt(outcome, &mut retry, stop);
+            if let Some(scopes) = finished.await? {
+                return Ok(scopes);
+            }
+        }
     }
 
     /// Maps a table and caches the result. Waits for a subscriber that is unreachable.
@@ -130,11 +192,12 @@ impl CatalogWatcher {
         &mut self,
         reference: TableRef,
         table: &Arc<Table>,
+        scope: Option<&TruncateScope>,
         stop: &CancellationToken,
     ) -> Result<Target, Failure> {
-        let mut retry = self.session.start_retry("reading the subscriber's catalog");
+        let mut retry = self.session.start_retry(READING);
         let WatchedTarget { target, watch } = loop {
-            let attempt = in_time(self.session.answer_limit, self.read_table(table));
+            let attempt = in_time(self.session.answer_limit, self.read_table(table, scope));
             let outcome = stop.run_until_cancelled(attempt).await;
             let finished = self.session.finish_attempt(outcome, &mut retry, stop);
             if let Some(read) = finished.await? {
@@ -149,52 +212,76 @@ impl CatalogWatcher {
         Ok(target)
     }
 
-    async fn read_table(&mut self, table: &Arc<Table>) -> Result<WatchedTarget, Failure> {
+    async fn read_table(
+        &mut self,
+        table: &Arc<Table>,
+        scope: Option<&TruncateScope>,
+    ) -> Result<WatchedTarget, Failure> {
         let session = self.session.take().await?;
         if self.rules.conflict_config.is_some() {
             conflicts::track_before_use(&session, &self.rules.options, table).await?;
         }
-        let read = match self.parked.map(&session, table).await? {
-            Some(mapped) => WatchedTarget {
+        let version = async {
+            match self.parked.id(table) {
+                Some(_) => Ok(None),
+                None => catalog::find_version(&session, &table.schema, &table.name).await,
+            }
+        };
+        let read = match try_join(self.parked.map(&session, table), version).await? {
+            (Some(mapped), _) => WatchedTarget {
                 target: Ok(Arc::new(mapped)),
                 watch: None,
             },
-            None => self.read_relation(&session, table).await?,
+            (None, version) => self.read_relation(&session, table, version, scope).await?,
         };
         self.session.put_back(session);
         Ok(read)
     }
 
-    /// Reads a relation and its fingerprint in one snapshot. The next check sees any later change.
+    /// Reads a relation in one snapshot. `version` is older, so the next check sees any change.
     async fn read_relation(
         &self,
-        session: &catalog::Session,
+        session: &Session,
         table: &Arc<Table>,
+        version: Option<RelationVersion>,
+        scope: Option<&TruncateScope>,
     ) -> Result<WatchedTarget, Failure> {
         // Joined requests are sent in their order, and share a round trip.
         let run = |sql: &'static str| session.batch_execute(sql).err_into::<Failure>();
         let begin = run("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY");
-        let read = catalog::read(session, &table.schema, &table.name);
+        let read = catalog::read_for_rows(session, &table.schema, &table.name);
         let ((), mut found) = try_join(begin, read).await?;
         let mut watch = None;
         if let Some(relation) = &mut found {
             let oid = relation.oid;
             let keys = async {
                 if self.rules.with_keys {
-                    catalog::add_keys(session, relation).await?;
+                    let may_fire = version.as_ref().is_none_or(|one| one.has_firing_keys());
+                    catalog::add_row_keys(session, relation, may_fire).await?;
                 }
-                Ok(())
+                Ok::<_, Failure>(())
             };
-            let ((), mut seen) = try_join(keys, session.fingerprints(&[oid])).await?;
+            let confirmed = async {
+                match &version {
+                    Some(version) if version.describes(session, oid).await? => {
+                        Ok::<_, Failure>(version.to_text())
+                    }
+                    // The relation is read again after the first check.
+                    _ => Ok(String::new()),
+                }
+            };
+            let ((), text) = try_join(keys, confirmed).await?;
+            watch = Some((oid, text));
             let name = format!("{}.{}", table.schema, table.name);
             relation.keys.declared_safe = self.rules.parallel_safe.contains(&name);
-            // Without a fingerprint, the relation is read again after the first check.
-            watch = Some((oid, seen.remove(&oid).unwrap_or_default()));
+            if let Some(scope) = scope {
+                scope.apply_to(relation);
+            }
         }
         let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
         let options = &self.rules.options;
         let target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
-        // This may read after the COMMIT. The fingerprint is older, so no change goes unnoticed.
+        // This may read after the COMMIT. The version is older, so no change goes unnoticed.
         let handling = async {
             if let (Some(config), Ok(mapped)) = (&self.rules.conflict_config, &target)
                 && !mapped.is_parking()
@@ -208,31 +295,26 @@ impl CatalogWatcher {
         Ok(WatchedTarget { target, watch })
     }
 
-    /// Forgets the relations that have changed, and returns whether there were any. After an error,
-    /// the next check tries again on a new session.
-    pub(super) async fn check(&mut self, stop: &CancellationToken) -> Result<bool, Failure> {
-        self.relations.forget_work_tables(&self.rules.options);
-        let watched = self.relations.watched();
-        if watched.is_empty() {
+    /// Verifies the relations in use. Returns whether a mapping that a record holds is outdated.
+    pub(super) async fn check(&mut self, session: &Session) -> Result<bool, Failure> {
+        let options = &self.rules.options;
+        // A work table that the subscriber lacked may have been created in the meantime.
+        self.relations.forget_provisional(|target| {
+            target.as_ref().is_ok_and(|mapped| {
+                mapped.is_excluded()
+                    && !options.excludes(&mapped.table().schema, &mapped.table().name)
+            })
+        });
+        let used = self.relations.list_used();
+        if used.is_empty() {
+            self.relations.start_period();
             return Ok(false);
         }
-        let limit = self.session.answer_limit;
-        let read = async {
-            let session = self.session.take().await?;
-            let seen = session.fingerprints(&watched).await?;
-            self.indexes.check(&session, &self.relations).await;
-            self.session.put_back(session);
-            Ok(seen)
-        };
-        let outcome = stop.run_until_cancelled(in_time(limit, read)).await;
-        let changed = match outcome.ok_or(Failure::Shutdown)? {
-            Ok(seen) => self.relations.compare(&seen),
-            Err(failure) => {
-                let message = failure.into_stop().message;
-                tracing::debug!(message, "could not read the subscriber's catalog");
-                0
-            }
-        };
+        let indexes = self.indexes.check(session, &self.relations, &used);
+        let (versions, ()) = join(catalog::read_versions(session, &used), indexes).await;
+        let (versions, change_count) = (versions?, self.change_count());
+        self.relations.start_period();
+        let changed = self.relations.compare(&versions);
         if changed > 0 {
             tracing::info!(
                 event = "tables_reloaded",
@@ -240,7 +322,7 @@ impl CatalogWatcher {
                 "table definitions changed on the subscriber; reloading"
             );
         }
-        Ok(changed > 0)
+        Ok(self.change_count() != change_count)
     }
 
     /// Makes the next check due after the usual interval.

@@ -3,7 +3,7 @@
 //! Such an index is valid, so the mapping relies on it. But the planner skips it until every
 //! transaction older than the index has ended, and each UPDATE and DELETE scans the table.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use tokio_postgres::Row;
@@ -15,10 +15,14 @@ use crate::intake::relation_cache::RelationCache;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
-/// Each hidden index, its table with that table's ancestors, its first column, and the first
-/// columns of the table's usable indexes.
+/// Each hidden index of the tables `$1` and their partitions, its table with that table's
+/// ancestors, its first column, and the first columns of the table's usable indexes.
 const HIDDEN: &str = "
-WITH indexes AS NOT MATERIALIZED (
+WITH RECURSIVE tree (oid) AS (
+    SELECT unnest($1::oid[])
+    UNION ALL SELECT inhrelid FROM tree, LATERAL (
+        SELECT inhrelid FROM pg_inherits WHERE inhparent = tree.oid OFFSET 0) part
+), indexes AS NOT MATERIALIZED (
     SELECT i.indexrelid, i.indrelid, i.xmin, a.attname::text, i.indcheckxmin AND age(i.xmin)
            BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid) AS hidden
     FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
@@ -34,27 +38,40 @@ SELECT i.indexrelid::regclass::text AS index, i.indrelid::regclass::text AS tabl
            SELECT format('xid %s (prepared as %L)', transaction, gid) FROM pg_prepared_xacts
            WHERE age(transaction) >= age(i.xmin)), ', ') AS older
 FROM indexes i WHERE i.hidden
-  AND i.indexrelid = ANY (ARRAY(SELECT indexrelid FROM pg_index WHERE indcheckxmin))";
+  AND i.indexrelid = ANY (ARRAY(
+      SELECT indexrelid FROM pg_index
+      WHERE indrelid = ANY (ARRAY(TABLE tree)) AND indcheckxmin))";
 
 /// Remembers which indexes were reported, so that each is reported once.
 #[derive(Default)]
 pub(crate) struct IndexWatch {
     checked: Option<Instant>,
-    reported: BTreeSet<String>,
+    /// The relations that were in use since the last check.
+    used: BTreeSet<Oid>,
+    /// Each with the mapped relation that needs it.
+    reported: BTreeMap<String, Oid>,
 }
 
 impl IndexWatch {
-    /// Checks the mapped tables if a check is due. A failure only delays the warning.
-    pub(crate) async fn check(&mut self, sql: &Session, known: &RelationCache) {
+    /// Checks the tables in use if a check is due. A failure only delays the warning.
+    pub(crate) async fn check(
+        &mut self,
+        sql: &Session,
+        known: &RelationCache,
+        used: &BTreeSet<Oid>,
+    ) {
+        self.used.extend(used);
         if self.checked.is_some_and(|at| at.elapsed() < INTERVAL) {
             return;
         }
         self.checked = Some(Instant::now());
-        let rows = match sql.query(HIDDEN, &[]).await {
+        let mut tables = Vec::from_iter(std::mem::take(&mut self.used));
+        tables.extend(self.reported.values());
+        let rows = match sql.query(HIDDEN, &[&tables]).await {
             Ok(rows) => rows,
             Err(error) => return tracing::debug!(?error, "could not check for unusable indexes"),
         };
-        self.reported.retain(|index| {
+        self.reported.retain(|index, _| {
             let is_hidden = rows.iter().any(|row| row.get::<_, &str>("index") == index);
             if !is_hidden {
                 tracing::info!(
@@ -67,8 +84,10 @@ impl IndexWatch {
         });
         for row in &rows {
             let [index, table, older]: [&str; 3] = ["index", "table", "older"].map(|c| row.get(c));
-            if known.mapped().any(|mapped| depends_on(mapped, row))
-                && self.reported.insert(index.to_owned())
+            let tables: Vec<Oid> = row.get("tables");
+            let needs_index = |oid: &Oid| known.list_mapped(*oid).any(|one| depends_on(one, row));
+            if let Some(oid) = tables.into_iter().find(needs_index)
+                && self.reported.insert(index.to_owned(), oid).is_none()
             {
                 tracing::warn!(
                     event = "index_unusable",
@@ -87,8 +106,7 @@ fn depends_on(mapped: &Mapped, hidden: &Row) -> bool {
         let mut columns = mapped.lookup().columns().iter();
         columns.any(|one| relation.columns[one.column].name == name)
     };
-    hidden.get::<_, Vec<Oid>>("tables").contains(&relation.oid)
-        && is_compared(hidden.get("attname"))
+    is_compared(hidden.get("attname"))
         && !hidden
             .get::<_, Vec<&str>>("usable")
             .into_iter()

@@ -17,6 +17,7 @@
 mod ddl;
 mod index_builds;
 mod outlet;
+mod poll;
 mod truncate;
 
 use std::sync::Arc;
@@ -39,6 +40,7 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part, TableRef};
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::database::catalog::TruncateScope;
 use walbraid_subscriber::out_of_sync::MarkTracker;
 
 use self::ddl::RecordRoute;
@@ -323,30 +325,6 @@ impl RecordMapper {
         }
     }
 
-    /// Polls for a hold and, if that is due, for changed relations and cleared marks.
-    async fn poll_subscriber(&mut self, outlet: &mut MapperOutlet) -> Result<(), Failure> {
-        self.ddl.iter_mut().for_each(DdlIntake::expire);
-        let catalog = &mut self.catalog;
-        self.admission
-            .poll(&mut catalog.session, &outlet.stop)
-            .await;
-        if self.admission.urgent_poll_at().is_none() || Instant::now() >= catalog.due_at {
-            let has_changed = catalog.check(&outlet.stop).await?;
-            if has_changed {
-                outlet.tables_changed();
-            }
-            self.marks
-                .refresh(&mut catalog.session, has_changed, &outlet.stop)
-                .await;
-            if let Some(sequences) = &mut self.sequences {
-                Box::pin(sequences.refresh(&mut catalog.session, &outlet.stop)).await;
-            }
-            catalog.schedule_check();
-        }
-        self.poll_at = self.admission.urgent_poll_at().unwrap_or(catalog.due_at);
-        Ok(())
-    }
-
     /// Returns the record's current targets, once its marks are saved and no hold keeps it back.
     async fn admit_record(
         &mut self,
@@ -437,25 +415,16 @@ impl RecordMapper {
         let Some(part) = part else {
             return Ok((envelope, Vec::new()));
         };
-        if part
-            .tables
-            .iter()
-            .any(|one| self.catalog.cached(one).is_none())
-        {
-            // Mapping may take long, and nothing is polled between two tables of a record.
-            self.flush(outlet).await?;
-        }
-        let mut targets = Vec::with_capacity(part.tables.len());
-        for table in &part.tables {
-            targets.push(match self.catalog.cached(table) {
-                Some(target) => target.clone(),
-                None => Box::pin(self.map_table(table, outlet)).await?,
-            });
-        }
+        let cached = part.tables.iter().map(|one| self.catalog.cached(one));
+        let mut targets = match Option::<Vec<Target>>::from_iter(cached) {
+            Some(targets) => targets,
+            None => Box::pin(self.map_tables(&part.tables, outlet)).await?,
+        };
         let truncated = list_truncated(&part.changes);
         if self.admission.skips(part) {
             Box::pin(self.divert_part(part, &mut targets, &outlet.stop)).await?;
         } else if !truncated.is_empty() {
+            Box::pin(self.scope_truncates(part, (&mut targets, &truncated), outlet)).await?;
             Box::pin(self.guard_truncates(part, (&targets, &truncated), outlet)).await?;
         }
         self.marks.check_part(part, &targets);
@@ -472,15 +441,42 @@ impl RecordMapper {
         }
     }
 
+    /// Verifies the cached mappings of the tables, and maps the others.
+    async fn map_tables(
+        &mut self,
+        tables: &[TableRef],
+        outlet: &mut MapperOutlet,
+    ) -> Result<Vec<Target>, Failure> {
+        // Mapping may take long, and nothing is polled between two tables of a record.
+        self.flush(outlet).await?;
+        let change_count = self.catalog.change_count();
+        self.catalog.verify_tables(tables, &outlet.stop).await?;
+        if self.catalog.change_count() != change_count {
+            outlet.tables_changed();
+        }
+        let mut targets = Vec::with_capacity(tables.len());
+        for table in tables {
+            targets.push(match self.catalog.cached(table) {
+                Some(target) => target,
+                None => self.map_table(table, None, outlet).await?,
+            });
+        }
+        Ok(targets)
+    }
+
     async fn map_table(
         &mut self,
         reference: &TableRef,
+        scope: Option<&TruncateScope>,
         outlet: &mut MapperOutlet,
     ) -> Result<Target, Failure> {
         let (stop, metrics) = (&outlet.stop, &self.catalog.session.metrics);
         let table = self.tables.get(reference, stop, metrics).await?;
         let change_count = self.catalog.change_count();
-        let target = self.catalog.map_table(*reference, &table, stop).await?;
+        let target = self
+            .catalog
+            .map_table(*reference, &table, scope, stop)
+            .await?;
         if self.catalog.change_count() != change_count {
             outlet.tables_changed();
         }

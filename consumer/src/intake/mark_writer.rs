@@ -9,6 +9,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::out_of_sync::MarkTracker;
 use walbraid_subscriber::out_of_sync::narrowing::NarrowingDetector;
 use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
+use walbraid_wire::Sql;
 
 use crate::intake::catalog_session::CatalogSession;
 
@@ -18,15 +19,15 @@ pub(super) struct MarkWriter {
     narrowing: NarrowingDetector,
     /// Set in two-way replication.
     old_shape: Option<OldShapeDetector>,
-    /// The catalog has changed since `old_shape` last compared its mappings.
-    has_outdated_mappings: bool,
+    /// The catalog's changes when `old_shape` last compared its mappings.
+    change_count: u64,
 }
 
 impl MarkWriter {
     pub(super) fn new(tracker: MarkTracker) -> Self {
         Self {
             old_shape: tracker.is_two_way().then(OldShapeDetector::default),
-            has_outdated_mappings: false,
+            change_count: 0,
             tracker,
             narrowing: NarrowingDetector::default(),
         }
@@ -70,42 +71,31 @@ impl MarkWriter {
         }
     }
 
-    /// Notices marks that were cleared, and those that a change of the catalog causes. After an
-    /// error, the next call tries again.
-    pub(super) async fn refresh(
+    /// Marks the tables that got rows under a mapping which a new column had outdated. The catalog
+    /// has just been checked, and has had `change_count` changes.
+    pub(super) async fn follow_catalog(
         &mut self,
-        session: &mut CatalogSession,
-        has_catalog_changed: bool,
-        stop: &CancellationToken,
-    ) {
-        self.has_outdated_mappings |= has_catalog_changed;
-        if let Some(old_shape) = self
-            .old_shape
-            .as_mut()
-            .filter(|_| !self.has_outdated_mappings)
-        {
+        session: &Sql,
+        change_count: u64,
+    ) -> Result<(), Failure> {
+        let Some(old_shape) = &mut self.old_shape else {
+            return Ok(());
+        };
+        if change_count == self.change_count {
             old_shape.confirm_mappings();
+            return Ok(());
         }
-        if let Some(Err(failure)) = stop.run_until_cancelled(self.try_save(session)).await {
-            let error = failure.into_stop().message;
-            tracing::debug!(error, "could not refresh the out-of-sync marks");
+        for mark in old_shape.check_mappings(session).await? {
+            self.tracker.mark(mark);
         }
+        self.change_count = change_count;
+        self.tracker.save(session).await
     }
 
     async fn try_save(&mut self, session: &mut CatalogSession) -> Result<(), Failure> {
         let limit = session.answer_limit;
         let save = async {
             let open = session.take().await?;
-            if let Some(old_shape) = self
-                .old_shape
-                .as_mut()
-                .filter(|_| self.has_outdated_mappings)
-            {
-                for mark in old_shape.check_mappings(&open).await? {
-                    self.tracker.mark(mark);
-                }
-            }
-            self.has_outdated_mappings = false;
             self.tracker.save(&open).await?;
             session.put_back(open);
             Ok(())

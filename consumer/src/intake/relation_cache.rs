@@ -1,124 +1,246 @@
-//! Caches the mapping of each table in the topic, and the fingerprint of each mapped relation.
+//! Caches the mapping of each table in the topic, and the version of each mapped relation.
 //!
-//! When a relation's fingerprint changes, all mappings to it are forgotten. A table without a
-//! relation is not watched: a unit that needs it makes the lane read the catalog again.
+//! A mapping is returned only if its relation was verified in the current *round*. A round ends
+//! with each periodic check and with each replicated schema change. Only the relations in use are
+//! verified at a check, so neither event costs more for a larger schema.
+//!
+//! When a relation's version changes, all mappings to it are forgotten. A table without a relation
+//! is not watched: a unit that needs it makes the lane read the catalog again.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Weak};
 
 use tokio_postgres::types::Oid;
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_reader::config::Options;
 use walbraid_schemas::envelope::TableRef;
+use walbraid_schemas::recent::RecentMap;
 
 use crate::table_sync::gate::ParkedTables;
 
-/// Tables kept; beyond it all are forgotten and read anew.
-const TABLES_MAX: usize = 10_000;
+/// Up to this many relations always count as in use, so that no row waits for a verification.
+const FEW_RELATIONS_MAX: usize = 128;
 
-/// What a table of the log is on the subscriber.
+/// A relation stays in use for this many checks after its last record.
+const IDLE_CHECKS_MAX: u64 = 1;
+
+/// A table of the topic on the subscriber.
 struct CachedTarget {
     target: Target,
     relation: Option<Oid>,
 }
 
+struct WatchedRelation {
+    version: String,
+    tables: Vec<TableRef>,
+    /// The rounds of its last verification and of its last record.
+    verified_in: u64,
+    used_in: u64,
+    /// The mappings that a TRUNCATE's has replaced. Records may still hold them.
+    replaced: Vec<Weak<Mapped>>,
+}
+
 /// The cached mappings.
 #[derive(Default)]
 pub(crate) struct RelationCache {
-    places: HashMap<TableRef, CachedTarget>,
-    /// The fingerprints of the relations that are watched.
-    watched: HashMap<Oid, String>,
+    targets: RecentMap<TableRef, CachedTarget>,
+    watched: HashMap<Oid, WatchedRelation>,
+    /// The tables that have no relation to watch, or whose mapping is an error.
+    provisional: HashSet<TableRef>,
+    round: u64,
+    /// At the start of this round, the engine had no records.
+    settled_round: u64,
     changes: u64,
 }
 
 impl RelationCache {
-    /// What the table is.
-    pub(crate) fn get(&self, table: &TableRef) -> Option<&Target> {
-        Some(&self.places.get(table)?.target)
-    }
-
-    /// Keeps what the table is, as it was just read, and watches its relation from here on if that
-    /// has a fingerprint. What was known of the relation under another one is forgotten.
-    pub(crate) fn insert(&mut self, table: TableRef, target: Target, watch: Option<(Oid, String)>) {
-        if self.places.len() >= TABLES_MAX {
-            self.forget();
-        }
-        let relation = watch.as_ref().map(|(relation, _)| *relation);
-        if let Some((relation, fingerprint)) = watch {
-            let before = self.watched.remove(&relation);
-            if before.is_some_and(|before| before != fingerprint) {
-                self.changes += 1;
-                self.places
-                    .retain(|_, place| place.relation != Some(relation));
+    /// The table's mapping, unless it must be verified or read first.
+    pub(crate) fn get(&mut self, table: &TableRef) -> Option<Target> {
+        let cached = self.targets.get(table)?;
+        if let Some(oid) = &cached.relation {
+            let relation = self.watched.get_mut(oid)?;
+            if relation.verified_in != self.round {
+                return None;
             }
-            self.watched.insert(relation, fingerprint);
+            relation.used_in = self.round;
         }
-        self.places.insert(table, CachedTarget { target, relation });
+        Some(cached.target.clone())
     }
 
-    /// The tables that are mapped to a relation.
-    pub(crate) fn mapped(&self) -> impl Iterator<Item = &Mapped> {
-        self.places
-            .values()
-            .filter_map(|place| place.target.as_deref().ok())
+    /// Keeps a mapping that was just read, and watches its relation under that version. Mappings
+    /// to another version of the relation are forgotten.
+    pub(crate) fn insert(&mut self, table: TableRef, target: Target, watch: Option<(Oid, String)>) {
+        let relation = watch.as_ref().map(|(oid, _)| *oid);
+        if let Some((oid, version)) = &watch {
+            self.verify(*oid, Some(version));
+        }
+        let mut replaced = Vec::new();
+        if let Some(cached) = self.targets.peek(&table) {
+            replaced.extend(cached.target.iter().map(Arc::downgrade));
+        }
+        if let Some(watched) = relation.and_then(|oid| self.watched.get_mut(&oid)) {
+            replaced.append(&mut watched.replaced);
+        }
+        self.remove(&table);
+        replaced.retain(|mapped| mapped.strong_count() > 0);
+        if let Some((oid, version)) = watch {
+            let watched = self.watched.entry(oid).or_insert(WatchedRelation {
+                version,
+                tables: Vec::new(),
+                verified_in: self.round,
+                used_in: self.round,
+                replaced: Vec::new(),
+            });
+            watched.tables.push(table);
+            (watched.used_in, watched.replaced) = (self.round, replaced);
+        }
+        if relation.is_none() || target.is_err() {
+            self.provisional.insert(table);
+        }
+        self.targets
+            .insert(table, CachedTarget { target, relation });
+        for (table, evicted) in self.targets.trim() {
+            self.unlist(&table, evicted.relation);
+        }
     }
 
-    /// The relations that are watched.
-    pub(crate) fn watched(&self) -> Vec<Oid> {
-        self.watched.keys().copied().collect()
+    /// The mappings to a relation.
+    pub(crate) fn list_mapped(&self, relation: Oid) -> impl Iterator<Item = &Mapped> {
+        let tables = self.watched.get(&relation).into_iter();
+        let cached = tables
+            .flat_map(|one| &one.tables)
+            .filter_map(|table| self.targets.peek(table));
+        cached.filter_map(|one| one.target.as_deref().ok())
     }
 
-    /// Forgets the relations that are not what they were. Returns how many.
-    pub(crate) fn compare(&mut self, seen: &HashMap<Oid, String>) -> usize {
+    /// The relations of `tables` that were not verified in this round.
+    pub(crate) fn list_unverified(&self, tables: &[TableRef]) -> BTreeSet<Oid> {
+        let relations = tables
+            .iter()
+            .filter_map(|table| self.targets.peek(table)?.relation);
+        let is_verified = |oid: &Oid| {
+            let relation = self.watched.get(oid);
+            relation.is_some_and(|one| one.verified_in == self.round)
+        };
+        relations.filter(|oid| !is_verified(oid)).collect()
+    }
+
+    /// The relations that had a record lately, or whose records are not applied yet.
+    pub(crate) fn list_used(&self) -> BTreeSet<Oid> {
+        let mut used = BTreeSet::new();
+        for (oid, relation) in &self.watched {
+            if self.watched.len() <= FEW_RELATIONS_MAX
+                || relation.used_in + IDLE_CHECKS_MAX >= self.round
+                || self.is_held(relation)
+            {
+                used.insert(*oid);
+            }
+        }
+        used
+    }
+
+    /// Starts the round of a periodic check.
+    pub(crate) fn start_period(&mut self) {
+        self.round += 1;
+    }
+
+    /// Starts the round of a schema change. No record may be waiting in the engine.
+    pub(crate) fn doubt_all(&mut self) {
+        self.round += 1;
+        self.settled_round = self.round;
+        self.forget_provisional(|_| true);
+    }
+
+    /// Verifies the relations in `versions`, and returns how many had changed.
+    pub(crate) fn compare(&mut self, versions: &HashMap<Oid, Option<String>>) -> usize {
         let before = self.watched.len();
-        self.watched
-            .retain(|relation, fingerprint| seen.get(relation) == Some(fingerprint));
-        let watched = &self.watched;
-        self.places.retain(|_, place| {
-            let relation = place.relation.as_ref();
-            relation.is_none_or(|relation| watched.contains_key(relation))
-        });
-        let changed = before - self.watched.len();
-        self.changes += changed as u64;
-        changed
+        for (oid, version) in versions {
+            self.verify(*oid, version.as_ref());
+        }
+        before - self.watched.len()
     }
 
-    /// How often a relation was found to be another than it was: what was taken from here before
-    /// such a time may be outdated.
+    /// How often a mapping became outdated while a record held it.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Forgets the tables that are skipped only because the subscriber lacks them, since they may
-    /// have been created in the meantime.
-    pub(crate) fn forget_work_tables(&mut self, options: &Options) {
-        self.places.retain(|_, place| match &place.target {
-            Ok(mapped) if mapped.is_excluded() => {
-                options.excludes(&mapped.table().schema, &mapped.table().name)
-            }
-            _ => true,
-        });
+    /// Forgets those of the mappings without a relation, and of the errors, that `is_chosen`.
+    pub(crate) fn forget_provisional(&mut self, is_chosen: impl Fn(&Target) -> bool) {
+        let mut tables = Vec::from_iter(self.provisional.iter().copied());
+        tables.retain(|table| (self.targets.peek(table)).is_some_and(|one| is_chosen(&one.target)));
+        for table in tables {
+            self.remove(&table);
+        }
     }
 
-    /// Forgets the tables whose mapping can depend on which tables are parked.
+    /// Forgets the tables that are now parked.
     pub(crate) fn forget_parked(&mut self, parked: &ParkedTables) {
-        self.places.retain(|_, place| match &place.target {
-            Ok(mapped) => !mapped.is_parking() && parked.id(mapped.table()).is_none(),
-            Err(_) => false,
-        });
+        let mut tables = Vec::new();
+        for (table, cached) in self.targets.iter() {
+            if (cached.target.as_ref()).is_ok_and(|mapped| parked.id(mapped.table()).is_some()) {
+                tables.push(*table);
+            }
+        }
+        for table in tables {
+            self.remove(&table);
+        }
     }
 
     /// Forgets all.
     pub(crate) fn forget(&mut self) {
-        self.places.clear();
+        self.targets.clear();
         self.watched.clear();
+        self.provisional.clear();
+    }
+
+    fn verify(&mut self, oid: Oid, version: Option<&String>) {
+        let Some(mut relation) = self.watched.remove(&oid) else {
+            return;
+        };
+        if version == Some(&relation.version) {
+            relation.verified_in = self.round;
+            self.watched.insert(oid, relation);
+            return;
+        }
+        self.changes += u64::from(self.is_held(&relation));
+        for table in &relation.tables {
+            self.remove(table);
+        }
+    }
+
+    /// Whether a record that is not applied yet may hold one of the relation's mappings.
+    fn is_held(&self, relation: &WatchedRelation) -> bool {
+        let is_shared = |cached: &CachedTarget| match &cached.target {
+            Ok(mapped) => Arc::strong_count(mapped) > 1,
+            Err(error) => Arc::strong_count(error) > 1,
+        };
+        let mut cached = (relation.tables.iter()).filter_map(|table| self.targets.peek(table));
+        let mut replaced = relation.replaced.iter();
+        relation.used_in >= self.settled_round
+            && (cached.any(is_shared) || replaced.any(|mapped| mapped.strong_count() > 0))
+    }
+
+    fn remove(&mut self, table: &TableRef) {
+        if let Some(removed) = self.targets.remove(table) {
+            self.unlist(table, removed.relation);
+        }
+    }
+
+    fn unlist(&mut self, table: &TableRef, relation: Option<Oid>) {
+        self.provisional.remove(table);
+        if let Some(oid) = relation
+            && let Some(watched) = self.watched.get_mut(&oid)
+        {
+            watched.tables.retain(|one| one != table);
+            if watched.tables.is_empty() {
+                self.watched.remove(&oid);
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use walbraid_apply::mapping::{Mapped, MappingError};
     use walbraid_schemas::table::{Identity, Table};
 
     use super::*;
@@ -130,75 +252,105 @@ mod tests {
         }
     }
 
-    /// Of a table that is not there: what is known of it does not matter here.
-    fn target() -> Target {
-        let table = Table {
+    fn create_target() -> Target {
+        Ok(Arc::new(Mapped::excluded(&Table {
             schema: "public".to_owned(),
             name: "t".to_owned(),
             identity: Identity::Default,
             columns: Vec::new(),
-        };
-        let missing: MappingError = Mapped::new(Arc::new(table), None).unwrap_err();
-        Err(Arc::new(missing))
+        })))
     }
 
-    fn known(places: &[(i32, Option<(Oid, &str)>)]) -> RelationCache {
-        let mut known = RelationCache::default();
-        for (schema_id, watch) in places {
-            let watch = watch.map(|(relation, fingerprint)| (relation, fingerprint.to_owned()));
-            known.insert(table(*schema_id), target(), watch);
+    /// Tables 1 to 4: two share relation 20, and the last has none.
+    fn create_cache() -> RelationCache {
+        let mut cache = RelationCache::default();
+        for (id, relation) in [(1, Some(10)), (2, Some(20)), (3, Some(20)), (4, None)] {
+            let watch = relation.map(|oid| (oid, "a".to_owned()));
+            cache.insert(table(id), create_target(), watch);
         }
-        known
+        cache
     }
 
-    fn left(known: &RelationCache) -> Vec<i32> {
+    fn list_usable(cache: &mut RelationCache) -> Vec<i32> {
         let ids = 1..=4;
-        ids.filter(|id| known.get(&table(*id)).is_some()).collect()
+        ids.filter(|id| cache.get(&table(*id)).is_some()).collect()
+    }
+
+    fn compare(cache: &mut RelationCache, oid: Oid, version: Option<&str>) -> usize {
+        cache.compare(&HashMap::from([(oid, version.map(str::to_owned))]))
     }
 
     #[test]
-    fn only_what_has_changed_is_forgotten() {
-        let places = [
-            (1, Some((10, "a"))),
-            (2, Some((20, "b"))),
-            (3, Some((20, "b"))),
-            (4, None),
-        ];
-        let mut known = known(&places);
-        let seen = |pairs: &[(Oid, &str)]| -> HashMap<Oid, String> {
-            let own = |(oid, text): &(Oid, &str)| (*oid, (*text).to_owned());
-            pairs.iter().map(own).collect()
-        };
-        assert_eq!(known.compare(&seen(&[(10, "a"), (20, "b")])), 0);
-        assert_eq!(left(&known), [1, 2, 3, 4]);
-        assert_eq!(known.compare(&seen(&[(10, "a"), (20, "c")])), 1);
-        assert_eq!(left(&known), [1, 4]);
-        assert_eq!(known.watched(), [10]);
-        assert_eq!(known.compare(&seen(&[])), 1, "it was dropped");
-        assert_eq!(left(&known), [4]);
+    fn only_the_mappings_to_a_changed_relation_are_forgotten() {
+        let mut cache = create_cache();
+        assert_eq!(compare(&mut cache, 20, Some("a")), 0);
+        assert_eq!(list_usable(&mut cache), [1, 2, 3, 4]);
+        assert_eq!(compare(&mut cache, 20, Some("b")), 1);
+        assert_eq!(list_usable(&mut cache), [1, 4]);
+        assert_eq!(compare(&mut cache, 10, None), 1, "it was dropped");
+        assert_eq!(list_usable(&mut cache), [4]);
     }
 
     #[test]
-    fn a_shape_that_is_read_later_shows_that_the_relation_has_changed() {
-        let places = [
-            (1, Some((10, "a"))),
-            (2, Some((20, "b"))),
-            (3, Some((10, "c"))),
-        ];
-        let known = known(&places);
-        assert_eq!(left(&known), [2, 3]);
-        assert_eq!(known.watched.len(), 2, "each relation once");
+    fn a_table_that_is_read_later_shows_that_its_relation_has_changed() {
+        let mut cache = create_cache();
+        cache.insert(table(3), create_target(), Some((20, "b".to_owned())));
+        assert_eq!(list_usable(&mut cache), [1, 3, 4]);
     }
 
     #[test]
-    fn beyond_the_limit_all_is_forgotten_but_the_newest() {
-        let watch = |id: i32| Some((id as Oid, "a".to_owned()));
-        let mut known = RelationCache::default();
-        let last = TABLES_MAX as i32 + 1;
-        for id in 1..=last {
-            known.insert(table(id), target(), watch(id));
+    fn after_a_schema_change_a_mapping_is_kept_but_must_be_verified() {
+        let mut cache = create_cache();
+        cache.doubt_all();
+        assert!(list_usable(&mut cache).is_empty());
+        let unverified = cache.list_unverified(&[table(2), table(4)]);
+        assert_eq!(unverified, BTreeSet::from([20]));
+        compare(&mut cache, 20, Some("a"));
+        assert_eq!(list_usable(&mut cache), [2, 3]);
+    }
+
+    #[test]
+    fn a_change_counts_only_if_a_waiting_record_may_hold_the_mapping() {
+        for (is_held, is_settled, expected) in
+            [(true, false, 1), (false, false, 0), (true, true, 0)]
+        {
+            let mut cache = create_cache();
+            let _held = cache.get(&table(1)).filter(|_| is_held);
+            if is_settled {
+                cache.doubt_all();
+            }
+            compare(&mut cache, 10, Some("b"));
+            assert_eq!(cache.changes(), expected, "{is_held} {is_settled}");
         }
-        assert!(known.get(&table(last)).is_some() && known.get(&table(last - 1)).is_none());
-        assert_eq!(known.watched(), [last as Oid]);
+    }
+
+    #[test]
+    fn among_many_relations_only_those_in_use_are_checked() {
+        let mut cache = RelationCache::default();
+        for oid in 1..=200_u32 {
+            let watch = Some((oid, "a".to_owned()));
+            cache.insert(table(oid.cast_signed()), create_target(), watch);
+        }
+        let _held = cache.get(&table(7));
+        cache.start_period();
+        assert_eq!(cache.list_used().len(), 200);
+        compare(&mut cache, 9, Some("a"));
+        cache.get(&table(9));
+        cache.start_period();
+        assert_eq!(cache.list_used(), BTreeSet::from([7, 9]));
+    }
+
+    #[test]
+    fn an_evicted_mapping_is_no_longer_watched() {
+        let mut cache = RelationCache {
+            targets: RecentMap::new(2),
+            ..RelationCache::default()
+        };
+        for oid in 1..=3_u32 {
+            let watch = Some((oid, "a".to_owned()));
+            cache.insert(table(oid.cast_signed()), create_target(), watch);
+        }
+        assert_eq!(list_usable(&mut cache), [2, 3]);
+        assert_eq!(cache.list_used(), BTreeSet::from([2, 3]));
     }
 }

@@ -5,6 +5,7 @@
 //! waits until it succeeds, or stops the lane.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -18,6 +19,7 @@ use walbraid_reader::log::table_cache::Tables;
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::sequences::SequenceBatch;
 use walbraid_schemas::{Body, Envelope, Part, Table, TableRef};
+use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::sequences::catalog;
 use walbraid_subscriber::sequences::polls::PolledValues;
 use walbraid_subscriber::sequences::rows::{RowTracker, RowUpdates};
@@ -27,6 +29,9 @@ use crate::intake::catalog_session::CatalogSession;
 /// The attempt for a whole batch does not wait for a lock that an earlier record would release.
 const BATCH_LOCK_TIMEOUT: &str = "5ms";
 
+/// The catalog's version reads every sequence and default, so a large catalog is read less often.
+const VERSION_PAUSE_PER_ROW: Duration = Duration::from_micros(500);
+
 /// The sequences of the mapper's stream.
 pub(crate) struct SequenceWriter {
     options: Arc<Options>,
@@ -34,6 +39,7 @@ pub(crate) struct SequenceWriter {
     polled: PolledValues,
     /// The catalog version that `rows` is valid for.
     version: String,
+    version_due_at: Instant,
     update_count: Counter,
     pending_count: Gauge,
 }
@@ -57,6 +63,7 @@ impl SequenceWriter {
             rows: RowTracker::default(),
             polled: PolledValues::default(),
             version: String::new(),
+            version_due_at: Instant::now(),
             update_count: metrics.sequence_updates(),
             pending_count: metrics.sequences_pending(),
         })
@@ -65,6 +72,12 @@ impl SequenceWriter {
     /// Forgets what was read from the subscriber, which may have crashed or been replaced.
     pub(super) fn restart(&mut self) {
         self.rows = RowTracker::default();
+    }
+
+    /// Notes that a schema change may have concerned any sequence.
+    pub(super) fn doubt_sequences(&mut self) {
+        self.rows.doubt_tables();
+        self.polled.doubt_sequences();
     }
 
     /// Applies the polled values in `records`, and tries to raise what their rows need.
@@ -112,22 +125,20 @@ impl SequenceWriter {
     }
 
     /// Notices changed sequences and defaults, and tries the pending values again.
-    pub(super) async fn refresh(&mut self, session: &mut CatalogSession, stop: &CancellationToken) {
+    pub(super) async fn refresh(&mut self, session: &Session) -> Result<(), Failure> {
         self.rows.trim();
-        let limit = session.answer_limit;
-        let refresh = async {
-            let open = session.take().await?;
-            let version: String = open.query_one(catalog::VERSION, &[]).await?.try_get(0)?;
+        if Instant::now() >= self.version_due_at {
+            let row = session.query_one(catalog::VERSION, &[]).await?;
+            let (version, rows): (String, i64) = (row.try_get(0)?, row.try_get(1)?);
+            let pause = VERSION_PAUSE_PER_ROW * u32::try_from(rows).unwrap_or_default();
+            self.version_due_at = Instant::now() + pause;
             if version != self.version {
-                self.rows.forget_tables();
-                self.polled.reopen_changed(&open).await?;
+                self.doubt_sequences();
                 self.version = version;
             }
-            self.apply_polled(&open).await?;
-            session.put_back(open);
-            Ok(())
-        };
-        attempt(stop, in_time(limit, refresh)).await;
+        }
+        self.polled.reopen_changed(session).await?;
+        self.apply_polled(session).await
     }
 
     async fn apply_polled(&mut self, client: &Client) -> Result<(), Failure> {
@@ -158,11 +169,12 @@ impl SequenceWriter {
         if targets.is_empty() {
             return false;
         }
+        if mapped_tables(part, targets).any(|(table, id)| !self.rows.confirm_table(&table, id)) {
+            return true;
+        }
         let mut updates = RowUpdates::new();
         self.rows.scan(&part.tables, &part.changes, &mut updates);
-        !updates.is_empty()
-            || part.fragment.as_ref().is_some_and(|fragment| fragment.last)
-            || mapped_tables(part, targets).any(|(table, id)| !self.rows.knows(&table, id))
+        !updates.is_empty() || part.fragment.as_ref().is_some_and(|fragment| fragment.last)
     }
 
     /// Raises the sequences past the record's rows. Waits for a subscriber that is unreachable.
@@ -209,7 +221,7 @@ impl SequenceWriter {
     ) -> Result<(), Failure> {
         let open = session.take().await?;
         for (key, table) in definitions {
-            if !self.rows.knows(&key.0, key.1) {
+            if !self.rows.confirm_table(&key.0, key.1) {
                 self.rows.read_table(&open, *key, table).await?;
             }
         }

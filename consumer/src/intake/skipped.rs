@@ -1,24 +1,18 @@
 //! Logs, once for each table, that its changes are not applied.
 
-use std::collections::HashSet;
-
 use walbraid_reader::config::Options;
+use walbraid_schemas::recent::RecentMap;
 use walbraid_schemas::{Table, quote};
 
-/// Maintenance tools keep creating new names. Beyond this many, tables are logged again.
-const NAMES_MAX: usize = 10_000;
-
-/// The tables that have been logged.
+/// The tables that have been logged. Maintenance tools keep creating new names.
 #[derive(Default)]
-pub(crate) struct SkippedTableLog(HashSet<String>);
+pub(crate) struct SkippedTableLog(RecentMap<String, ()>);
 
 impl SkippedTableLog {
     pub(crate) fn report(&mut self, table: &Table, options: &Options) {
-        if self.0.len() >= NAMES_MAX {
-            self.0.clear();
-        }
+        self.0.trim();
         let name = quote::readable(&table.schema, &table.name);
-        if !self.0.insert(name.clone()) {
+        if self.0.insert(name.clone(), ()).is_some() {
             return;
         }
         match options.excludes(&table.schema, &table.name) {

@@ -501,7 +501,7 @@ impl Epoch<'_> {
             Action::ResumeFetch => self.reader.set_paused(false),
             Action::WakeAt { at_ms } => self.wake_at_ms = Some(at_ms),
             Action::TakeOver { reason } => {
-                self.forget_relations = reason == TakeOver::ShapeChanged;
+                self.forget_relations = self.engine.distrusts_mappings();
                 self.end = Some(match reason {
                     TakeOver::ShapeChanged | TakeOver::ReadAgain | TakeOver::StoreInDoubt => {
                         EpochEnd::Again(reason.reason())

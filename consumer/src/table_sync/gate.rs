@@ -12,7 +12,7 @@
 //! 3. *The loader freezes during a pause.* Its session falls silent, and a waiting lane terminates
 //!    it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, fingerprint};
+use walbraid_subscriber::database::catalog::Session;
 pub(crate) use walbraid_subscriber::database::locks::lock_requests;
 pub(crate) use walbraid_subscriber::store::lanes::copies::require_owner;
 use walbraid_subscriber::store::{lanes, parked, table_sync};
@@ -52,8 +53,8 @@ pub(crate) fn lock_key(stream: &str) -> i32 {
 #[derive(Debug, Default)]
 pub(crate) struct ParkedTables {
     ids: HashMap<TableName, i32>,
-    /// With automatic copies: the stream, and the tables that it is known to have filled.
-    filled: Option<(String, HashSet<TableName>)>,
+    /// With automatic copies: the stream that records which tables were empty.
+    filling_stream: Option<String>,
 }
 
 impl ParkedTables {
@@ -63,13 +64,22 @@ impl ParkedTables {
             .copied()
     }
 
+    /// Whether a table is parked that `earlier` does not have.
+    pub(crate) fn exceeds(&self, earlier: &Self) -> bool {
+        self.ids.keys().any(|name| !earlier.ids.contains_key(name))
+    }
+
     /// The mapping of a parked table. Stores the definition that its changes will be read with.
     /// For a table that is new to the stream, records whether it is empty.
-    pub(crate) async fn map(&self, sql: &Sql, table: &Table) -> Result<Option<Mapped>, Failure> {
+    pub(crate) async fn map(
+        &self,
+        sql: &Session,
+        table: &Table,
+    ) -> Result<Option<Mapped>, Failure> {
         let Some(id) = self.id(table) else {
             let name = TableName::new(&*table.schema, &*table.name);
-            if let Some((stream, filled)) = &self.filled
-                && !filled.contains(&name)
+            if let Some(stream) = &self.filling_stream
+                && !table_sync::filled::is_filled(sql, stream, &name).await?
             {
                 writers::note_if_empty(sql, stream, &name).await?;
             }
@@ -121,14 +131,10 @@ pub(crate) async fn read_parked(
     stream: &str,
     options: &Options,
 ) -> Result<ParkedTables, Failure> {
-    let mut tables = ParkedTables {
+    Ok(ParkedTables {
         ids: table_sync::read_unready_ids(sql, stream).await?,
-        filled: None,
-    };
-    if options.snapshot.initial {
-        tables.filled = Some((stream.to_owned(), writers::filled_by(sql, stream).await?));
-    }
-    Ok(tables)
+        filling_stream: options.snapshot.initial.then(|| stream.to_owned()),
+    })
 }
 
 /// Stops all lanes until the caller's transaction ends. `owner` must own lane 0. Afterwards, the

@@ -1,8 +1,9 @@
-//! What changes the fingerprint of a relation, and what does not.
+//! The commands that change a relation's fingerprint or version, and those that do not.
 
 use std::collections::{BTreeSet, HashMap};
 
 use walbraid_consumer::catalogue;
+use walbraid_subscriber::database::catalog::{find_version, read_versions};
 
 use crate::bed::{Bed, connect};
 
@@ -99,11 +100,9 @@ async fn a_fingerprint_changes_with_what_conflict_keys_rest_on() {
     let session = catalogue::Session::for_lookups(connect(&bed.url).await)
         .await
         .unwrap();
-    // Enough nonexistent relations to make the session use its cache, in more than one group.
-    let many: Vec<u32> = (u32::MAX - 300..u32::MAX).chain(oids.clone()).collect();
     let fingerprints = async || {
         let fresh = catalogue::fingerprints(&reader, &oids).await.unwrap();
-        assert_eq!(session.fingerprints(&many).await.unwrap(), fresh);
+        assert_eq!(session.fingerprints(&oids).await.unwrap(), fresh);
         fresh
     };
     let mut before = fingerprints().await;
@@ -125,6 +124,93 @@ async fn a_fingerprint_changes_with_what_conflict_keys_rest_on() {
         before = after;
     }
     assert!(findings.is_empty(), "{}", findings.join("\n"));
+    bed.done().await;
+}
+
+const VERSIONED_TABLES: &str = "
+    CREATE TYPE mood AS ENUM ('a'); CREATE TYPE pair AS (m mood[]); CREATE DOMAIN short AS text;
+    CREATE DOMAIN shorter AS short;
+    CREATE FUNCTION fits(int) RETURNS bool LANGUAGE sql IMMUTABLE AS 'SELECT true';
+    CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+    CREATE TABLE plain (id serial PRIMARY KEY CHECK (fits(id)), p pair, s shorter);
+    CREATE TABLE orders (id int PRIMARY KEY, v int) PARTITION BY LIST (id);
+    CREATE TABLE o1 PARTITION OF orders FOR VALUES IN (1);
+    CREATE TABLE o2 PARTITION OF orders FOR VALUES IN (2);
+    CREATE TABLE items (id int REFERENCES orders ON DELETE CASCADE) PARTITION BY LIST (id);
+    CREATE TABLE i1 PARTITION OF items FOR VALUES IN (1);
+    CREATE TABLE i2 PARTITION OF items FOR VALUES IN (2);
+    CREATE PROCEDURE fire(relation regclass) LANGUAGE plpgsql AS $$ DECLARE name text; BEGIN
+        FOR name IN SELECT tgname FROM pg_trigger WHERE tgrelid = relation AND tgisinternal LOOP
+            EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', relation, name);
+        END LOOP;
+    END $$";
+
+/// Statements, each with the tables whose versions it changes.
+const VERSION_CASES: &[(&str, &str)] = &[
+    ("CREATE SCHEMA tenant; CREATE TABLE tenant.plain ()", ""),
+    ("TRUNCATE plain, orders, items; ANALYZE", ""),
+    ("CREATE TABLE o3 PARTITION OF orders FOR VALUES IN (3)", ""),
+    ("CREATE TABLE i3 PARTITION OF items FOR VALUES IN (3)", ""),
+    ("ALTER TABLE items DETACH PARTITION i3; DROP TABLE i3", ""),
+    ("ALTER TABLE o2 ADD UNIQUE (v)", "o2"),
+    ("ALTER TABLE orders ADD w int", "o1 o2"),
+    ("ALTER TABLE ONLY orders ALTER w SET DEFAULT 1", "o1 o2"),
+    ("ALTER TABLE items RENAME TO lines", "i1"),
+    ("ALTER TYPE mood RENAME VALUE 'a' TO 'b'", "plain"),
+    ("ALTER TYPE pair ADD ATTRIBUTE n int", "plain"),
+    ("ALTER TYPE pair SET SCHEMA tenant", "plain"),
+    ("ALTER SCHEMA tenant RENAME TO renamed", "plain"),
+    ("ALTER DOMAIN short ADD CHECK (value <> '')", "plain"),
+    ("ALTER DOMAIN shorter SET DEFAULT 'x'", "plain"),
+    ("ALTER FUNCTION fits STABLE", "plain"),
+    ("ALTER SEQUENCE plain_id_seq INCREMENT 2", "plain"),
+    ("CREATE UNIQUE INDEX ON plain (s)", "plain"),
+    (
+        "CREATE TRIGGER t AFTER INSERT ON o1 FOR EACH ROW EXECUTE FUNCTION nothing()",
+        "o1",
+    ),
+    // The key's other side is partitioned, and fires on one partition only.
+    ("CALL fire('i2')", "o1 o2"),
+    ("CALL fire('o3')", "i1 o1 o2"),
+    // A cascade now reaches this partition.
+    ("ALTER TABLE i2 ADD CHECK (id > 0)", "i1 o1 o2"),
+    (
+        "ALTER TABLE plain ADD o int REFERENCES orders",
+        "o1 o2 plain",
+    ),
+    ("DROP TABLE i1", "i1 o1 o2"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_changes_only_with_what_the_mapping_of_rows_needs() {
+    let bed = Bed::new("versions", VERSIONED_TABLES).await;
+    let open = async || {
+        let session = catalogue::Session::for_lookups(connect(&bed.url).await);
+        session.await.unwrap()
+    };
+    let (cached, fresh) = (open().await, open().await);
+    let mut names = Vec::new();
+    for name in ["i1", "o1", "o2", "plain"] {
+        let query = format!("SELECT '{name}'::regclass::oid");
+        let row = bed.sql.query_one(&query, &[]).await.unwrap();
+        names.push((row.get::<_, u32>(0), name));
+    }
+    let oids = BTreeSet::from_iter(names.iter().map(|(oid, _)| *oid));
+    let mut before = read_versions(&cached, &oids).await.unwrap();
+    for (statement, expected) in VERSION_CASES {
+        for one in statement_list(statement) {
+            bed.sql.batch_execute(one).await.unwrap();
+        }
+        let after = read_versions(&cached, &oids).await.unwrap();
+        let mut changed = Vec::new();
+        for (oid, name) in &names {
+            let found = find_version(&fresh, "public", name).await.unwrap();
+            assert_eq!(found.map(|one| one.to_text()), after[oid], "{statement}");
+            changed.extend((before[oid] != after[oid]).then_some(*name));
+        }
+        assert_eq!(changed.join(" "), *expected, "{statement}");
+        before = after;
+    }
     bed.done().await;
 }
 

@@ -3,6 +3,7 @@
 mod access;
 mod copies;
 mod index_builds;
+mod mappings;
 mod publications;
 mod random;
 mod renames;

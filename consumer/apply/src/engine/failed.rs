@@ -185,8 +185,15 @@ impl Engine {
     /// Reads the catalogue again, for the sake of that transaction.
     fn read_shape_for(&mut self, commit_lsn: Lsn, actions: &mut Vec<Action>) {
         self.shape_read_for = Some(commit_lsn);
+        self.distrusts_mappings = true;
         self.count_retry(Cause::Shape);
         self.take_over(TakeOver::ShapeChanged, actions);
+    }
+
+    /// Whether all tables must be mapped again, and not only those that were reported as changed.
+    #[doc(hidden)]
+    pub fn distrusts_mappings(&self) -> bool {
+        self.distrusts_mappings
     }
 
     /// What is read from here on is mapped to other tables than what was read before.

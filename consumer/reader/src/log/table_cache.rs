@@ -4,7 +4,6 @@
 //! id, or has given it to another schema. The fingerprint is then searched for in the topic's
 //! schema copies and in its subjects at the same time; the consumer stops only if both fail.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -14,15 +13,13 @@ use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
 use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::envelope::{TableRef, Version};
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::recent::RecentMap;
 use walbraid_schemas::schema_copy::Collector;
 use walbraid_schemas::table::Table;
 
 use crate::config::Registry;
 use crate::error::{Cause, Failure, Retry, Trouble};
 use crate::metrics::LaneMetrics;
-
-/// The cache is emptied when it has this many tables.
-const TABLES_MAX: usize = 10_000;
 
 /// How long an unknown id is retried, since a registry replica may lag.
 const UNKNOWN_WAIT: Duration = Duration::from_secs(15);
@@ -41,7 +38,7 @@ pub struct Tables {
     copies: Option<SchemaScan>,
     /// The offset of the record being resolved; a search of the topic starts there.
     offset: i64,
-    tables: HashMap<TableRef, Arc<Table>>,
+    tables: RecentMap<TableRef, Arc<Table>>,
     /// What searches have found.
     recovered: Collector,
     envelopes: Vec<i32>,
@@ -69,7 +66,7 @@ impl Tables {
             registry: RegistryClient::new(config, options, topic).map_err(Failure::Definite)?,
             copies,
             offset: i64::MAX,
-            tables: HashMap::new(),
+            tables: RecentMap::default(),
             recovered: Collector::default(),
             envelopes: Vec::new(),
             trouble: Trouble::default(),
@@ -106,21 +103,16 @@ impl Tables {
         shutdown: &CancellationToken,
         metrics: &LaneMetrics,
     ) -> Result<Arc<Table>, Failure> {
-        if let Some(table) = self
-            .tables
-            .get(wanted)
-            .or(self.recovered.get(wanted.fingerprint))
-        {
+        let cached = self.tables.get(wanted).map(|table| &*table);
+        if let Some(table) = cached.or(self.recovered.get(wanted.fingerprint)) {
             return Ok(Arc::clone(table));
         }
         let table = shutdown
             .run_until_cancelled(self.load(wanted, metrics))
             .await;
         let table = table.ok_or(Failure::Shutdown)??;
-        if self.tables.len() >= TABLES_MAX {
-            self.tables.clear();
-        }
         self.tables.insert(*wanted, Arc::clone(&table));
+        self.tables.trim();
         Ok(table)
     }
 

@@ -1,7 +1,7 @@
 //! Takes transactions with schema changes out of the engine's way, and has them applied.
 //!
 //! The mapper waits until the engine and its peers have committed everything earlier. It applies
-//! the transaction itself, forgets its mappings, and passes the parts on without their changes, so
+//! the transaction itself, doubts its mappings, and passes the parts on without their changes, so
 //! that the engine's chain and offsets advance. Nothing later has been mapped by then.
 //!
 //! Races:
@@ -9,7 +9,7 @@
 //!    restart.* The engine may have applied rows of it. The mapper remembers the xid, and has the
 //!    epoch start again.
 //! 2. *Another lane applies the schema change.* Every later link has a floor above it. The mapper
-//!    maps such a link only after the peers have reached that floor, with fresh mappings.
+//!    maps such a link only after the peers have reached that floor, with verified mappings.
 //! 3. *The process ends between the commit and the engine's own progress row.* The transaction has
 //!    written one itself.
 //! 4. *A batch fails, or a row violates a unique index.* The mapper remembers the commit LSN, and
@@ -313,7 +313,7 @@ impl RecordMapper {
         }
     }
 
-    /// Forgets the mappings and reads the parked tables, if a schema change was applied since.
+    /// Doubts the mappings and reads the parked tables, if a schema change was applied since.
     async fn reload_mappings(&mut self, outlet: &mut MapperOutlet) -> Result<(), Failure> {
         let Some(ddl) = &mut self.ddl else {
             return Ok(());
@@ -333,9 +333,9 @@ impl RecordMapper {
         let (applied, parked) = in_time(limit, read).await?;
         if let Some(parked) = parked {
             ddl.mapped_after = Some(applied);
-            self.catalog.forget_mappings();
+            self.catalog.doubt_mappings();
             self.catalog.set_parked(parked);
-            self.sequences.iter_mut().for_each(|one| one.restart());
+            (self.sequences.iter_mut()).for_each(|one| one.doubt_sequences());
             outlet.tables_changed();
         }
         Ok(())
@@ -361,7 +361,7 @@ impl RecordMapper {
             self.poll_subscriber(outlet).await?;
         }
         // Whenever the epoch ends from here on, the transaction may have committed.
-        self.catalog.forget_mappings();
+        self.catalog.doubt_mappings();
         let ddl = self.ddl.as_mut().ok_or(Failure::Shutdown)?;
         let (context, lanes) = (&ddl.context, &ddl.lanes);
         let (mut transaction, guard) = match (

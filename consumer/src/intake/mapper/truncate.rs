@@ -1,6 +1,8 @@
-//! Gives the tables of a TRUNCATE their guards against removing another writer's rows.
+//! Gives the tables of a TRUNCATE their current scope, and their guards against removing another
+//! writer's rows.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -16,6 +18,35 @@ use crate::table_sync::OtherWriters;
 const WRITERS_LIFETIME: Duration = Duration::from_secs(1);
 
 impl RecordMapper {
+    /// Maps those of the part's tables in `truncated` again whose mapping has another scope.
+    pub(super) async fn scope_truncates(
+        &mut self,
+        part: &Part,
+        (targets, truncated): (&mut [Target], &BTreeSet<u32>),
+        outlet: &mut MapperOutlet,
+    ) -> Result<(), Failure> {
+        self.flush(outlet).await?;
+        let (mut places, mut relations) = (Vec::new(), Vec::new());
+        for number in truncated {
+            let place = *number as usize;
+            if let Some(Ok(mapped)) = targets.get(place)
+                && !mapped.is_excluded()
+                && !mapped.is_parking()
+            {
+                places.push(place);
+                relations.push(Arc::clone(mapped.relation()));
+            }
+        }
+        let scopes = self.catalog.read_scopes(&relations, &outlet.stop).await?;
+        for (at, scope) in scopes.iter().enumerate() {
+            if !scope.describes(&relations[at]) {
+                let table = &part.tables[places[at]];
+                targets[places[at]] = self.map_table(table, Some(scope), outlet).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Guards the part's tables with the numbers in `truncated`. Waits for a subscriber that is
     /// unreachable.
     pub(super) async fn guard_truncates(

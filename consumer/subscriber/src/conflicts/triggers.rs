@@ -297,8 +297,8 @@ pub async fn track_before_use(sql: &Sql, options: &Options, table: &Table) -> Re
     }
     let select = "
         SELECT walbraid.missing_triggers(c.oid)
-        FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-        WHERE nspname = $1 AND relname = $2 AND relkind IN ('r', 'p')";
+        FROM pg_class c WHERE relname = $2 AND relkind IN ('r', 'p')
+            AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1)";
     let repaired = async {
         let row = sql.query_opt(select, &[&table.schema, &table.name]).await?;
         match row.and_then(|row| row.get::<_, Option<String>>(0)) {
@@ -315,10 +315,15 @@ pub async fn track_before_use(sql: &Sql, options: &Options, table: &Table) -> Re
 /// Does what the event trigger would for a transaction that has applied schema changes.
 pub async fn track_changed_tables(sql: &Sql, options: &Options) -> Result<(), Failure> {
     if options.conflicts.any(Rules::tracks_deletes) {
+        // The transaction holds a lock on each table that it has changed.
         let track = "
+            WITH locked AS (SELECT DISTINCT relation FROM pg_locks WHERE pid = pg_backend_pid())
             SELECT walbraid.track_changed_tables(ARRAY(
-                SELECT oid FROM pg_class WHERE age(xmin) <= 0
-                UNION SELECT indrelid FROM pg_index WHERE age(xmin) <= 0), false)";
+                SELECT oid FROM pg_class
+                WHERE oid = ANY (ARRAY(TABLE locked)) AND walbraid.is_own_write(xmin)
+                UNION SELECT indrelid FROM pg_index
+                WHERE indrelid = ANY (ARRAY(TABLE locked)) AND walbraid.is_own_write(xmin)
+            ), false)";
         sql.batch_execute(track).await?;
     }
     Ok(())

@@ -21,26 +21,30 @@ mod keys;
 mod keys_sql;
 pub(crate) mod leaves;
 mod session;
+mod truncation;
 pub(crate) mod value_types;
+mod versions;
+mod versions_sql;
 
 use std::collections::HashMap;
 
-use futures_util::future::{try_join_all, try_join3};
+use futures_util::future::{try_join, try_join_all, try_join3};
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_apply::table::keys::Keys;
 use walbraid_apply::table::relation::{
     Column, Hindrances, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, Triggers,
-    UniqueIndex, Whole,
+    UniqueIndex,
 };
 use walbraid_reader::error::Failure;
-use walbraid_schemas::quote;
 
-use self::fragments::{referencing, tree};
+use self::fragments::{lookup, referencing, tree};
 
 pub use constant_labels::LabelResolver;
 pub use fingerprint::fingerprints;
 pub use session::Session;
+pub use truncation::TruncateScope;
+pub use versions::{RelationVersion, find_version, read_versions};
 
 /// Partitions of a table whose statements may be planned for all of them at once.
 const PARTITIONS_AT_ONCE_MAX: i32 = 64;
@@ -63,8 +67,21 @@ pub async fn read_with_keys(
 
 /// Completes the result of [`read`] with what its conflict keys rest on.
 pub async fn add_keys(session: &Session, relation: &mut Relation) -> Result<(), Failure> {
+    let referencing = keys::read_referencing(session, relation.oid);
+    let (truncates, ()) = try_join(referencing, add_row_keys(session, relation, true)).await?;
+    relation.keys.truncates = truncates;
+    Ok(())
+}
+
+/// Like [`add_keys`], without the [`TruncateScope`]. Foreign keys are read only if the relation
+/// `has_firing_keys`, because that can mean reading all partitions of both tables.
+pub async fn add_row_keys(
+    session: &Session,
+    relation: &mut Relation,
+    has_firing_keys: bool,
+) -> Result<(), Failure> {
     let Keys { calls, acts_on, .. } = std::mem::take(&mut relation.keys);
-    let keys = keys::read(session, relation.oid, &relation.columns).await?;
+    let keys = keys::read(session, relation.oid, &relation.columns, has_firing_keys).await?;
     relation.keys = Keys {
         calls,
         acts_on,
@@ -83,8 +100,9 @@ pub async fn prepare_queries(session: &Session) -> Result<(), Failure> {
         keys_sql::ROOT,
         keys_sql::TYPES,
         keys_sql::INDEXES,
-        keys_sql::TRUNCATES,
-        fingerprint::FINGERPRINTS,
+        keys_sql::OWN_FIRES,
+        versions_sql::OWN,
+        versions_sql::OWN_BY_NAME,
     ];
     let prepared = try_join_all(queries.map(|query| session.statement(query)));
     prepared.await.map(drop)
@@ -93,6 +111,19 @@ pub async fn prepare_queries(session: &Session) -> Result<(), Failure> {
 /// Reads a table without its conflict keys, which nobody needs where one worker applies, but for
 /// the functions that its expressions call; `None` when there is no relation of that name.
 pub async fn read(
+    session: &Session,
+    schema: &str,
+    name: &str,
+) -> Result<Option<Relation>, Failure> {
+    let Some(mut relation) = read_for_rows(session, schema, name).await? else {
+        return Ok(None);
+    };
+    relation.wholes = truncation::read_wholes(session, &relation).await?;
+    Ok(Some(relation))
+}
+
+/// Like [`read`], without the [`TruncateScope`]. It does not look at a partition's siblings.
+pub async fn read_for_rows(
     session: &Session,
     schema: &str,
     name: &str,
@@ -145,10 +176,6 @@ pub async fn read(
         let found = session.query_one(DEFERRED, &[&oid, &acts_on]).await?;
         deferred = found.try_get(0)?;
     }
-    let wholes = match class.try_get("is_partition")? {
-        true => wholes(session, oid).await?,
-        false => Vec::new(),
-    };
     Ok(Some(Relation {
         oid,
         schema: schema.to_owned(),
@@ -157,7 +184,7 @@ pub async fn read(
         columns,
         primary_key,
         replica_identity,
-        wholes,
+        wholes: Vec::new(),
         triggers: Triggers {
             before_insert: class.try_get("before_insert")?,
             before_update: class.try_get("before_update")?,
@@ -180,19 +207,6 @@ pub async fn read(
             ..Keys::default()
         },
     }))
-}
-
-async fn wholes(session: &Session, oid: Oid) -> Result<Vec<Whole>, Failure> {
-    let whole = |row: &Row| {
-        let leaves: i64 = row.try_get("leaves")?;
-        Ok(Whole {
-            oid: row.try_get("oid")?,
-            sql: quote::qualified(row.try_get("schema")?, row.try_get("name")?),
-            leaves: usize::try_from(leaves).unwrap_or(usize::MAX),
-        })
-    };
-    let found = session.query(WHOLES, &[&oid]).await?;
-    found.iter().map(whole).collect()
 }
 
 fn char_of(row: &Row, column: &str) -> Result<char, Failure> {
@@ -293,11 +307,12 @@ SELECT c.oid, c.relkind::text AS kind, c.relhassubclass AS has_children,
                  AND k.conrelid = ANY (tree.oids || ARRAY (
                      SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_ancestors(c.oid))))
            AS follows
-FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+FROM pg_catalog.pg_class c
 CROSS JOIN LATERAL (SELECT ARRAY",
     tree!("c.oid"),
-    " AS oids) tree
-WHERE n.nspname = $1 AND c.relname = $2"
+    " AS oids OFFSET 0) tree
+WHERE c.relname = $2
+  AND c.relnamespace = (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = $1)"
 );
 
 /// A foreign key acts on the table that references and on its partitions, and from there on.
@@ -324,23 +339,6 @@ WITH RECURSIVE reach (oid, is_changed) AS (
 SELECT oid FROM reach WHERE is_changed"
 );
 
-/// The tables above a partition that have a foreign key of their own, the topmost first.
-const WHOLES: &str = concat!(
-    "
-SELECT r.oid, n.nspname::text AS schema, r.relname::text AS name,
-       (SELECT pg_catalog.count(*) FROM ",
-    tree!("r.oid"),
-    " part
-        JOIN pg_catalog.pg_class l ON l.oid = part.oid AND l.relkind <> 'p') AS leaves
-FROM pg_catalog.pg_partition_ancestors($1::pg_catalog.oid)
-    WITH ORDINALITY AS above (oid, distance)
-JOIN pg_catalog.pg_class r ON r.oid = above.oid AND r.oid <> $1
-JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
-WHERE EXISTS (SELECT FROM pg_catalog.pg_constraint k
-              WHERE k.contype = 'f' AND k.conrelid = r.oid AND k.conparentid = 0)
-ORDER BY above.distance DESC"
-);
-
 /// Constraint triggers of the user's own. Those of foreign keys find what they look for wherever
 /// the transaction ends: each of the publisher's left it so.
 const DEFERRED: &str = concat!(
@@ -355,7 +353,8 @@ SELECT EXISTS (
 );
 
 /// 403 and 405 are the fixed OIDs of the btree and hash access methods.
-const COLUMNS: &str = "
+const COLUMNS: &str = concat!(
+    "
 WITH RECURSIVE attribute AS (
     SELECT a.* FROM pg_catalog.pg_attribute a
     WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
@@ -363,8 +362,9 @@ WITH RECURSIVE attribute AS (
     SELECT DISTINCT atttypid, atttypid, true FROM attribute
     UNION
     SELECT p.root, below.type, p.domains_only AND t.typtype = 'd'
-    FROM part p
-    JOIN pg_catalog.pg_type t ON t.oid = p.type
+    FROM part p CROSS JOIN ",
+    lookup!("pg_type", "oid = p.type"),
+    " t
     CROSS JOIN LATERAL (
         SELECT t.typbasetype AS type WHERE t.typtype = 'd'
         UNION ALL
@@ -388,8 +388,9 @@ WITH RECURSIVE attribute AS (
     WHERE c.opcdefault AND c.opcmethod IN (403, 405)
 ), leaf AS (
     SELECT p.root, p.type, p.domains_only, op.oprname, op.nspname
-    FROM part p
-    JOIN pg_catalog.pg_type t ON t.oid = p.type AND t.typtype <> 'd'
+    FROM part p JOIN ",
+    lookup!("pg_type", "oid = p.type"),
+    " t ON t.typtype <> 'd'
     LEFT JOIN LATERAL (
         SELECT c.oprname, c.nspname
         FROM class c
@@ -435,8 +436,11 @@ SELECT a.attnum, a.attname, a.atttypid, a.atttypmod, a.attnotnull,
         WHERE l.oid = a.attcollation AND y.typcollation <> a.attcollation
           AND y.typcollation <> 'pg_catalog.\"default\"'::pg_catalog.regcollation) AS collation
 FROM attribute a LEFT JOIN equality e ON e.root = a.atttypid
-JOIN pg_catalog.pg_type y ON y.oid = a.atttypid
-ORDER BY a.attnum";
+CROSS JOIN ",
+    lookup!("pg_type", "oid = a.atttypid"),
+    " y
+ORDER BY a.attnum"
+);
 
 const INDEXES: &str = "
 SELECT x.indisprimary, x.indisreplident,

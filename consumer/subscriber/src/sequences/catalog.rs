@@ -88,18 +88,29 @@ const MIGRATED_TABLES: &str = "
 WITH own AS MATERIALIZED (
     SELECT relation FROM pg_locks
     WHERE pid = pg_backend_pid() AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock'))
-SELECT DISTINCT n.nspname, c.relname
-FROM {uses} u JOIN pg_sequence s ON s.seqrelid = u.sequence
-JOIN pg_class c ON c.oid = u.relation JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE (u.sequence IN (TABLE own) OR u.relation IN (TABLE own) AND EXISTS (
-          SELECT FROM pg_attrdef
-          WHERE adrelid = u.relation AND adnum = u.number AND age(xmin) <= 0))
-  AND pg_has_role(c.relowner, 'USAGE')";
+SELECT nspname, relname FROM pg_class, LATERAL (
+    SELECT nspname FROM pg_namespace WHERE oid = relnamespace OFFSET 0) n
+WHERE oid = ANY (ARRAY(
+    SELECT users.oid FROM own, LATERAL (
+        SELECT FROM pg_sequence WHERE seqrelid = relation OFFSET 0) s, LATERAL (
+        SELECT refobjid FROM pg_depend
+        WHERE classid = 'pg_class'::regclass AND objid = relation AND deptype IN ('a', 'i')
+        UNION ALL SELECT (SELECT adrelid FROM pg_attrdef WHERE oid = objid) FROM pg_depend
+        WHERE refclassid = 'pg_class'::regclass AND refobjid = relation
+          AND classid = 'pg_attrdef'::regclass OFFSET 0) users (oid)
+    UNION SELECT relation FROM own, LATERAL (
+        SELECT oid FROM pg_attrdef
+        WHERE adrelid = relation AND walbraid.is_own_write(xmin) OFFSET 0) f, LATERAL (
+        SELECT refobjid FROM pg_depend
+        WHERE classid = 'pg_attrdef'::regclass AND objid = f.oid OFFSET 0) d, LATERAL (
+        SELECT FROM pg_sequence WHERE seqrelid = refobjid OFFSET 0) s))
+  AND relkind IN ('r', 'p') AND pg_has_role(relowner, 'USAGE')";
 
-/// Changes when a sequence or a default is created, altered or dropped.
+/// A text that changes when a sequence or a default is created, altered or dropped, and the number
+/// of rows that were read for it.
 pub const VERSION: &str = "
-SELECT concat((SELECT sum(hashtextextended(xmin::text, 0)) FROM pg_sequence), ' ',
-              (SELECT sum(hashtextextended(xmin::text, 0)) FROM pg_attrdef))";
+SELECT concat(sum(hashtext(xmin::text)), ' ', count(*)), count(*)
+FROM (SELECT xmin FROM pg_sequence UNION ALL SELECT xmin FROM pg_attrdef) versions";
 
 /// A sequence on the subscriber.
 #[derive(Debug, PartialEq)]
@@ -179,12 +190,11 @@ pub(crate) async fn fed_columns(
 
 /// The tables whose sequences the open transaction may have put behind their rows.
 pub(super) async fn migrated_tables(client: &Client) -> Result<Vec<TableName>, Error> {
-    let select = MIGRATED_TABLES.replace("{uses}", SEQUENCE_USES);
     let name = |row: &Row| {
         let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
         Ok(TableName::new(schema, name))
     };
-    let rows = client.query_typed(&select, &[]).await?;
+    let rows = client.query_typed(MIGRATED_TABLES, &[]).await?;
     rows.iter().map(name).collect()
 }
 

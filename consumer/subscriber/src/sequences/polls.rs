@@ -8,6 +8,7 @@
 //! not repeat an unchanged value at once, so the last one of each sequence is kept.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,9 @@ const LOCK_TIMEOUT: &str = "5ms";
 
 /// How long a sequence may be missing or locked before a warning is logged.
 const WARNING_DELAY: Duration = Duration::from_secs(15);
+
+/// The sequences that one call of [`PolledValues::reopen_changed`] looks up.
+const RECHECKED_SEQUENCES_MAX: usize = 100;
 
 struct PendingValue {
     value: i64,
@@ -51,6 +55,9 @@ pub struct PolledValues {
     pending: BTreeMap<SequenceName, PendingValue>,
     /// The others, each with the sequence as it was then.
     settled: BTreeMap<SequenceName, (PendingValue, Arc<LocalSequence>)>,
+    /// How many of `settled` are still to be looked up again, and the last one that was.
+    doubted_count: usize,
+    last_rechecked: Option<SequenceName>,
 }
 
 /// Whether `consumer.exclude_tables` matches the sequence or the table that owns it.
@@ -90,15 +97,25 @@ impl PolledValues {
         }
     }
 
-    /// Makes the values pending again whose sequences were replaced or redefined since.
+    /// Notes that sequences may have been replaced or redefined.
+    pub fn doubt_sequences(&mut self) {
+        self.doubted_count = self.settled.len();
+    }
+
+    /// Looks up the next doubted sequences, and makes the values of changed ones pending again.
     pub async fn reopen_changed(&mut self, client: &Client) -> Result<(), Failure> {
-        if self.settled.is_empty() {
+        let names = self.list_doubted();
+        if names.is_empty() {
             return Ok(());
         }
-        let found = catalog::find(client, &Vec::from_iter(self.settled.keys())).await?;
-        for ((name, (value, was)), now) in std::mem::take(&mut self.settled).into_iter().zip(found)
-        {
-            if now.is_some_and(|now| now != was) {
+        let found = catalog::find(client, &Vec::from_iter(&names)).await?;
+        self.doubted_count -= names.len();
+        self.last_rechecked = names.last().cloned();
+        for (name, now) in names.into_iter().zip(found) {
+            let was = self.settled.get(&name).map(|(_, was)| was);
+            if now.is_some_and(|now| Some(&now) != was)
+                && let Some((value, _)) = self.settled.remove(&name)
+            {
                 // The value may be from before the change, so a failure is not reported.
                 let reopened = PendingValue {
                     is_current: false,
@@ -106,11 +123,18 @@ impl PolledValues {
                     ..value
                 };
                 self.pending.insert(name, reopened);
-            } else {
-                self.settled.insert(name, (value, was));
             }
         }
         Ok(())
+    }
+
+    /// The sequences take turns, so that frequent changes delay none of them for ever.
+    fn list_doubted(&self) -> Vec<SequenceName> {
+        let start = self.last_rechecked.as_ref().map_or(Unbounded, Excluded);
+        let later = self.settled.range::<SequenceName, _>((start, Unbounded));
+        let count = self.doubted_count.min(self.settled.len());
+        let names = later.chain(&self.settled).map(|(name, _)| name.clone());
+        names.take(count.min(RECHECKED_SEQUENCES_MAX)).collect()
     }
 
     /// Sets the pending values that can be set, and returns the number of statements. Fails only

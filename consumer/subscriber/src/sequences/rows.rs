@@ -3,7 +3,7 @@
 //! The consumer caches a lower bound of each sequence's value. A row at or below that bound needs
 //! no statement. Clearing the cache is always safe, and costs one statement for each sequence.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -11,6 +11,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::recent::RecentMap;
 use walbraid_schemas::row::Reader;
 use walbraid_schemas::{Change, Part, Table, TableRef, Value};
 
@@ -18,17 +19,16 @@ use super::catalog::{self, FedColumn, LocalSequence};
 use super::fragments::FragmentStore;
 use super::update::SequenceUpdate;
 
-/// Tables kept; beyond it, all are forgotten by [`RowTracker::trim`].
-const TABLES_MAX: usize = 10_000;
-
 /// The updates that some rows need, by precondition and sequence. An earlier one may fulfill the
 /// precondition of a later one: only a rising sequence has two different preconditions.
 pub type RowUpdates = BTreeMap<(Option<i64>, Oid), SequenceUpdate>;
 
 /// A table of the topic, and its fed columns in the order of their places in a row.
 struct TrackedTable {
-    /// The mapping for which the columns were read.
+    /// The mapping for which the columns were read. It ends when one of their sequences changes.
     mapping_id: u64,
+    /// The [`RowTracker::generation`] in which the table last had that mapping.
+    confirmed_in: u64,
     table: Arc<Table>,
     columns: Vec<(usize, FedColumn)>,
 }
@@ -36,7 +36,9 @@ struct TrackedTable {
 /// What one mapper knows about the sequences of its tables.
 #[derive(Default)]
 pub struct RowTracker {
-    tables: HashMap<TableRef, TrackedTable>,
+    tables: RecentMap<TableRef, TrackedTable>,
+    /// Increases whenever a sequence or a default may have changed.
+    generation: u64,
     /// A value that each sequence has reached.
     reached: BTreeMap<Oid, i64>,
     /// Values that were recently found to be sentinels.
@@ -45,10 +47,22 @@ pub struct RowTracker {
 }
 
 impl RowTracker {
-    /// Whether the table's columns were read since it got this mapping.
-    pub fn knows(&self, table: &TableRef, mapping_id: u64) -> bool {
-        let tracked = self.tables.get(table);
-        tracked.is_some_and(|tracked| tracked.mapping_id == mapping_id)
+    /// Returns whether the table's columns were read since it got this mapping, which is its
+    /// current one. If so, its rows are scanned from now on.
+    pub fn confirm_table(&mut self, table: &TableRef, mapping_id: u64) -> bool {
+        match self.tables.get(table) {
+            Some(tracked) if tracked.mapping_id == mapping_id => {
+                tracked.confirmed_in = self.generation;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Forgets the values, and scans no table's rows until its mapping is confirmed.
+    pub fn doubt_tables(&mut self) {
+        self.generation += 1;
+        self.forget_values();
     }
 
     /// Reads which columns of a table are fed, and forgets the values of their sequences.
@@ -68,6 +82,7 @@ impl RowTracker {
         columns.sort_by_key(|(place, _)| *place);
         let tracked = TrackedTable {
             mapping_id,
+            confirmed_in: self.generation,
             table: Arc::clone(table),
             columns,
         };
@@ -95,9 +110,7 @@ impl RowTracker {
                 self.reached.remove(&column.sequence.oid);
             }
         }
-        if self.tables.len() > TABLES_MAX {
-            self.forget_tables();
-        }
+        self.tables.trim();
     }
 
     pub fn has_reached(&self, sequence: &LocalSequence, value: i64) -> bool {
@@ -125,17 +138,19 @@ impl RowTracker {
 
     /// Adds what the rows of `part` need, including a row whose kept fragments it completes.
     pub fn scan_part(&self, claim: i64, part: &Part, updates: &mut RowUpdates) {
-        let is_fed = |table| self.fed_table(table).is_some();
-        if part.fragment.is_some() && part.tables.iter().any(is_fed) {
-            let joined = self.fragments.join(claim, part);
-            self.scan(&part.tables, joined.as_slice(), updates);
+        if let Some(fragments) = self.fragments.collect(claim, part) {
+            let row = fragments.abridge(|index| {
+                let tracked = self.fed_table(part.tables.get(index as usize)?)?;
+                Some(&*tracked.table)
+            });
+            self.scan(&part.tables, row.as_slice(), updates);
         }
         self.scan(&part.tables, &part.changes, updates);
     }
 
     fn fed_table(&self, table: &TableRef) -> Option<&TrackedTable> {
-        let tracked = self.tables.get(table);
-        tracked.filter(|tracked| !tracked.columns.is_empty())
+        let tracked = self.tables.peek(table);
+        tracked.filter(|one| one.confirmed_in == self.generation && !one.columns.is_empty())
     }
 
     /// Adds what `changes` need, as far as their tables are known.

@@ -13,16 +13,17 @@ use super::value_types::ValueTypes;
 /// Unlike `to_regtype`, this needs no privilege on the type's schema.
 const NAMED_TYPE: &str = "
 SELECT CASE WHEN $3 THEN t.typarray ELSE t.oid END
-FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
-WHERE n.nspname = $1::text::name AND t.typname = $2::text::name";
+FROM pg_catalog.pg_type t WHERE t.typname = $2::text::name
+  AND t.typnamespace = (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = $1::text::name)";
 
 /// Returns no row for a key that is an expression.
 const KEY_TYPE: &str = "
 SELECT a.atttypid
-FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_partitioned_table p ON p.partrelid = c.oid
 JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attnum = p.partattrs[$3::int4]
-WHERE n.nspname = $1::text::name AND c.relname = $2::text::name";
+WHERE c.relname = $2::text::name
+  AND c.relnamespace = (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = $1::text::name)";
 
 /// The former labels of the subscriber's enums, and a session that looks up types.
 pub struct LabelResolver<'a> {
@@ -33,7 +34,7 @@ pub struct LabelResolver<'a> {
 impl<'a> LabelResolver<'a> {
     /// `None` if no enum has a former label.
     pub async fn read(session: &'a Session) -> Result<Option<Self>, Failure> {
-        let renamed = former_labels::read(session).await?;
+        let renamed = former_labels::read_installed(session).await?;
         Ok((!renamed.is_empty()).then_some(Self { session, renamed }))
     }
 

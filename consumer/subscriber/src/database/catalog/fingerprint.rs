@@ -35,33 +35,10 @@ pub async fn fingerprints(
 }
 
 impl Session {
-    /// Like [`fingerprints`]. Many relations are served from a cache while their definitions are
-    /// unchanged; that must happen outside a transaction.
+    /// Like [`fingerprints`], with a statement that stays prepared.
     pub async fn fingerprints(&self, relations: &[Oid]) -> Result<HashMap<Oid, String>, Failure> {
-        const UNCACHED_RELATIONS_MAX: usize = 8;
-        let mut cache = self.fingerprint_cache.lock().await;
-        if relations.len() > UNCACHED_RELATIONS_MAX {
-            return cache.get(self, relations).await;
-        }
-        // The cache must never return something older than this result.
-        cache.expire(relations);
-        read(self, relations).await
+        by_relation(&self.query(FINGERPRINTS, &[&relations]).await?)
     }
-}
-
-pub(super) async fn read(
-    session: &Session,
-    relations: &[Oid],
-) -> Result<HashMap<Oid, String>, Failure> {
-    by_relation(&session.query(FINGERPRINTS, &[&relations]).await?)
-}
-
-/// The tables and indexes whose definitions enter the fingerprints of `relations`, sorted.
-pub(super) async fn sources(session: &Session, relations: &[Oid]) -> Result<Vec<Oid>, Failure> {
-    Ok(session
-        .query_one(SOURCES, &[&relations])
-        .await?
-        .try_get(0)?)
 }
 
 fn by_relation(rows: &[Row]) -> Result<HashMap<Oid, String>, Failure> {
@@ -109,7 +86,8 @@ WITH RECURSIVE above (relation, oid) AS (
     };
 }
 
-const SOURCES: &str = concat!(
+/// The tables and indexes whose definitions enter the fingerprints.
+pub(super) const SOURCES: &str = concat!(
     wanted!(),
     "
 SELECT ARRAY (

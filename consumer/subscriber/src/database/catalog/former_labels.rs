@@ -32,12 +32,18 @@ async fn has_table(client: &Client) -> Result<bool, Failure> {
 }
 
 pub(crate) async fn read(session: &Session) -> Result<RenamedLabels, Failure> {
+    match has_table(session).await? {
+        true => read_installed(session).await,
+        false => Ok(RenamedLabels::new()),
+    }
+}
+
+/// Like [`read`], for a running consumer, whose schema has the table.
+pub(super) async fn read_installed(session: &Session) -> Result<RenamedLabels, Failure> {
     let mut enums = RenamedLabels::new();
-    if has_table(session).await? {
-        for row in session.query(LABELS, &[&KEPT_DAYS]).await? {
-            let labels = enums.entry(row.try_get(0)?).or_default();
-            labels.insert(row.try_get(1)?, row.try_get(2)?);
-        }
+    for row in session.query(LABELS, &[&KEPT_DAYS]).await? {
+        let labels = enums.entry(row.try_get(0)?).or_default();
+        labels.insert(row.try_get(1)?, row.try_get(2)?);
     }
     Ok(enums)
 }

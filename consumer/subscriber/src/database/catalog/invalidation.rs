@@ -1,152 +1,256 @@
-//! Caches fingerprints until the server invalidates one of their tables.
+//! Caches the results of a catalog query until the server invalidates one of their tables.
 //!
 //! PostgreSQL analyzes a prepared statement again after DDL on a table that the statement names,
 //! even if only as a `regclass` constant, which takes no lock. The literal `'now'` is evaluated
 //! during that analysis. So a statement with both returns the same time until a table changes, at
 //! a cost that does not depend on the number of tables.
 //!
-//! VACUUM, ANALYZE and TRUNCATE invalidate a table too. The relations are therefore split into
-//! groups, and only the affected group is read again.
+//! VACUUM, ANALYZE and TRUNCATE invalidate a table too, and CREATE SCHEMA invalidates all
+//! statements. The relations are therefore split into groups, and a group is read again only when
+//! one of its relations is asked for.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use tokio_postgres::Statement;
 use tokio_postgres::types::Oid;
+use tokio_postgres::{Row, Statement};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::recent::RecentMap;
 
-use super::fingerprint;
 use super::session::Session;
 
-const GROUP_RELATIONS_MAX: usize = 256;
+/// Each group has a prepared statement on the server.
+const GROUPS_MAX: usize = 512;
 
 /// Bounds the delay for changes that invalidate no table, such as granting BYPASSRLS.
 const AGE_MAX: Duration = Duration::from_secs(600);
 
-/// The fingerprints that one session has read.
-#[derive(Default)]
-pub(super) struct FingerprintCache {
-    groups: Vec<SentinelGroup>,
+/// The result of a query for one relation.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct DefinitionDigest {
+    /// Changes with the catalog rows that the query reads.
+    pub(super) version: String,
+    /// Whether a trigger of a foreign key fires in replica mode.
+    pub(super) has_firing_keys: bool,
+    /// The partitioned tables at the other end of its foreign keys.
+    pub(super) neighbors: Vec<Oid>,
 }
 
-#[derive(Default)]
+impl DefinitionDigest {
+    /// The row's columns are the relation, the version, the three lists of [`CatalogSources`], and
+    /// the other two fields.
+    pub(super) fn from_row(row: &Row) -> Result<(Oid, Self), Failure> {
+        let mut digest = Self {
+            version: row.try_get(1)?,
+            has_firing_keys: row.try_get(5)?,
+            neighbors: row.try_get(6)?,
+        };
+        digest.neighbors.sort_unstable();
+        Ok((row.try_get(0)?, digest))
+    }
+}
+
+/// The relations, types and functions on which some results depend.
+type CatalogSources = [BTreeSet<Oid>; 3];
+
+/// Results by relation. A relation that does not exist has none.
+pub(super) type DefinitionDigests = HashMap<Oid, Option<DefinitionDigest>>;
+
+/// The results of one query that a session has read.
+pub(super) struct DigestCache {
+    query: &'static str,
+    group_relations_max: usize,
+    groups: RecentMap<u64, SentinelGroup>,
+    /// The group of each relation.
+    places: HashMap<Oid, u64>,
+    last_id: u64,
+}
+
 struct SentinelGroup {
-    relations: Vec<Oid>,
-    fingerprints: HashMap<Oid, String>,
-    /// `None` if the fingerprints must be read again.
+    digests: DefinitionDigests,
+    /// `None` if the digests must be read again.
     sentinel: Option<CatalogSentinel>,
 }
 
-impl FingerprintCache {
-    /// The current fingerprints of `relations`. All others are dropped from the cache.
-    pub(super) async fn get(
+impl DigestCache {
+    pub(super) fn new(query: &'static str, group_relations_max: usize) -> Self {
+        Self {
+            query,
+            group_relations_max,
+            groups: RecentMap::new(GROUPS_MAX),
+            places: HashMap::new(),
+            last_id: 0,
+        }
+    }
+
+    /// The current results of `relations`, and of the other relations in their groups. The session
+    /// must not be in a transaction.
+    pub(super) async fn read(
         &mut self,
         session: &Session,
-        relations: &[Oid],
-    ) -> Result<HashMap<Oid, String>, Failure> {
-        let mut missing: BTreeSet<Oid> = relations.iter().copied().collect();
-        self.groups.retain_mut(|group| {
-            group.relations.retain(|oid| missing.remove(oid));
-            !group.relations.is_empty()
-        });
-        self.add(missing.into_iter().collect());
-        let refreshes: Vec<_> = self
-            .groups
-            .iter_mut()
-            .map(|group| group.refresh(session))
-            .collect();
+        relations: &BTreeSet<Oid>,
+    ) -> Result<DefinitionDigests, Failure> {
+        // After an error or a cancellation, these groups are missing from the cache.
+        let mut groups = self.take_groups(relations);
+        let query = self.query;
+        let refreshes = Vec::from_iter(groups.iter_mut().map(|one| one.refresh(session, query)));
         try_join_all(refreshes).await?;
-        Ok(self
-            .groups
-            .iter()
-            .flat_map(|group| group.fingerprints.clone())
-            .collect())
-    }
-
-    /// Merging a group means reading it again, so new relations absorb only groups of similar size.
-    fn add(&mut self, mut relations: Vec<Oid>) {
-        self.groups
-            .sort_by_key(|group| Reverse(group.relations.len()));
-        while let Some(small) = self
-            .groups
-            .pop_if(|group| group.relations.len() < GROUP_RELATIONS_MAX.min(relations.len() * 4))
-        {
-            relations.extend(small.relations);
-        }
-        self.groups.extend(
-            relations
-                .chunks(GROUP_RELATIONS_MAX)
-                .map(|relations| SentinelGroup {
-                    relations: relations.to_vec(),
-                    ..SentinelGroup::default()
-                }),
-        );
-    }
-
-    /// Makes the next call of [`Self::get`] read `relations` again.
-    pub(super) fn expire(&mut self, relations: &[Oid]) {
-        for group in &mut self.groups {
-            if relations
-                .iter()
-                .any(|oid| group.fingerprints.contains_key(oid))
-            {
-                group.sentinel = None;
+        let mut digests = HashMap::new();
+        for mut group in groups {
+            digests.extend(group.digests.clone());
+            group.digests.retain(|_, digest| digest.is_some());
+            if !group.digests.is_empty() {
+                self.last_id += 1;
+                for oid in group.digests.keys() {
+                    self.places.insert(*oid, self.last_id);
+                }
+                self.groups.insert(self.last_id, group);
             }
+        }
+        for (_, group) in self.groups.trim() {
+            self.unlist(&group);
+        }
+        Ok(digests)
+    }
+
+    /// Makes sure that the cache never returns something older than `digest`.
+    pub(super) fn expire_older(&mut self, relation: Oid, digest: &DefinitionDigest) {
+        if let Some(id) = self.places.get(&relation)
+            && let Some(group) = self.groups.get(id)
+            && group.digests.get(&relation).and_then(Option::as_ref) != Some(digest)
+        {
+            group.sentinel = None;
+        }
+    }
+
+    /// Removes the groups of `relations` from the cache, and makes groups of those that have none.
+    /// Merging a group means reading it again, so new relations absorb only groups of similar size.
+    fn take_groups(&mut self, relations: &BTreeSet<Oid>) -> Vec<SentinelGroup> {
+        let is_new = |oid: &Oid| !self.places.contains_key(oid);
+        let mut new = Vec::from_iter(relations.iter().copied().filter(is_new));
+        if !new.is_empty() {
+            let sizes = self.groups.iter().map(|(id, one)| (one.digests.len(), *id));
+            for (size, id) in BTreeSet::from_iter(sizes) {
+                if size < self.group_relations_max.min(new.len() * 4)
+                    && let Some(small) = self.take_group(id)
+                {
+                    new.extend(small.digests.into_keys());
+                }
+            }
+        }
+        let ids = relations.iter().filter_map(|oid| self.places.get(oid));
+        let ids = BTreeSet::from_iter(ids.copied());
+        let mut groups = Vec::from_iter(ids.into_iter().filter_map(|id| self.take_group(id)));
+        for relations in new.chunks(self.group_relations_max) {
+            groups.push(SentinelGroup {
+                digests: relations.iter().map(|oid| (*oid, None)).collect(),
+                sentinel: None,
+            });
+        }
+        groups
+    }
+
+    fn take_group(&mut self, id: u64) -> Option<SentinelGroup> {
+        let group = self.groups.remove(&id)?;
+        self.unlist(&group);
+        Some(group)
+    }
+
+    fn unlist(&mut self, group: &SentinelGroup) {
+        for oid in group.digests.keys() {
+            self.places.remove(oid);
         }
     }
 }
 
 impl SentinelGroup {
-    async fn refresh(&mut self, session: &Session) -> Result<(), Failure> {
-        if let Some(sentinel) = &self.sentinel
-            && sentinel.is_current(session).await?
+    /// A sentinel protects the digests that were read after its last execution.
+    async fn refresh(&mut self, session: &Session, query: &'static str) -> Result<(), Failure> {
+        if let Some(sentinel) = &mut self.sentinel
+            && !sentinel.has_changed(session).await?
         {
             return Ok(());
         }
-        let tables = fingerprint::sources(session, &self.relations).await?;
-        let sentinel = CatalogSentinel::new(session, &tables).await?;
-        self.fingerprints = fingerprint::read(session, &self.relations).await?;
-        // A partition or foreign key may have been added just before the sentinel was prepared.
-        let is_complete = fingerprint::sources(session, &self.relations).await? == tables;
-        self.sentinel = is_complete.then_some(sentinel);
+        let sources = self.read(session, query).await?;
+        if (self.sentinel.as_ref()).is_none_or(|sentinel| sentinel.sources != sources) {
+            let sentinel = CatalogSentinel::new(session, sources).await?;
+            // A partition or foreign key may have been added just before it was prepared.
+            let is_complete = self.read(session, query).await? == sentinel.sources;
+            self.sentinel = is_complete.then_some(sentinel);
+        }
         Ok(())
+    }
+
+    async fn read(
+        &mut self,
+        session: &Session,
+        query: &'static str,
+    ) -> Result<CatalogSources, Failure> {
+        let relations = Vec::from_iter(self.digests.keys().copied());
+        let rows = session.query(query, &[&relations]).await?;
+        self.digests.values_mut().for_each(|digest| *digest = None);
+        let mut sources = CatalogSources::default();
+        for row in rows {
+            let (oid, digest) = DefinitionDigest::from_row(&row)?;
+            self.digests.insert(oid, Some(digest));
+            for (place, list) in sources.iter_mut().enumerate() {
+                let oids: Option<Vec<Oid>> = row.try_get(place + 2)?;
+                list.extend(oids.unwrap_or_default());
+            }
+        }
+        Ok(sources)
     }
 }
 
-/// A statement whose result changes when one of its tables does.
+/// A statement whose result changes when one of its sources does.
 struct CatalogSentinel {
+    sources: CatalogSources,
     statement: Statement,
     result: String,
-    created: Instant,
+    changed_at: Instant,
 }
 
 impl CatalogSentinel {
-    async fn new(session: &Session, tables: &[Oid]) -> Result<Self, Failure> {
-        let tables: Vec<String> = tables
-            .iter()
-            .map(|oid| format!("'{oid}'::regclass"))
-            .collect();
-        // ALTER DOMAIN invalidates no table, so the constraints of domains are read each time.
-        let query = format!(
-            "SELECT concat_ws(' ', 'now'::timestamptz, sum(xmin::text::int8),
-                              cardinality(ARRAY[{}]::regclass[]))
-             FROM pg_catalog.pg_constraint WHERE contypid > 0",
-            tables.join(",")
-        );
-        let statement = session.prepare(&query).await?;
+    async fn new(session: &Session, sources: CatalogSources) -> Result<Self, Failure> {
+        let statement = session.prepare(&write_sentinel(&sources)).await?;
         Ok(Self {
             result: execute(session, &statement).await?,
+            sources,
             statement,
-            created: Instant::now(),
+            changed_at: Instant::now(),
         })
     }
 
-    async fn is_current(&self, session: &Session) -> Result<bool, Failure> {
-        Ok(self.created.elapsed() < AGE_MAX
-            && execute(session, &self.statement).await? == self.result)
+    async fn has_changed(&mut self, session: &Session) -> Result<bool, Failure> {
+        let result = execute(session, &self.statement).await?;
+        if result == self.result && self.changed_at.elapsed() < AGE_MAX {
+            return Ok(false);
+        }
+        (self.result, self.changed_at) = (result, Instant::now());
+        Ok(true)
     }
+}
+
+/// A change to a type or a function invalidates no table, so their rows are read each time.
+fn write_sentinel([relations, types, functions]: &CatalogSources) -> String {
+    let constants = Vec::from_iter(relations.iter().map(|oid| format!("'{oid}'::regclass")));
+    let mut values = format!("cardinality(ARRAY[{}]::regclass[])", constants.join(","));
+    for (catalog, column, oids) in [
+        ("pg_type", "oid", types),
+        ("pg_enum", "enumtypid", types),
+        ("pg_constraint", "contypid", types),
+        ("pg_proc", "oid", functions),
+    ] {
+        if !oids.is_empty() {
+            let oids = Vec::from_iter(oids.iter().map(Oid::to_string)).join(",");
+            values += &format!(
+                ", (SELECT sum(xmin::text::int8) FROM pg_catalog.{catalog}
+                    WHERE {column} = ANY ('{{{oids}}}'))"
+            );
+        }
+    }
+    format!("SELECT concat_ws(' ', 'now'::timestamptz, {values})")
 }
 
 async fn execute(

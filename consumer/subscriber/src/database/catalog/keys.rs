@@ -23,14 +23,19 @@ use walbraid_reader::error::Failure;
 use super::keys_sql as sql;
 use super::session::Session;
 
-/// Reads what conflict keys of the relation rest on; `columns` are its columns.
-pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Result<Keys, Failure> {
+/// Reads what the conflict keys of the relation's rows rest on; `columns` are its columns.
+pub(super) async fn read(
+    session: &Session,
+    oid: Oid,
+    columns: &[Column],
+    has_firing_keys: bool,
+) -> Result<Keys, Failure> {
     let place = |name: &str| columns.iter().position(|column| column.name == name);
-    let (root, type_rows, index_rows, truncated) = try_join4(
-        session.query_one(sql::ROOT, &[&oid]),
+    let (root, type_rows, index_rows, firing_rows) = try_join4(
+        session.query_one(sql::ROOT, &[&oid, &has_firing_keys]),
         session.query(sql::TYPES, &[&oid]),
         session.query(sql::INDEXES, &[&oid]),
-        session.query(sql::TRUNCATES, &[&oid]),
+        session.query(sql::OWN_FIRES, &[&oid]),
     )
     .await?;
     let row_security = root.try_get("row_security")?;
@@ -59,10 +64,8 @@ pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Res
     for row in index_rows {
         index_column(&row, &mut keys.indexes, place)?;
     }
-    for row in truncated {
-        keys.truncates.push(root_of(&row)?);
-    }
     if !may_fire {
+        keys.fires = firing_rows.iter().map(firing).collect::<Result<_, _>>()?;
         return Ok(keys);
     }
     for row in session.query(sql::FOREIGN_KEYS, &[&oid]).await? {
@@ -79,6 +82,12 @@ pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Res
         keys.fires.push(firing(&row)?);
     }
     Ok(keys)
+}
+
+/// The topmost tables that reference the relation's, at any distance.
+pub(super) async fn read_referencing(session: &Session, oid: Oid) -> Result<Vec<Root>, Failure> {
+    let rows = session.query(sql::TRUNCATES, &[&oid]).await?;
+    rows.iter().map(root_of).collect()
 }
 
 /// The functions that the relation's expressions call, from the rows of [`sql::CALLS`].

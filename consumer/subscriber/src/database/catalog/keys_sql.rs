@@ -1,23 +1,18 @@
 //! The queries of [`super::keys`]. Each takes the relation's oid.
 
-use super::fragments::{referencing, root, tree};
+use super::fragments::{lookup, referencing, root, tree};
 
 /// Tables above the relation, itself, and those below it.
 macro_rules! kin {
     () => {
-        "above (oid) AS (
+        concat!(
+            "above (oid) AS (
     SELECT $1::pg_catalog.oid
-    UNION ALL
-    SELECT i.inhparent FROM above
-    JOIN pg_catalog.pg_class c ON c.oid = above.oid AND c.relispartition
-    JOIN pg_catalog.pg_inherits i ON i.inhrelid = above.oid
-), below (oid) AS (
-    SELECT $1::pg_catalog.oid
-    UNION ALL
-    SELECT i.inhrelid FROM below
-    JOIN pg_catalog.pg_inherits i ON i.inhparent = below.oid
-    JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition
-), kin AS (SELECT oid FROM above UNION SELECT oid FROM below)"
+    UNION SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_ancestors($1::pg_catalog.oid)
+), kin AS (SELECT oid FROM above UNION ",
+            tree!("$1::pg_catalog.oid"),
+            ")"
+        )
     };
 }
 
@@ -194,22 +189,21 @@ macro_rules! key {
     };
 }
 
-/// The topmost table, whether row level security applies, and whether a trigger, rule or foreign
-/// key may fire in replica mode. The latter is assumed wherever partitions are involved.
+/// The topmost table, whether row level security applies, and, if `$2`, whether a foreign key may
+/// fire in replica mode. The latter is assumed wherever partitions are involved.
 pub(super) const ROOT: &str = concat!(
     "WITH RECURSIVE ",
     kin!(),
     "
 SELECT c.oid AS root, n.nspname || '.' || c.relname AS root_name,
        pg_catalog.row_security_active($1::pg_catalog.oid) AS row_security,
-       c.relkind = 'p' OR c.relhasrules OR EXISTS (
+       $2::bool AND (c.relkind = 'p' OR EXISTS (
            SELECT FROM pg_catalog.pg_trigger t
-           WHERE t.tgrelid = c.oid AND NOT pg_catalog.starts_with(t.tgname, 'walbraid_track_')
-             AND (t.tgenabled IN ('R', 'A') OR t.tgconstrrelid <> 0 AND (
+           WHERE t.tgrelid = c.oid AND t.tgconstrrelid <> 0 AND (
                pg_catalog.pg_partition_root(t.tgconstrrelid) IS NOT NULL
                OR (SELECT pg_catalog.bool_or(o.tgenabled IN ('R', 'A'))
-                   FROM pg_catalog.pg_trigger o WHERE o.tgconstraint = t.tgconstraint)))
-       ) AS may_fire
+                   FROM pg_catalog.pg_trigger o WHERE o.tgconstraint = t.tgconstraint))
+       )) AS may_fire
 FROM above
 JOIN pg_catalog.pg_class c ON c.oid = above.oid
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -253,7 +247,7 @@ pub(super) const INDEXES: &str = concat!(
         SELECT ",
     root!("x.indexrelid"),
     " FROM pg_catalog.pg_index x
-        WHERE x.indrelid IN (SELECT oid FROM kin) AND x.indislive
+        WHERE x.indrelid = ANY (ARRAY (TABLE kin)) AND x.indislive
           AND (x.indisunique OR x.indisexclusion)))
 ), wanted AS (
     SELECT x.indrelid AS oid FROM wanted_index w
@@ -289,7 +283,7 @@ pub(super) const FOREIGN_KEYS: &str = concat!(
     kin!(),
     ", candidate AS (
     SELECT oid, conparentid FROM pg_catalog.pg_constraint
-    WHERE contype = 'f' AND conrelid IN (SELECT oid FROM kin)
+    WHERE contype = 'f' AND conrelid = ANY (ARRAY (TABLE kin))
 ), ",
     own!(),
     ", wanted_index AS (
@@ -391,6 +385,26 @@ WHERE r.oid <> ",
 ORDER BY r.oid"
 );
 
+/// User triggers and rules of the kin that fire in replica mode.
+macro_rules! kin_fires {
+    () => {
+        "
+SELECT t.tgname::text AS name, t.tgtype::int AS bits
+FROM pg_catalog.pg_trigger t
+WHERE NOT t.tgisinternal AND t.tgenabled IN ('R', 'A')
+  AND t.tgrelid = ANY (ARRAY (TABLE kin))
+  AND NOT pg_catalog.starts_with(t.tgname, 'walbraid_track_')
+UNION
+SELECT r.rulename::text, CASE r.ev_type WHEN '2' THEN 16 WHEN '3' THEN 4 WHEN '4' THEN 8 ELSE 0 END
+FROM pg_catalog.pg_rewrite r
+WHERE r.ev_class = $1 AND r.ev_enabled IN ('R', 'A') AND r.ev_type <> '1'"
+    };
+}
+
+/// [`FIRES`] for a relation on which no foreign key fires.
+pub(super) const OWN_FIRES: &str =
+    concat!("WITH RECURSIVE ", kin!(), kin_fires!(), " ORDER BY name");
+
 /// User triggers and rules of the kin that fire in replica mode, and triggers of tables whose rows
 /// change with a key.
 pub(super) const FIRES: &str = concat!(
@@ -408,15 +422,9 @@ pub(super) const FIRES: &str = concat!(
     " part WHERE ",
     acts!(),
     "
-)
-SELECT t.tgname::text AS name, t.tgtype::int AS bits
-FROM pg_catalog.pg_trigger t
-WHERE NOT t.tgisinternal AND t.tgenabled IN ('R', 'A') AND t.tgrelid IN (SELECT oid FROM kin)
-  AND NOT pg_catalog.starts_with(t.tgname, 'walbraid_track_')
-UNION
-SELECT r.rulename::text, CASE r.ev_type WHEN '2' THEN 16 WHEN '3' THEN 4 WHEN '4' THEN 8 ELSE 0 END
-FROM pg_catalog.pg_rewrite r
-WHERE r.ev_class = $1 AND r.ev_enabled IN ('R', 'A') AND r.ev_type <> '1'
+)",
+    kin_fires!(),
+    "
 UNION
 SELECT t.tgname::text, 24
 FROM pg_catalog.pg_trigger t
@@ -433,10 +441,12 @@ pub(super) const CALLS: &str = concat!(
     kin!(),
     ", domain (oid) AS (
     SELECT a.atttypid FROM pg_catalog.pg_attribute a
-    WHERE a.attrelid IN (SELECT oid FROM kin) AND a.attnum > 0 AND NOT a.attisdropped
+    WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped
     UNION
     SELECT CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.typelem END
-    FROM domain JOIN pg_catalog.pg_type t ON t.oid = domain.oid
+    FROM domain CROSS JOIN ",
+    lookup!("pg_type", "oid = domain.oid"),
+    " t
     WHERE t.typtype = 'd' OR (t.typcategory = 'A' AND t.typelem <> 0)
 ), expression (class, oid, default_of) AS (
     SELECT 'pg_catalog.pg_constraint'::pg_catalog.regclass, c.oid, NULL::name
@@ -445,19 +455,21 @@ pub(super) const CALLS: &str = concat!(
                                OR c.contypid = ANY (ARRAY (SELECT oid FROM domain)))
     UNION ALL
     SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, x.indexrelid, NULL
-    FROM pg_catalog.pg_index x WHERE x.indrelid IN (SELECT oid FROM kin)
+    FROM pg_catalog.pg_index x WHERE x.indrelid = ANY (ARRAY (SELECT oid FROM kin))
     UNION ALL
     SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, kin.oid, NULL FROM kin
     UNION ALL
     SELECT 'pg_catalog.pg_attrdef'::pg_catalog.regclass, d.oid,
            CASE WHEN a.attgenerated = '' THEN a.attname END
-    FROM pg_catalog.pg_attrdef d
-    JOIN pg_catalog.pg_attribute a ON a.attrelid = d.adrelid AND a.attnum = d.adnum
-    WHERE d.adrelid IN (SELECT oid FROM kin)
+    FROM pg_catalog.pg_attrdef d CROSS JOIN ",
+    lookup!("pg_attribute", "attrelid = d.adrelid AND attnum = d.adnum"),
+    " a
+    WHERE d.adrelid = ANY (ARRAY (SELECT oid FROM kin))
 ), called AS (
     SELECT e.default_of, coalesce(o.oprcode::pg_catalog.oid, d.refobjid) AS oid
-    FROM expression e
-    JOIN pg_catalog.pg_depend d ON d.classid = e.class AND d.objid = e.oid
+    FROM expression e CROSS JOIN ",
+    lookup!("pg_depend", "classid = e.class AND objid = e.oid"),
+    " d
     LEFT JOIN pg_catalog.pg_operator o ON o.oid = d.refobjid
         AND d.refclassid = 'pg_catalog.pg_operator'::pg_catalog.regclass
     WHERE d.refclassid IN ('pg_catalog.pg_proc'::pg_catalog.regclass,
@@ -465,9 +477,11 @@ pub(super) const CALLS: &str = concat!(
 )
 SELECT DISTINCT called.default_of::text AS default_of, n.nspname || '.' || p.proname AS function,
        p.provolatile <> 'i' AS may_look
-FROM called
-JOIN pg_catalog.pg_proc p ON p.oid = called.oid
-JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+FROM called CROSS JOIN ",
+    lookup!("pg_proc", "oid = called.oid"),
+    " p CROSS JOIN ",
+    lookup!("pg_namespace", "oid = p.pronamespace"),
+    " n
 JOIN pg_catalog.pg_language l ON l.oid = p.prolang
 WHERE l.lanname NOT IN ('internal', 'c') OR p.provolatile <> 'i'
 ORDER BY function"

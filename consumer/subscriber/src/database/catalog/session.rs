@@ -12,7 +12,7 @@ use tokio_postgres::{Row, Statement};
 use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
-use super::invalidation::FingerprintCache;
+use super::versions::VersionCache;
 
 /// The planner overestimates recursive queries, and would scan whole catalogs to find a few rows.
 /// With these settings, it joins in the written order and minimizes the index entries it reads.
@@ -26,7 +26,7 @@ SET random_page_cost = 0.01; SET seq_page_cost = 0.01; SET cpu_index_tuple_cost 
 pub struct Session {
     sql: Sql,
     prepared: Mutex<HashMap<&'static str, Statement>>,
-    pub(super) fingerprint_cache: tokio::sync::Mutex<FingerprintCache>,
+    pub(super) version_cache: tokio::sync::Mutex<VersionCache>,
 }
 
 impl Session {
@@ -47,7 +47,7 @@ impl Session {
         Ok(Self {
             sql,
             prepared: Mutex::default(),
-            fingerprint_cache: Default::default(),
+            version_cache: Default::default(),
         })
     }
 
@@ -58,7 +58,7 @@ impl Session {
 
     /// Ends the session, once the server has heard of everything.
     pub async fn close(self) {
-        drop((self.prepared, self.fingerprint_cache));
+        drop((self.prepared, self.version_cache));
         // It is not used any more, however it ends.
         let _ = self.sql.close().await;
     }

@@ -17,14 +17,14 @@ WITH RECURSIVE part (owner, kind, place, type, modifier) AS (
     SELECT 0::pg_catalog.oid, ''::text, 0, root, -1 FROM pg_catalog.unnest($1::oid[]) root
     UNION
     SELECT t.oid, below.* FROM part
-    JOIN pg_catalog.pg_type t ON t.oid = part.type
+    CROSS JOIN LATERAL (SELECT * FROM pg_catalog.pg_type WHERE oid = part.type OFFSET 0) t
     CROSS JOIN LATERAL (
         SELECT 'd'::text, 0, t.typbasetype, t.typtypmod WHERE t.typtype = 'd'
         UNION ALL
         SELECT 'a', 0, t.typelem, -1 WHERE t.typtype = 'b' AND t.typcategory = 'A'
         UNION ALL
         SELECT 'r', 0, r.rngsubtype, -1 FROM pg_catalog.pg_range r
-        WHERE t.oid IN (r.rngtypid, r.rngmultitypid)
+        WHERE r.rngtypid = t.oid OR r.rngmultitypid = t.oid
         UNION ALL
         SELECT 'c', a.attnum, a.atttypid, a.atttypmod FROM pg_catalog.pg_attribute a
         WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped

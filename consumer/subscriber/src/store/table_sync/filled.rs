@@ -12,6 +12,11 @@ use super::table_name;
 use crate::database::catalog::Session;
 use crate::database::encoding::escaped;
 
+/// A subquery: the relation that has the name in `table_schema` and `table_name`.
+const NAMED: &str = "(
+    SELECT oid FROM pg_class WHERE relname = table_name::name
+       AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = table_schema::name))";
+
 /// Records that the stream found a table empty.
 pub async fn add_empty(sql: &Sql, stream: &str, relation: Oid) -> Result<(), Failure> {
     let insert = "INSERT INTO walbraid.found_empty_writer VALUES ($1, $2)
@@ -19,6 +24,26 @@ pub async fn add_empty(sql: &Sql, stream: &str, relation: Oid) -> Result<(), Fai
     sql.query_typed(insert, &[(&stream, Type::TEXT), (&relation, Type::OID)])
         .await?;
     Ok(())
+}
+
+/// Whether the stream has copied this very table, or has found it empty.
+pub async fn is_filled(
+    session: &Session,
+    stream: &str,
+    table: &TableName,
+) -> Result<bool, Failure> {
+    let select = "
+        SELECT EXISTS (SELECT FROM walbraid.table_sync_writer
+                       WHERE (stream, table_schema, table_name) = ($1, $2, $3))
+            OR EXISTS (SELECT FROM walbraid.found_empty_writer WHERE stream = $1 AND relation = (
+                SELECT oid FROM pg_class WHERE relname = $3::name
+                   AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $2::name)))";
+    let encoding = session.server_encoding();
+    let [schema, name] = [&table.schema, &table.name].map(|one| escaped(encoding, one));
+    let row = session
+        .query_one(select, &[&stream, &schema, &name])
+        .await?;
+    Ok(row.try_get(0)?)
 }
 
 /// Records that the stream created the table with this quoted name, if it exists.
@@ -42,20 +67,21 @@ pub async fn locate(
     let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
     let schemas = Vec::from_iter(tables.iter().map(|table| stored(&table.schema)));
     let names = Vec::from_iter(tables.iter().map(|table| stored(&table.name)));
-    let seeds = "SELECT oid FROM unnest($1::text[], $2::text[]) u (s, n)
-                 JOIN tables ON (nspname, relname) = (s::name, n::name)
-                 UNION SELECT unnest($3::oid[])";
-    overlapping(sql, seeds, &[&schemas, &names, &relations]).await
+    let seeds = format!(
+        "SELECT {NAMED} FROM unnest($1::text[], $2::text[]) u (table_schema, table_name)
+         UNION SELECT unnest($3::oid[])"
+    );
+    overlapping(sql, &seeds, &[&schemas, &names, &relations]).await
 }
 
 /// The tables that the stream has copied, or found empty before it wrote to them.
 pub async fn filled_by(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, Failure> {
-    let seeds = "SELECT relation FROM walbraid.found_empty_writer WHERE stream = $1
-                 UNION SELECT relation FROM walbraid.table_sync_writer WHERE stream = $1
-                 UNION SELECT oid FROM walbraid.table_sync_writer
-                 JOIN tables ON (nspname, relname) = (table_schema::name, table_name::name)
-                 WHERE stream = $1";
-    overlapping(sql, seeds, &[&stream]).await
+    let seeds = format!(
+        "SELECT relation FROM walbraid.found_empty_writer WHERE stream = $1
+         UNION SELECT unnest(ARRAY[relation, {NAMED}]) FROM walbraid.table_sync_writer
+         WHERE stream = $1"
+    );
+    overlapping(sql, &seeds, &[&stream]).await
 }
 
 /// The tables whose OIDs `seeds` selects, with their partitions and ancestors. Takes no locks.
@@ -65,17 +91,16 @@ async fn overlapping(
     parameters: &[&(dyn ToSql + Sync)],
 ) -> Result<HashSet<TableName>, Failure> {
     let select = format!(
-        "WITH tables AS NOT MATERIALIZED (
-             SELECT c.oid, nspname, relname, relispartition
-             FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-             WHERE relkind IN ('r', 'p')),
-         seeds AS ({seeds}),
-         pairs AS (SELECT oid AS part, pg_partition_ancestors(oid)::oid AS whole
-                   FROM tables WHERE relispartition)
-         SELECT nspname, relname FROM tables
-         WHERE oid IN (TABLE seeds)
-            OR oid IN (SELECT part FROM pairs WHERE whole IN (TABLE seeds))
-            OR oid IN (SELECT whole FROM pairs WHERE part IN (TABLE seeds))"
+        "WITH RECURSIVE seeds (oid) AS ({seeds}),
+         below (oid) AS (
+             TABLE seeds
+             UNION SELECT inhrelid FROM below, LATERAL (
+                 SELECT inhrelid FROM pg_inherits WHERE inhparent = below.oid OFFSET 0) i
+             WHERE (SELECT relispartition FROM pg_class WHERE oid = inhrelid))
+         SELECT (SELECT nspname FROM pg_namespace WHERE oid = relnamespace), relname
+         FROM (TABLE below UNION SELECT pg_partition_ancestors(oid)::oid FROM seeds) found,
+         LATERAL (SELECT relname, relnamespace FROM pg_class
+                  WHERE oid = found.oid AND relkind IN ('r', 'p') OFFSET 0) c"
     );
     let rows = sql.query(&select, parameters).await?;
     rows.iter().map(|row| table_name(sql, row)).collect()
