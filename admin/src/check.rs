@@ -12,6 +12,7 @@ mod delay;
 mod export;
 mod routing;
 mod sequences;
+mod size;
 
 use std::collections::HashSet;
 
@@ -49,6 +50,7 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
             findings.extend(Box::pin(inspect::file_limit_finding(&producer.publisher)).await);
         }
         findings.extend(routing::findings(config).await);
+        findings.extend(size::findings(config).await);
     }
     findings.extend(inspect::kafka_findings(&producer).await);
     if config.sides.publisher {
