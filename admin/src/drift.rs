@@ -15,12 +15,15 @@ use tokio::time::Instant;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::{Stop, StopKind};
 
-use self::comparison::DriftComparison;
+use self::comparison::{DriftComparison, DriftSurvey};
 use crate::config::Config;
 
 /// The remedies for drift.
 pub(crate) const DRIFT_HINT: &str = "`walbraid schema diff` shows the differences, and \
     `walbraid schema apply` repairs them. List deliberate ones in \"ddl.accepted_drift\".";
+
+/// The number of drifted objects that a comparison reports, and also of its notes.
+const FINDINGS_MAX: usize = 1000;
 
 /// How long `status` compares, and then waits for the stream to show that a difference is lag.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(30);
@@ -46,6 +49,7 @@ type DriftAnswer = Result<(Vec<DdlReport>, Vec<DdlReport>), Stop>;
 #[derive(Default)]
 pub struct DriftFallback {
     last: Mutex<Option<(Instant, DriftAnswer)>>,
+    survey: Mutex<DriftSurvey>,
 }
 
 impl DriftFallback {
@@ -55,14 +59,19 @@ impl DriftFallback {
         if let Some((_, answer)) = last.as_ref().filter(|(at, _)| at.elapsed() < interval) {
             return answer.clone();
         }
-        let answer = Box::pin(compare_now(config, reports)).await;
+        let mut survey = self.survey.lock().await;
+        let answer = Box::pin(compare_now(config, reports, &mut survey)).await;
         *last = Some((Instant::now(), answer.clone()));
         answer
     }
 }
 
-async fn compare_now(config: &Config, reports: &[DdlReport]) -> DriftAnswer {
-    let comparison = DriftComparison::make(config, reports, COMPARISON_TIME_MAX).await?;
+async fn compare_now(
+    config: &Config,
+    reports: &[DdlReport],
+    survey: &mut DriftSurvey,
+) -> DriftAnswer {
+    let comparison = DriftComparison::make(config, reports, survey, COMPARISON_TIME_MAX).await?;
     if comparison.suspects.is_empty() || comparison.is_exact(config, CATCH_UP).await? == Some(true)
     {
         return Ok((comparison.suspects, comparison.notes));

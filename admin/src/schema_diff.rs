@@ -5,6 +5,7 @@ mod owners;
 mod reader;
 mod refused;
 mod shared;
+pub(crate) mod survey;
 mod uncompared;
 pub(crate) mod value_types;
 
@@ -16,6 +17,7 @@ use walbraid_catalog::{
     CatalogSchema, MigrationPlan, ObjectId, ObjectKind, OwnerSubstitutions, ReplicatedTable,
     SchemaDifference, SchemaScope, StepTiming, compare, find_respellings,
 };
+use walbraid_consumer::table_sync::OtherWriters;
 use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
 use walbraid_reader::config::is_skipped_work_table;
@@ -23,8 +25,10 @@ use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::{Stop, StopKind};
 
 pub use self::executor::{CopyPolicy, StepExecutor};
+use self::owners::OwnerComparison;
 pub(crate) use self::owners::OwnerPolicy;
 pub(crate) use self::refused::RefusedObjects;
+pub use self::survey::DifferenceWatcher;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
 use crate::copies::copy_targets::list;
@@ -86,8 +90,15 @@ pub struct SchemaComparer {
     /// The subscriber's tables that also hold another writer's rows.
     shared: BTreeSet<TableName>,
     /// The tables and columns that were left out only because another stream has not reported its
-    /// tables, each with that reason.
-    unattributed: BTreeSet<String>,
+    /// tables. Each is a phrase with that reason, and its table.
+    unattributed: BTreeSet<(String, ObjectId)>,
+}
+
+/// The facts about the servers by which two descriptions are reduced to what is compared.
+struct ReductionRules {
+    /// `None` if the role cannot read them.
+    writers: Option<OtherWriters>,
+    owners: OwnerComparison,
 }
 
 /// Both descriptions, reduced to what is compared.
@@ -188,9 +199,27 @@ impl SchemaComparer {
         Ok((source.or_stop("publisher")?, target.or_stop("subscriber")?))
     }
 
+    async fn read_rules(&self, config: &Config) -> Result<ReductionRules, Stop> {
+        Ok(ReductionRules {
+            writers: self.read_writers(config).await?,
+            owners: self.read_owner_rules(config).await?,
+        })
+    }
+
     async fn reduce(
         &mut self,
         config: &Config,
+        source: CatalogSchema,
+        target: CatalogSchema,
+    ) -> Result<SchemaComparison, Stop> {
+        let rules = self.read_rules(config).await?;
+        self.reduce_with(config, &rules, source, target).await
+    }
+
+    async fn reduce_with(
+        &mut self,
+        config: &Config,
+        rules: &ReductionRules,
         mut source: CatalogSchema,
         mut target: CatalogSchema,
     ) -> Result<SchemaComparison, Stop> {
@@ -212,16 +241,16 @@ impl SchemaComparer {
                         || is_skipped_work_table(&config.consumer_options, schema, name)
                 }));
         }
-        self.omit_foreign(config, &source, &target).await?;
+        if let Some(writers) = &rules.writers {
+            self.omit_foreign(config, writers, &source, &target);
+        }
         self.scope.restrict(&mut source, &mut target);
         let [first, second] = self.majors();
         if (first < 15) != (second < 15) {
             ignore_public_defaults(&mut source, &mut target);
         }
         self.unify_spelling(&source, &mut target).await?;
-        let owners = self
-            .substitute_owners(config, &mut source, &mut target)
-            .await?;
+        let owners = rules.owners.substitute(&mut source, &mut target);
         Ok(SchemaComparison {
             source,
             target,

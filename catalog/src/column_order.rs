@@ -57,11 +57,18 @@ fn find_reordered_tables(
     reordered
 }
 
-/// Makes the order a fact of the reordered tables whose row type is stored.
-pub(crate) fn compare_stored_orders(source: &mut CatalogSchema, target: &mut CatalogSchema) {
+/// Makes the order a fact of the reordered tables whose row type is stored. For a piece of a
+/// schema, `known` lists those that are stored.
+pub(crate) fn compare_stored_orders(
+    source: &mut CatalogSchema,
+    target: &mut CatalogSchema,
+    known: Option<&BTreeSet<ObjectId>>,
+) {
     let mut reordered = find_reordered_tables(source, target);
-    if !reordered.is_empty() {
-        let stored = find_stored_types(source);
+    if let Some(stored) = known {
+        reordered.retain(|(table, _)| stored.contains(table));
+    } else if !reordered.is_empty() {
+        let stored = find_stored_types(source, source.of_kind(ObjectKind::Column));
         reordered.retain(|(table, _)| stored.contains(table));
     }
     for (id, orders) in reordered {
@@ -73,10 +80,12 @@ pub(crate) fn compare_stored_orders(source: &mut CatalogSchema, target: &mut Cat
     }
 }
 
-/// Everything that the columns of tables need, directly or through other types.
-fn find_stored_types(schema: &CatalogSchema) -> BTreeSet<&ObjectId> {
-    use ObjectKind::{Column, Composite, Domain, Other};
-    let columns = schema.of_kind(Column);
+/// Everything that these columns of tables need, directly or through other types.
+pub(crate) fn find_stored_types<'a>(
+    schema: &'a CatalogSchema,
+    columns: impl Iterator<Item = &'a CatalogObject>,
+) -> BTreeSet<&'a ObjectId> {
+    use ObjectKind::{Composite, Domain, Other};
     let mut queue = Vec::from_iter(columns.filter(|one| one.fact("type").is_some()));
     let mut stored = BTreeSet::new();
     while let Some(user) = queue.pop() {

@@ -6,6 +6,7 @@ use walbraid_schemas::inventory::TableName;
 
 use crate::column_order::compare_stored_orders;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
+use crate::piece::SharedFacts;
 use crate::plan::grants::REVOKED_FROM_OWNER;
 
 /// How a table is published.
@@ -34,6 +35,9 @@ pub struct SchemaScope {
     pub reader: String,
     /// walbraid's quoted roles on the subscriber, which may have further privileges there.
     pub writers: BTreeSet<String>,
+    /// Present if the descriptions hold only a piece of the schemas.
+    #[doc(hidden)]
+    pub shared: Option<SharedFacts>,
 }
 
 impl SchemaScope {
@@ -45,7 +49,10 @@ impl SchemaScope {
             source.get(&object.id).is_none() && !skipped.contains(&object.id)
         };
         let owners = wanted.iter().filter_map(|id| source.get(id)?.fact("owner"));
-        let owners: HashSet<&str> = owners.collect();
+        let owners: HashSet<&str> = match &self.shared {
+            Some(shared) => shared.owners.iter().map(String::as_str).collect(),
+            None => owners.collect(),
+        };
         let mut kept: HashSet<ObjectId> = HashSet::new();
         // Kinds are ordered so that a parent comes before its parts, except a view's columns.
         for _ in 0..2 {
@@ -62,7 +69,7 @@ impl SchemaScope {
         source.objects.retain(|id, _| wanted.contains(id));
         target.objects.retain(|id, _| kept.contains(id));
         self.ignore_own_grants(source, target);
-        compare_stored_orders(source, target);
+        compare_stored_orders(source, target, self.shared.as_ref().map(|one| &one.stored));
     }
 
     /// Default privileges that name no schema apply to the future objects of every schema.
@@ -115,9 +122,10 @@ impl SchemaScope {
         skipped
     }
 
-    fn wanted(&self, source: &CatalogSchema) -> HashSet<ObjectId> {
-        let (skipped, parts) = (self.skipped(source), source.parts());
-        let is_root = |object: &&CatalogObject| match object.kind() {
+    /// Whether the object is compared even if no other one needs it.
+    #[doc(hidden)]
+    pub fn is_root(&self, source: &CatalogSchema, object: &CatalogObject) -> bool {
+        match object.kind() {
             _ if object.parent.is_some() => false,
             _ if self.whole_schemas.contains(&object.schema) => true,
             _ if self.applies_to_whole_schemas(object) => true,
@@ -126,8 +134,15 @@ impl SchemaScope {
                 .and_then(|column| source.get(&column)?.parent.as_ref())
                 .is_some_and(|table| self.replicated(source, table).is_some()),
             _ => false,
-        };
+        }
+    }
+
+    fn wanted(&self, source: &CatalogSchema) -> HashSet<ObjectId> {
+        let (skipped, parts) = (self.skipped(source), source.parts());
+        let is_root = |object: &&CatalogObject| self.is_root(source, object);
         let mut queue: Vec<&CatalogObject> = source.objects.values().filter(is_root).collect();
+        let needed = self.shared.iter().flat_map(|shared| &shared.needed);
+        queue.extend(needed.filter_map(|id| source.get(id)));
         let mut wanted = HashSet::new();
         while let Some(object) = queue.pop() {
             let is_dangling = object.kind() == ObjectKind::ForeignKey
@@ -165,13 +180,10 @@ impl SchemaScope {
     fn ignore_own_grants(&self, source: &mut CatalogSchema, target: &mut CatalogSchema) {
         let is_readers = |grant: &PrivilegeGrant| grant.grantee == self.reader;
         // A role with more than read privileges also serves an application.
-        let only_reads = source
-            .objects
-            .values()
-            .flat_map(|one| &one.grants)
-            .all(|grant| {
-                !is_readers(grant) || ["SELECT", "USAGE"].contains(&grant.privilege.as_str())
-            });
+        let only_reads = match &self.shared {
+            Some(shared) => !shared.reader_writes,
+            None => !(source.objects.values()).any(|one| self.lets_reader_write(one)),
+        };
         if only_reads {
             for object in source.objects.values_mut() {
                 object.grants.retain(|grant| !is_readers(grant));

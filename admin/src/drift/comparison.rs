@@ -11,10 +11,12 @@ use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::read_catalog_version;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::judgment::DriftRules;
+use super::FINDINGS_MAX;
+use super::judgment::{DriftRules, ObjectDrift, ReportIndex};
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::catch_up::read_last_change;
+use crate::schema_diff::survey::SchemaSurvey;
 use crate::schema_diff::{SchemaComparer, UncomparedObject};
 use crate::session::{self, OrStop, Session};
 use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
@@ -35,6 +37,9 @@ SELECT pg_terminate_backend($1) FROM pg_locks
 WHERE NOT granted AND $1 = ANY (pg_blocking_pids(pid)) LIMIT 1";
 
 const ROLES: &str = "SELECT quote_ident(rolname) FROM pg_roles";
+
+/// The findings that one comparison keeps for the next.
+pub(super) type DriftSurvey = SchemaSurvey<ObjectDrift>;
 
 /// The result of a comparison. It holds no session.
 pub(super) struct DriftComparison {
@@ -57,54 +62,55 @@ impl DriftComparison {
     pub(super) async fn make(
         config: &Config,
         reports: &[DdlReport],
+        survey: &mut DriftSurvey,
         timeout: Duration,
     ) -> Result<Self, Stop> {
         let late = |_| Stop::new(StopKind::ServerUnreachable, "the comparison took too long");
-        let comparing = Box::pin(Self::compare(config, reports));
+        let comparing = Box::pin(Self::compare(config, reports, survey));
         tokio::time::timeout(timeout, comparing)
             .await
             .map_err(late)?
     }
 
-    async fn compare(config: &Config, reports: &[DdlReport]) -> Result<Self, Stop> {
-        let mut servers = SchemaComparer::open(config, APPLICATION).await?;
-        let before = read_subscriber_state(config, &servers.subscriber).await?;
-        let mut guards = JoinSet::new();
-        let guard = session::publisher(config, APPLICATION).await?;
-        let pid = limit_session(&servers.publisher).await?;
-        guards.spawn(give_way(guard, pid));
-        let guard = session::subscriber(config, APPLICATION).await?;
-        let pid = limit_session(&servers.subscriber).await?;
-        guards.spawn(give_way(guard, pid));
+    async fn compare(
+        config: &Config,
+        reports: &[DdlReport],
+        survey: &mut DriftSurvey,
+    ) -> Result<Self, Stop> {
+        let publisher = session::primary(config, APPLICATION).await?;
+        let subscriber = session::subscriber(config, APPLICATION).await?;
         // What is published must be read after `before`, like the definitions.
-        servers.refresh(config).await?;
-        let comparison = servers.compare_once(config).await?;
-        let uncompared = servers.list_uncompared(&comparison).await?;
+        let before = read_subscriber_state(config, &subscriber).await?;
+        let mut servers = SchemaComparer::open(config, APPLICATION).await?;
+        let mut guards = JoinSet::new();
+        guards.spawn(give_way(publisher, limit_session(&servers.publisher).await?));
+        guards.spawn(give_way(subscriber, limit_session(&servers.subscriber).await?));
+        let roles = servers.publisher.fetch_all(ROLES, &[]).await?;
+        let rules = DriftRules {
+            options: &config.consumer_options,
+            explanations: ReportIndex::new(reports),
+            publisher_roles: roles.iter().map(|row| row.get(0)).collect(),
+            writers: servers.scope.writers.clone(),
+        };
+        let outcome = survey.compare(config, &mut servers, &rules).await?;
         guards.shutdown().await;
 
         let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
         let lanes = StreamState::read_lanes(subscriber, &config.stream).await?;
         let target = WalTarget::read(publisher, &lanes).await?;
         let copies = CopyProgress::read(subscriber, &config.stream).await?;
-        let roles = publisher.fetch_all(ROLES, &[]).await?;
-        let rules = DriftRules {
-            options: &config.consumer_options,
-            reports,
-            publisher_roles: roles.iter().map(|row| row.get(0)).collect(),
-            scope: &servers.scope,
-            is_being_built: !copies.unfinished().is_empty() || copies.statements_left() > 0,
-        };
-        let differences = comparison.differences();
-        let (suspects, mut notes) = rules.find_drift(&comparison, &differences);
-        notes.extend(uncompared.iter().map(note_uncompared));
+        let is_being_built = !copies.unfinished().is_empty() || copies.statements_left() > 0;
+        let (suspects, mut notes) = rules.find_drift(&outcome, is_being_built);
+        notes.extend(outcome.uncompared.iter().map(note_uncompared));
+        notes.truncate(FINDINGS_MAX);
         if !suspects.is_empty() {
             request_heartbeat(config, publisher).await;
         }
         Ok(Self {
             suspects,
             notes,
-            are_equal: differences.is_empty(),
-            is_complete: !rules.is_being_built,
+            are_equal: outcome.are_equal,
+            is_complete: !is_being_built,
             before,
             target,
         })

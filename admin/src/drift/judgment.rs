@@ -7,13 +7,15 @@ use std::collections::{BTreeSet, HashSet};
 
 use walbraid_catalog::{
     CatalogObject, DifferenceKind, ObjectId, ObjectKind, PrivilegeGrant, SchemaDifference,
-    SchemaScope,
 };
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_reader::config::Options;
 use walbraid_schemas::pattern::matches_glob;
+use walbraid_subscriber::store::reports::ReportSubject;
 
+use super::FINDINGS_MAX;
 use crate::schema_diff::SchemaComparison;
+use crate::schema_diff::survey::{DifferenceJudge, FindingClass, SurveyOutcome};
 
 /// The facts of a table that are access rules.
 const ROW_SECURITY_FACTS: [&str; 2] = ["row security", "forced row security"];
@@ -21,74 +23,126 @@ const ROW_SECURITY_FACTS: [&str; 2] = ["row security", "forced row security"];
 /// The circumstances of one comparison. Roles are quoted.
 pub(super) struct DriftRules<'a> {
     pub(super) options: &'a Options,
-    pub(super) reports: &'a [DdlReport],
+    pub(super) explanations: ReportIndex,
     pub(super) publisher_roles: BTreeSet<String>,
-    pub(super) scope: &'a SchemaScope,
-    /// Copies or deferred statements are unfinished, so indexes and the like may be missing.
-    pub(super) is_being_built: bool,
+    /// walbraid's roles on the subscriber.
+    pub(super) writers: BTreeSet<String>,
 }
 
 /// The way in which one object differs. The reason quotes no definition.
-struct ObjectDrift {
+pub(super) struct ObjectDrift {
     reason: String,
     is_access_rule: bool,
     lacks_only_grants: bool,
     /// It is the result of tuning or maintaining one server, and changes neither rows nor access.
-    is_tuning: bool,
+    /// Or the object gives less access on purpose, until it has its owner.
+    is_note: bool,
+}
+
+/// The reports that explain a difference.
+pub(super) struct ReportIndex {
+    subjects: HashSet<ReportSubject>,
+    /// In lower case, for the objects whose names give no subject.
+    labels: Vec<String>,
+}
+
+impl ReportIndex {
+    pub(super) fn new(reports: &[DdlReport]) -> Self {
+        let reports = reports.iter().filter(|one| one.explains_difference());
+        Self {
+            subjects: (reports.clone().filter_map(DdlReport::subject).cloned()).collect(),
+            labels: reports.map(|one| one.object.to_lowercase()).collect(),
+        }
+    }
+
+    fn explains(&self, id: &ObjectId, drift: &ObjectDrift) -> bool {
+        if drift.is_access_rule || self.labels.is_empty() {
+            return false;
+        }
+        let label = id.to_string();
+        if let Some(subject) = ReportSubject::from_label(&label) {
+            return self.subjects.contains(&subject)
+                || drift.lacks_only_grants && self.subjects.contains(&subject.to_aspect());
+        }
+        let label = label.to_lowercase();
+        self.labels.iter().any(|reported| {
+            if id.kind == ObjectKind::Other {
+                // A report and the comparison call these kinds differently.
+                (reported.split_once(' ')).is_some_and(|(_, name)| label.ends_with(name))
+            } else {
+                // A report of privileges ends with their object.
+                *reported == label || drift.lacks_only_grants && reported.ends_with(&label)
+            }
+        })
+    }
+}
+
+impl DifferenceJudge for DriftRules<'_> {
+    type Judgment = ObjectDrift;
+
+    /// Reports come and go, so the findings that they explain are kept too.
+    fn judge(
+        &self,
+        comparison: &SchemaComparison,
+        difference: &SchemaDifference,
+    ) -> Option<(Option<FindingClass>, ObjectDrift)> {
+        let id = &difference.object;
+        let (source, target) = (comparison.source.get(id), comparison.target.get(id));
+        let mut drift = match (difference.kind, source, target) {
+            (DifferenceKind::Changed, Some(source), Some(target)) => {
+                self.judge_changed(source, target)
+            }
+            (DifferenceKind::Extra, _, Some(target)) => self.judge_extra(target),
+            _ => self.judge_missing(id),
+        }?;
+        let (object, accepted) = (id.to_string(), &self.options.accepted_drift);
+        if accepted.iter().any(|glob| matches_glob(glob, &object)) {
+            return None;
+        }
+        drift.is_note |= comparison.owners.restricted.contains(id) && !drift.is_access_rule;
+        let class = match (drift.is_access_rule, drift.is_note) {
+            (true, _) => FindingClass::AccessRule,
+            (false, true) => FindingClass::Note,
+            (false, false) => FindingClass::Definition,
+        };
+        Some(((!self.explanations.explains(id, &drift)).then_some(class), drift))
+    }
+
+    fn knows_role(&self, role: &str) -> bool {
+        self.publisher_roles.contains(role)
+    }
 }
 
 impl DriftRules<'_> {
     /// One report for each object that has drifted, those with access rules first; and one note for
-    /// each that is only tuned differently, or restricted for lack of its owner.
+    /// each that is only tuned differently, or restricted for lack of its owner. While the
+    /// subscriber `is_being_built`, indexes and the like may be missing.
     pub(super) fn find_drift(
         &self,
-        comparison: &SchemaComparison,
-        differences: &[SchemaDifference],
+        outcome: &SurveyOutcome<'_, ObjectDrift>,
+        is_being_built: bool,
     ) -> (Vec<DdlReport>, Vec<DdlReport>) {
         let (mut found, mut notes) = (Vec::new(), Vec::new());
-        let prerequisites = self.list_prerequisites(comparison);
-        for difference in differences {
-            let id = &difference.object;
-            let (source, target) = (comparison.source.get(id), comparison.target.get(id));
-            let drift = match (difference.kind, source, target) {
-                (DifferenceKind::Changed, Some(source), Some(target)) => {
-                    self.judge_changed(source, target)
-                }
-                (DifferenceKind::Extra, _, Some(target)) => self.judge_extra(target),
-                _ if prerequisites.contains(id) => None,
-                _ => self.judge_missing(id),
-            };
-            let Some(drift) = drift.filter(|one| !self.is_excused(id, one)) else {
+        for &(id, kind, drift) in &outcome.findings {
+            // A prerequisite is compared only for another object's sake, whose judgment covers it.
+            if kind == DifferenceKind::Missing && outcome.prerequisites.contains(id)
+                || is_being_built && !drift.is_access_rule
+                || self.explanations.explains(id, drift)
+            {
                 continue;
-            };
-            // It gives less access on purpose, until it has its owner.
-            let is_restricted = comparison.owners.restricted.contains(id) && !drift.is_access_rule;
-            if drift.is_tuning || is_restricted {
-                notes.push(DdlReport::of_note(&id.to_string(), &drift.reason));
+            }
+            if drift.is_note {
+                notes.push((id, drift));
             } else {
-                let report = DdlReport::of_drift(&id.to_string(), &drift.reason);
-                found.push((!drift.is_access_rule, report));
+                found.push((id, drift));
             }
         }
-        found.sort_by_key(|(is_later, _)| *is_later);
-        (found.into_iter().map(|(_, report)| report).collect(), notes)
-    }
-
-    /// The unpublished objects that a missing or different object needs. They are compared only for
-    /// its sake, so the judgment of that object covers their absence.
-    fn list_prerequisites<'c>(&self, comparison: &'c SchemaComparison) -> HashSet<&'c ObjectId> {
-        let SchemaComparison { source, target, .. } = comparison;
-        let differs =
-            |one: &&CatalogObject| (target.get(&one.id)).is_none_or(|old| old.facts != one.facts);
-        let is_unpublished = |one: &&CatalogObject| {
-            let mut tables = source.ancestors(&one.id).filter_map(|one| one.table_name());
-            one.parent.is_none()
-                && !self.scope.whole_schemas.contains(&one.schema)
-                && !tables.any(|table| self.scope.tables.contains_key(&table))
+        found.sort_by_key(|(_, drift)| !drift.is_access_rule);
+        let report = |list: Vec<(&ObjectId, &ObjectDrift)>, make: fn(&str, &str) -> DdlReport| {
+            let first = list.into_iter().take(FINDINGS_MAX);
+            Vec::from_iter(first.map(|(id, drift)| make(&id.to_string(), &drift.reason)))
         };
-        let needs = (source.objects.values().filter(differs)).flat_map(|one| &one.needs);
-        let needed = needs.filter_map(|id| source.get(id));
-        needed.filter(is_unpublished).map(|one| &one.id).collect()
+        (report(found, DdlReport::of_drift), report(notes, DdlReport::of_note))
     }
 
     fn judge_missing(&self, id: &ObjectId) -> Option<ObjectDrift> {
@@ -98,7 +152,7 @@ impl DriftRules<'_> {
             reason: "is missing on the subscriber".to_owned(),
             is_access_rule: id.kind == ObjectKind::Policy,
             lacks_only_grants: id.kind == ObjectKind::DefaultPrivileges,
-            is_tuning: false,
+            is_note: false,
         })
     }
 
@@ -110,7 +164,7 @@ impl DriftRules<'_> {
             reason: "exists only on the subscriber".to_owned(),
             is_access_rule: matches!(kind, ObjectKind::Policy | ObjectKind::DefaultPrivileges),
             lacks_only_grants: false,
-            is_tuning: match kind {
+            is_note: match kind {
                 // REINDEX CONCURRENTLY keeps an invalid twin of each index while it runs.
                 ObjectKind::Index => {
                     target.fact("unique").is_none() || target.fact("invalid").is_some()
@@ -141,7 +195,7 @@ impl DriftRules<'_> {
                 || !excess.is_empty()
                 || facts.iter().any(|name| ROW_SECURITY_FACTS.contains(name)),
             lacks_only_grants: facts.is_empty() && excess.is_empty(),
-            is_tuning: facts == ["clustered"],
+            is_note: facts == ["clustered"],
         })
     }
 
@@ -150,7 +204,7 @@ impl DriftRules<'_> {
     fn is_local_fact(&self, source: &CatalogObject, target: &CatalogObject, name: &str) -> bool {
         let is_sequence = matches!(target.id.kind, ObjectKind::Sequence | ObjectKind::Identity);
         match name {
-            "owner" => (target.fact(name)).is_some_and(|owner| self.scope.writers.contains(owner)),
+            "owner" => (target.fact(name)).is_some_and(|owner| self.writers.contains(owner)),
             "definition" => is_sequence && self.options.may_be_two_way(),
             "enabled" => matches!(source.fact(name), Some("ENABLE ALWAYS" | "ENABLE REPLICA")),
             _ => false,
@@ -160,26 +214,6 @@ impl DriftRules<'_> {
     /// The subscriber's own readers keep their grants.
     fn is_publisher_role(&self, grant: &PrivilegeGrant) -> bool {
         grant.grantee == "PUBLIC" || self.publisher_roles.contains(&grant.grantee)
-    }
-
-    fn is_excused(&self, id: &ObjectId, drift: &ObjectDrift) -> bool {
-        let (object, accepted) = (id.to_string(), &self.options.accepted_drift);
-        let lower = object.to_lowercase();
-        let is_about_it = |report: &DdlReport| {
-            let reported = report.object.to_lowercase();
-            if id.kind == ObjectKind::Other {
-                // A report and the comparison call these kinds differently.
-                (reported.split_once(' ')).is_some_and(|(_, name)| lower.ends_with(name))
-            } else if drift.lacks_only_grants {
-                // A report of privileges ends with their object.
-                reported.ends_with(&lower)
-            } else {
-                reported == lower
-            }
-        };
-        let mut explanations = self.reports.iter().filter(|one| one.explains_difference());
-        accepted.iter().any(|glob| matches_glob(glob, &object))
-            || !drift.is_access_rule && (self.is_being_built || explanations.any(is_about_it))
     }
 }
 

@@ -11,8 +11,9 @@ use tokio::time::{Instant, sleep, timeout};
 use walbraid_consumer::ddl::{DdlReport, clear_reports, read_reports};
 use walbraid_producer::read_catalog_version;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::reports::forget_absent;
 
-use super::comparison::{APPLICATION, DriftComparison};
+use super::comparison::{APPLICATION, DriftComparison, DriftSurvey};
 use super::{DRIFT_HINT, list_drifted};
 use crate::config::Config;
 use crate::session::{self, OrStop, Session};
@@ -35,8 +36,7 @@ const PAUSE_FACTOR: u32 = 10;
 const LENGTHENING_MAX: u32 = 50;
 const LENGTHENED_PAUSE_MAX: Duration = Duration::from_secs(150);
 
-/// The number of objects that are stored, and the number that one round logs.
-const STORED_MAX: usize = 1000;
+/// The number of objects that one round logs.
 const LOGGED_MAX: usize = 20;
 
 /// Watches for drift until the future is dropped. `show_count` gets the number of drifted objects.
@@ -44,6 +44,7 @@ pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
     let interval = Duration::from_millis(config.consumer_options.drift_interval_ms);
     let mut monitor = DriftMonitor {
         config,
+        survey: DriftSurvey::default(),
         judged: None,
         pending: None,
         sightings: Vec::new(),
@@ -72,6 +73,7 @@ struct ComparisonInput {
 
 struct DriftMonitor<'a> {
     config: &'a Config,
+    survey: DriftSurvey,
     /// The input of the last comparison, if it left nothing open.
     judged: Option<ComparisonInput>,
     /// A comparison that the stream has not passed yet.
@@ -110,12 +112,12 @@ impl DriftMonitor<'_> {
     async fn update_drift(&mut self, subscriber: &Session) -> Result<(), Stop> {
         let config = self.config;
         if self.pending.is_none() {
-            let input = read_input(config, subscriber).await?;
-            if self.judged.as_ref() == Some(&input) {
+            let Some(input) = read_new_input(config, subscriber, self.judged.as_ref()).await? else {
                 return Ok(());
-            }
+            };
             let began = Instant::now();
-            let made = DriftComparison::make(config, &input.reports, COMPARISON_TIME_MAX).await;
+            let (reports, survey) = (&input.reports, &mut self.survey);
+            let made = DriftComparison::make(config, reports, survey, COMPARISON_TIME_MAX).await;
             (self.judged, self.comparison_time) = (None, began.elapsed());
             self.pending = Some((input, made?));
         }
@@ -141,12 +143,10 @@ impl DriftMonitor<'_> {
         &mut self,
         subscriber: &Session,
         input: &ComparisonInput,
-        mut comparison: DriftComparison,
+        comparison: DriftComparison,
         is_exact: bool,
     ) -> Result<bool, Stop> {
         let stream = &self.config.stream;
-        comparison.suspects.truncate(STORED_MAX);
-        comparison.notes.truncate(STORED_MAX);
         replace_notes(subscriber, stream, &comparison.notes).await?;
         let earlier = std::mem::take(&mut self.sightings);
         for suspect in comparison.suspects {
@@ -219,17 +219,29 @@ async fn replace_notes(
     Ok(())
 }
 
-async fn read_input(config: &Config, subscriber: &Session) -> Result<ComparisonInput, Stop> {
+/// The input, unless it is the `judged` one. It first forgets the reports of objects that are gone.
+async fn read_new_input(
+    config: &Config,
+    subscriber: &Session,
+    judged: Option<&ComparisonInput>,
+) -> Result<Option<ComparisonInput>, Stop> {
     if !config.sides.publisher {
         let message = "the consumer has no \"publisher.url\"";
         return Err(Stop::new(StopKind::Usage, message));
     }
     let reports = read_reports(subscriber, &config.stream).await?;
-    let publisher = session::publisher(config, APPLICATION).await?;
+    let publisher = session::primary(config, APPLICATION).await?;
     let source = read_catalog_version(&publisher).await;
     let target = read_catalog_version(subscriber).await;
-    Ok(ComparisonInput {
+    let mut input = ComparisonInput {
         catalog_versions: [source.or_stop("publisher")?, target.or_stop("subscriber")?],
         reports,
-    })
+    };
+    if judged == Some(&input) {
+        return Ok(None);
+    }
+    if forget_absent((&publisher, subscriber), &config.stream, &input.reports).await? > 0 {
+        input.reports = read_reports(subscriber, &config.stream).await?;
+    }
+    Ok(Some(input))
 }

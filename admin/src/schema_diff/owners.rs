@@ -10,7 +10,6 @@ use walbraid_subscriber::store::streams;
 
 use super::{SchemaComparer, SchemaComparison};
 use crate::config::Config;
-use crate::copies::copy_targets::list;
 use crate::session::Session;
 
 /// From PostgreSQL 16, only a membership with the SET option lets a role give objects away.
@@ -35,32 +34,76 @@ pub(crate) enum OwnerPolicy {
     Substitute,
 }
 
-impl SchemaComparer {
+/// The rules by which owners are compared. There are none under [`OwnerPolicy::Exact`].
+#[derive(Default)]
+pub(super) struct OwnerComparison {
+    forward: Option<OwnerRules>,
+    /// The publisher of a reverse stream has the owners that the first stream substituted.
+    earlier: Option<OwnerRules>,
+}
+
+impl OwnerComparison {
     /// Removes the differences of owners that are harmless from both descriptions.
-    pub(super) async fn substitute_owners(
+    pub(super) fn substitute(
         &self,
-        config: &Config,
         source: &mut CatalogSchema,
         target: &mut CatalogSchema,
-    ) -> Result<OwnerSubstitutions, Stop> {
-        if self.owner_policy == OwnerPolicy::Exact {
-            return Ok(OwnerSubstitutions::default());
-        }
-        let (publisher, subscriber) = (&self.publisher, &self.subscriber);
-        // The publisher of a reverse stream has the owners that the first stream substituted.
-        let mut earlier = OwnerSubstitutions::default();
-        if streams::is_reversal(subscriber, &config.stream).await? {
-            let mut rules = read_rules(subscriber, publisher).await?;
-            rules.writers.insert(rules.own_role.clone());
-            earlier = rules.substitute(target, source);
-        }
-        let mut rules = read_rules(publisher, subscriber).await?;
-        rules.writers.clone_from(&self.scope.writers);
-        rules.runs_statements = self.owner_policy == OwnerPolicy::Substitute;
-        let mut found = rules.substitute(source, target);
-        for (owner, objects) in earlier.accepted {
+    ) -> OwnerSubstitutions {
+        let earlier = (self.earlier.as_ref()).map(|rules| rules.substitute(target, source));
+        let found = (self.forward.as_ref()).map(|rules| rules.substitute(source, target));
+        let mut found = found.unwrap_or_default();
+        for (owner, objects) in earlier.unwrap_or_default().accepted {
             found.accepted.entry(owner).or_default().extend(objects);
         }
+        found
+    }
+
+    /// Every property of the quoted role that the rules depend on.
+    pub(super) fn classify(&self, role: &str) -> Vec<bool> {
+        let mut properties = Vec::new();
+        for rules in self.forward.iter().chain(&self.earlier) {
+            let found = rules.unassignable.get(role);
+            properties.extend([
+                rules.own_role == role,
+                rules.schema_keepers.contains(role),
+                found.is_some(),
+                found.is_some_and(|one| one.is_superuser),
+                found.is_some_and(|one| one.is_administrator),
+                found.is_some_and(|one| one.is_missing),
+            ]);
+        }
+        properties
+    }
+
+    /// The same for the administrators. PostgreSQL records no dependency on its initial roles.
+    pub(super) fn classify_administrators(&self) -> Vec<(&str, Vec<bool>)> {
+        let rules = self.forward.iter().chain(&self.earlier);
+        let roles = rules.flat_map(|rules| &rules.unassignable);
+        let roles = roles.filter(|(_, role)| role.is_administrator);
+        roles
+            .map(|(name, _)| (name.as_str(), self.classify(name)))
+            .collect()
+    }
+}
+
+impl SchemaComparer {
+    pub(super) async fn read_owner_rules(&self, config: &Config) -> Result<OwnerComparison, Stop> {
+        let mut found = OwnerComparison::default();
+        if self.owner_policy == OwnerPolicy::Exact {
+            return Ok(found);
+        }
+        let (publisher, subscriber) = (&self.publisher, &self.subscriber);
+        if streams::is_reversal(subscriber, &config.stream).await? {
+            let rules = found
+                .earlier
+                .insert(read_rules(subscriber, publisher).await?);
+            rules.writers.insert(rules.own_role.clone());
+        }
+        let rules = found
+            .forward
+            .insert(read_rules(publisher, subscriber).await?);
+        rules.writers.clone_from(&self.scope.writers);
+        rules.runs_statements = self.owner_policy == OwnerPolicy::Substitute;
         Ok(found)
     }
 }
@@ -99,14 +142,6 @@ async fn read_rules(origin: &Session, copy: &Session) -> Result<OwnerRules, Stop
 }
 
 impl SchemaComparison {
-    /// One phrase for each owner whose objects may have another one on the subscriber.
-    pub(crate) fn describe_accepted_owners(&self) -> impl Iterator<Item = String> {
-        self.owners.accepted.iter().map(|(owner, objects)| {
-            let objects = list(objects);
-            format!("the owner {owner}, which the subscriber's role cannot assign, of {objects}")
-        })
-    }
-
     /// The remedy for an object that needs an owner which cannot be assigned.
     pub(crate) fn find_owner_remedy(&self, object: &ObjectId) -> Option<String> {
         self.owners.unresolved.get(object).map(|sql| {

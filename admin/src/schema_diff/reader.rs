@@ -3,12 +3,12 @@
 //! PostgreSQL keeps the locks that it takes to print a query. Each view is therefore printed by
 //! itself, and a rollback to a savepoint releases its tables before the next.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use tokio_postgres::{Error, Row, SimpleQueryMessage};
 use walbraid_catalog::{
-    CatalogAddress, CatalogObject, CatalogSchema, ObjectKind, PrivilegeGrant, SchemaBuilder,
-    objects_without_queries, pair_values,
+    CatalogAddress, CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant,
+    SchemaBuilder, objects_without_queries, pair_values, select_piece,
 };
 
 use crate::session::Session;
@@ -19,11 +19,23 @@ const VIEWS_PER_REQUEST: usize = 500;
 
 const COMMENTS: &str = "
 SELECT classoid, objoid, objsubid, description FROM pg_description
-WHERE objoid >= 16384 OR classoid = 'pg_namespace'::regclass";
+WHERE (objoid >= 16384 OR classoid = 'pg_namespace'::regclass)";
 
 const DEPENDENCIES: &str = "
 SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype FROM pg_depend
 WHERE objid >= 16384 AND refobjid >= 16384";
+
+/// The dependencies of the objects in `$1` and `$2`, and of their implementation details.
+const LISTED_DEPENDENCIES: &str = "
+WITH RECURSIVE listed (class, id) AS (
+    SELECT * FROM unnest($1::oid[], $2::oid[])
+    UNION
+    SELECT d.* FROM listed, LATERAL (
+        SELECT classid, objid FROM pg_depend
+        WHERE (refclassid, refobjid) = (class, id) AND deptype IN ('i', 'e') OFFSET 0) d)
+SELECT d.* FROM listed, LATERAL (
+    SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype FROM pg_depend
+    WHERE (classid, objid) = (class, id) AND objid >= 16384 AND refobjid >= 16384 OFFSET 0) d";
 
 /// The privileges of each object that does not have the initial ones, and those that its owner
 /// has given up. MAINTAIN is new in 17.
@@ -52,14 +64,36 @@ FROM (SELECT tableoid, oid, 0, relacl, relowner, CASE relkind WHEN 'S' THEN 's' 
     WHERE privilege_type <> 'MAINTAIN' OR $1 >= 17) g (grantees, privileges, options)
 WHERE o.acl IS NOT NULL AND (o.oid >= 16384 OR o.class = 'pg_namespace'::regclass)";
 
+/// The OIDs of some objects that are no part of another.
+#[derive(Default)]
+pub(super) struct ObjectList {
+    pub(super) all: Vec<u32>,
+    /// Those of them whose parts are left out.
+    pub(super) without_parts: Vec<u32>,
+}
+
 /// Describes the database at one moment. `lowest_major` is the lower version of both servers.
 pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<CatalogSchema, Error> {
+    Ok(describe_listed(session, lowest_major, None).await?.0)
+}
+
+/// Describes the listed objects, or all. Also returns the address of each that is no part.
+pub(super) async fn describe_listed(
+    session: &Session,
+    lowest_major: i32,
+    list: Option<&ObjectList>,
+) -> Result<(CatalogSchema, Vec<(ObjectId, CatalogAddress)>), Error> {
     session
         .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SAVEPOINT printing")
         .await?;
     let mut builder = SchemaBuilder::default();
-    let select = objects_without_queries();
-    let rows = session.query(&select, &[&lowest_major]).await?;
+    let select = list.map_or_else(objects_without_queries, |_| select_piece());
+    let rows = match list {
+        Some(ObjectList { all, without_parts }) => {
+            (session.query(&select, &[&lowest_major, all, without_parts])).await?
+        }
+        None => session.query(&select, &[&lowest_major]).await?,
+    };
     session.batch_execute(RELEASE_LOCKS).await?;
     let mut views = Vec::new();
     for row in &rows {
@@ -70,6 +104,7 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
     }
     views.sort_unstable();
     let mut queries = print_views(session, &views).await?;
+    let (mut wholes, mut described) = (Vec::new(), BTreeSet::new());
     for row in rows {
         let names = (row.try_get(0)?, row.try_get(4)?, row.try_get(5)?);
         let mut facts = pairs(&row, 9)?;
@@ -80,12 +115,32 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
         };
         let has_parent = row.try_get::<_, Option<u32>>(6)?.is_some();
         let parent = has_parent.then(|| address(&row, 6)).transpose()?;
-        builder.add_object(address(&row, 1)?, parent, object);
+        let own = address(&row, 1)?;
+        wholes.extend((!has_parent).then(|| (object.id.clone(), own)));
+        described.insert((own.0, own.1));
+        builder.add_object(own, parent, object);
     }
-    for row in session.query(COMMENTS, &[]).await? {
+    let [comments, privileges, dependencies] = match list {
+        Some(_) => {
+            let (classes, oids): (Vec<u32>, Vec<u32>) = described.into_iter().unzip();
+            let comments = format!("{COMMENTS} AND objoid = ANY ($1)");
+            let grants = format!("{GRANTS} AND o.oid = ANY ($2)");
+            [
+                session.query(&comments, &[&oids]).await?,
+                session.query(&grants, &[&lowest_major, &oids]).await?,
+                (session.query(LISTED_DEPENDENCIES, &[&classes, &oids])).await?,
+            ]
+        }
+        None => [
+            session.query(COMMENTS, &[]).await?,
+            session.query(GRANTS, &[&lowest_major]).await?,
+            session.query(DEPENDENCIES, &[]).await?,
+        ],
+    };
+    for row in comments {
         builder.set_comment(address(&row, 0)?, row.try_get(3)?);
     }
-    for row in session.query(GRANTS, &[&lowest_major]).await? {
+    for row in privileges {
         let (grantees, privileges): (Vec<&str>, Vec<&str>) = (row.try_get(3)?, row.try_get(4)?);
         let options: Vec<bool> = row.try_get(5)?;
         let grants = grantees.into_iter().zip(privileges).zip(options);
@@ -96,12 +151,12 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
             builder.set_owner_revocations(address(&row, 0)?, privileges);
         }
     }
-    for row in session.query(DEPENDENCIES, &[]).await? {
+    for row in dependencies {
         let kind = row.try_get::<_, i8>(6)?.cast_unsigned();
         builder.add_dependency(address(&row, 0)?, address(&row, 3)?, kind);
     }
     session.batch_execute("COMMIT").await?;
-    Ok(builder.finish())
+    Ok((builder.finish(), wholes))
 }
 
 /// The query of each view that still exists.

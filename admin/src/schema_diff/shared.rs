@@ -16,29 +16,35 @@ impl SchemaComparer {
         is_filtered || self.shared.contains(table)
     }
 
+    pub(super) async fn read_writers(&self, config: &Config) -> Result<Option<OtherWriters>, Stop> {
+        let options = &config.consumer_options;
+        match OtherWriters::read(&self.subscriber, &config.stream, options).await {
+            // A role that cannot read the streams can only compare.
+            Err(Failure::Definite(stop)) if stop.kind == StopKind::MissingRight => Ok(None),
+            writers => Ok(Some(writers?)),
+        }
+    }
+
     /// Takes out of the scope what only the subscriber has in tables with other writers. While
     /// another stream has not reported its tables, that is any table, so the omissions are listed.
-    pub(super) async fn omit_foreign(
+    pub(super) fn omit_foreign(
         &mut self,
         config: &Config,
+        writers: &OtherWriters,
         source: &CatalogSchema,
         target: &CatalogSchema,
-    ) -> Result<(), Stop> {
+    ) {
         let options = &config.consumer_options;
-        let writers = match OtherWriters::read(&self.subscriber, &config.stream, options).await {
-            // A role that cannot read the streams can only compare.
-            Err(Failure::Definite(stop)) if stop.kind == StopKind::MissingRight => return Ok(()),
-            writers => writers?,
-        };
         let explain = |object: &CatalogObject, table: &TableName| {
             let Some(OtherWriter::UnreportedStream(stream)) = writers.find(table, options) else {
                 return None;
             };
-            Some(format!(
+            let text = format!(
                 "{}, which only the subscriber has, because stream \"{stream}\" has not reported \
                  its tables",
                 object.id
-            ))
+            );
+            Some((text, object.parent.as_ref().unwrap_or(&object.id).clone()))
         };
         self.shared.clear();
         for table in target.of_kind(ObjectKind::Table) {
@@ -71,6 +77,5 @@ impl SchemaComparer {
                 self.unattributed.extend(explain(column, &name));
             }
         }
-        Ok(())
     }
 }

@@ -1,12 +1,13 @@
 //! Lists what the comparison leaves out, so that no verdict passes over it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use walbraid_catalog::ObjectKind;
+use walbraid_catalog::{ObjectId, ObjectKind};
 use walbraid_schemas::Stop;
 
 use super::{SchemaComparer, SchemaComparison};
+use crate::copies::copy_targets::list;
 use crate::session::Session;
 
 /// The verdict of a comparison that found no difference, but left objects out.
@@ -18,12 +19,12 @@ const UNKNOWN_OBJECTS: &str = "
 SELECT DISTINCT concat(prefix, i.type, ' ', replace(i.identity, '\"', '')),
        (parse_ident(i.schema))[1]
 FROM (SELECT classid, objid, 0, '' FROM pg_depend
-      WHERE objid >= 16384 AND classid::regclass::text !~ '^\"?pg_(publication|subscription)'
-        AND classid <> ALL ('{pg_am, pg_amop, pg_amproc, pg_attrdef, pg_cast, pg_class,
+      WHERE objid >= 16384 AND CASE WHEN classid <> ALL ('{pg_am, pg_amop, pg_amproc, pg_attrdef, pg_cast, pg_class,
             pg_collation, pg_constraint, pg_conversion, pg_default_acl, pg_extension,
             pg_foreign_data_wrapper, pg_foreign_server, pg_namespace, pg_opclass, pg_operator,
             pg_opfamily, pg_policy, pg_proc, pg_rewrite, pg_statistic_ext, pg_trigger, pg_ts_config,
             pg_ts_dict, pg_ts_parser, pg_ts_template, pg_type}'::regclass[])
+        THEN classid::regclass::text !~ '^\"?pg_(publication|subscription)' END
       UNION ALL SELECT tableoid, oid, 0, '' FROM pg_language WHERE oid >= 16384
       UNION ALL SELECT tableoid, oid, 0, '' FROM pg_class WHERE relkind::text !~ '[rpvmSfciIt]'
       UNION ALL SELECT tableoid, oid, 0, '' FROM pg_type
@@ -54,28 +55,72 @@ impl fmt::Display for UncomparedObject {
     }
 }
 
+/// The differences that a comparison has tolerated.
+#[derive(Default)]
+pub(super) struct ComparisonRemarks {
+    /// The tables whose columns are in another order.
+    pub(super) reordered: Vec<ObjectId>,
+    /// The objects that may have another owner on the subscriber, each after the publisher's.
+    pub(super) accepted: Vec<(String, ObjectId)>,
+    pub(super) unattributed: Vec<String>,
+}
+
+impl ComparisonRemarks {
+    pub(super) fn add(&mut self, other: &Self) {
+        self.reordered.extend_from_slice(&other.reordered);
+        self.accepted.extend_from_slice(&other.accepted);
+        self.unattributed.extend_from_slice(&other.unattributed);
+    }
+
+    fn describe(mut self) -> Vec<String> {
+        let mut phrases = self.unattributed;
+        let reordered = self.reordered.iter();
+        phrases.extend(reordered.map(|table| format!("the different column order of {table}")));
+        self.accepted.sort();
+        for group in self.accepted.chunk_by(|one, other| one.0 == other.0) {
+            let (owner, objects) = (&group[0].0, Vec::from_iter(group.iter().map(|one| &one.1)));
+            let objects = list(&objects);
+            phrases.push(format!(
+                "the owner {owner}, which the subscriber's role cannot assign, of {objects}"
+            ));
+        }
+        phrases
+    }
+}
+
 impl SchemaComparer {
     /// The objects of either server that `comparison` leaves out.
     pub async fn list_uncompared(
         &self,
         comparison: &SchemaComparison,
     ) -> Result<Vec<UncomparedObject>, Stop> {
+        let mut remarks = ComparisonRemarks {
+            reordered: comparison.source.list_reordered_tables(&comparison.target),
+            accepted: Vec::new(),
+            unattributed: self.unattributed.iter().map(|one| one.0.clone()).collect(),
+        };
+        for (owner, objects) in &comparison.owners.accepted {
+            (remarks.accepted).extend(objects.iter().map(|id| (owner.clone(), id.clone())));
+        }
+        let tables = comparison.source.of_kind(ObjectKind::Table);
+        let schemas: BTreeSet<String> = tables.map(|table| table.schema.clone()).collect();
+        self.list_remarks(remarks, &schemas).await
+    }
+
+    /// The remarks, and the objects of unknown kinds. `schemas` are those with a compared table.
+    pub(super) async fn list_remarks(
+        &self,
+        remarks: ComparisonRemarks,
+        schemas: &BTreeSet<String>,
+    ) -> Result<Vec<UncomparedObject>, Stop> {
         let mut found = BTreeMap::new();
-        for name in self.read_unknown(&self.publisher, comparison).await? {
+        for name in self.read_unknown(&self.publisher, schemas).await? {
             found.insert(name, true);
         }
-        for name in self.read_unknown(&self.subscriber, comparison).await? {
+        for name in self.read_unknown(&self.subscriber, schemas).await? {
             found.insert(name, false);
         }
-        for table in comparison.source.list_reordered_tables(&comparison.target) {
-            found.insert(format!("the different column order of {table}"), false);
-        }
-        found.extend(
-            comparison
-                .describe_accepted_owners()
-                .map(|one| (one, false)),
-        );
-        found.extend(self.unattributed.iter().map(|one| (one.clone(), false)));
+        found.extend(remarks.describe().into_iter().map(|one| (one, false)));
         let describe = |(name, is_missing)| UncomparedObject { name, is_missing };
         Ok(found.into_iter().map(describe).collect())
     }
@@ -84,15 +129,12 @@ impl SchemaComparer {
     async fn read_unknown(
         &self,
         session: &Session,
-        comparison: &SchemaComparison,
+        schemas: &BTreeSet<String>,
     ) -> Result<Vec<String>, Stop> {
         let whole = &self.scope.whole_schemas;
         let is_in_scope = |schema: Option<&str>| match schema {
             None => !whole.is_empty(),
-            Some(schema) => {
-                let mut tables = comparison.source.of_kind(ObjectKind::Table);
-                whole.contains(schema) || tables.any(|table| table.schema == schema)
-            }
+            Some(schema) => whole.contains(schema) || schemas.contains(schema),
         };
         let rows = session.fetch_all(UNKNOWN_OBJECTS, &[]).await?;
         let rows = rows.iter().filter(|row| is_in_scope(row.get(1)));

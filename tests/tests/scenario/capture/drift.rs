@@ -1,5 +1,7 @@
 //! Drift from any cause shows in `status`, and nothing else does.
 
+mod pieces;
+
 use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -296,7 +298,8 @@ mod long {
         pipeline.catch_up().await;
         let (holder, publisher) = (bed.publisher().await, bed.publisher().await);
         holder.run("BEGIN; LOCK second").await;
-        publisher.run("CREATE SCHEMA changes_the_catalog").await;
+        // Every object's comparison depends on this schema.
+        publisher.run("COMMENT ON SCHEMA public IS 'changed'").await;
         // The comparison prints the first view, and has just begun to wait for the second.
         let holds_table = "SELECT count(*) > 0 FROM pg_locks held JOIN pg_locks wanted USING (pid)
             WHERE held.relation = 't'::regclass AND wanted.relation = 'second'::regclass

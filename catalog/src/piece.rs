@@ -1,0 +1,61 @@
+//! Lets a caller compare two schemas piece by piece, with the result of comparing them whole.
+//!
+//! A piece holds some objects and everything that they need. A few decisions of [`SchemaScope`]
+//! depend on the opposite direction, such as whether any replicated table needs a function. Each
+//! piece contributes to those, and is given the sum as [`SharedFacts`].
+
+use std::collections::BTreeSet;
+
+use crate::column_order::find_stored_types;
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::query::objects_without_queries;
+use crate::scope::SchemaScope;
+
+/// The facts about the whole schema that one piece cannot show.
+#[derive(Clone, Debug, Default)]
+pub struct SharedFacts {
+    /// The objects that are compared only because others need them.
+    pub needed: BTreeSet<ObjectId>,
+    /// The tables whose row type a column stores.
+    pub stored: BTreeSet<ObjectId>,
+    /// The owners of the compared objects.
+    pub owners: BTreeSet<String>,
+    /// Whether walbraid's role on the publisher has more than read privileges on one of them.
+    pub reader_writes: bool,
+}
+
+/// Like [`objects_without_queries`], for the objects whose OIDs are in `$2`. Of those that are also
+/// in `$3`, it leaves out the parts. `$2` must hold no member of an extension.
+pub fn select_piece() -> String {
+    let query = objects_without_queries().replace("/*+ AND false +*/", "");
+    let query = query.replace("/*+", "").replace("+*/", "");
+    format!(
+        "SELECT * FROM ({query}\n) o (kind, class, oid, number, schema, name, parent_class, parent)
+         WHERE CASE WHEN parent_class IS NULL THEN oid = ANY ($2) ELSE parent <> ALL ($3) END"
+    )
+}
+
+impl CatalogSchema {
+    /// The object, or the outermost one that it is part of.
+    #[doc(hidden)]
+    pub fn find_whole(&self, id: &ObjectId) -> Option<&CatalogObject> {
+        std::iter::successors(self.get(id), |part| self.get(part.parent.as_ref()?)).last()
+    }
+
+    /// The tables whose row type this column stores, also inside other types.
+    #[doc(hidden)]
+    pub fn list_stored_tables<'a>(&'a self, column: &'a CatalogObject) -> Vec<&'a ObjectId> {
+        let stored = find_stored_types(self, [column].into_iter()).into_iter();
+        stored.filter(|id| id.kind == ObjectKind::Table).collect()
+    }
+}
+
+impl SchemaScope {
+    /// Whether walbraid's role on the publisher has more than read privileges on the object.
+    #[doc(hidden)]
+    pub fn lets_reader_write(&self, object: &CatalogObject) -> bool {
+        object.grants.iter().any(|grant| {
+            grant.grantee == self.reader && !["SELECT", "USAGE"].contains(&grant.privilege.as_str())
+        })
+    }
+}
