@@ -1,5 +1,7 @@
 //! Reads and shows the publisher's commands that were not replicated.
 
+use std::collections::HashMap;
+
 use serde_json::{Value, json};
 use walbraid_consumer::ddl::{DdlReport, read_reports};
 use walbraid_schemas::{Stop, StopKind};
@@ -8,8 +10,11 @@ use crate::config::Config;
 use crate::session::Session;
 use crate::text::time::rfc3339;
 
-/// The number of reports in the text form.
+/// The number of lines in the text form.
 const LINES_MAX: usize = 20;
+
+/// Up to this many reports each get a line of their own.
+const UNGROUPED_MAX: usize = 20;
 
 /// The remedy for a report that no comparison settles.
 pub const MANUAL_REMEDY: &str = "Repeat the command on the subscriber if it matters there, \
@@ -44,23 +49,43 @@ pub fn to_json(reports: &[DdlReport]) -> Value {
     reports.iter().map(object).collect()
 }
 
-/// The lines that describe the reports, each after `prefix`.
-/// Those that need a person come first.
+/// The lines that describe the reports, each after `prefix`. Those that need a person come first.
+/// Many of one command and reason share a line, so that they hide no other.
 pub fn describe(reports: &[DdlReport], prefix: &str) -> Vec<String> {
-    let mut lines = Vec::new();
     let mut sorted = Vec::from_iter(reports);
     sorted.sort_by_key(|report| report.is_compared);
-    for report in sorted.iter().take(LINES_MAX) {
-        let note = if report.is_compared {
+    let (mut groups, mut places) = (Vec::<Vec<&DdlReport>>::new(), HashMap::new());
+    for report in sorted {
+        let key = (&report.command, &report.reason, report.is_compared);
+        let shared = (reports.len() > UNGROUPED_MAX).then(|| places.entry(key));
+        let place = shared.map_or(groups.len(), |entry| *entry.or_insert(groups.len()));
+        match groups.get_mut(place) {
+            Some(group) => group.push(report),
+            None => groups.push(vec![report]),
+        }
+    }
+    let mut lines = Vec::new();
+    for group in groups.iter().take(LINES_MAX) {
+        let (first, more) = (group[0], group.len() - 1);
+        let note = if first.is_compared {
             ""
         } else {
             " (not compared)"
         };
-        lines.push(format!("{prefix}{report}{note}"));
+        lines.push(match more {
+            0 => format!("{prefix}{first}{note}"),
+            _ => format!("{prefix}{first}{note}; the same for {more} more"),
+        });
     }
-    if let more @ 1.. = reports.len().saturating_sub(LINES_MAX) {
+    let omitted: usize = groups.iter().skip(LINES_MAX).map(Vec::len).sum();
+    if omitted > 0 {
         lines.push(format!(
-            "{prefix}and {more} more; `walbraid status --json` lists all"
+            "{prefix}and {omitted} more; `walbraid status --json` lists all"
+        ));
+    } else if groups.len() < reports.len() {
+        lines.push(format!(
+            "{prefix}`walbraid status --json` lists all {}",
+            reports.len()
         ));
     }
     if reports.iter().any(|report| !report.is_compared) {
@@ -70,4 +95,25 @@ pub fn describe(reports: &[DdlReport], prefix: &str) -> Vec<String> {
         ));
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::Lsn;
+
+    use super::*;
+
+    #[test]
+    fn many_reports_of_one_kind_share_a_line_and_hide_no_other() {
+        let rule = |number| DdlReport::new("CREATE RULE", &format!("rule r{number}"), "x", Lsn(1));
+        let mut reports = Vec::from_iter((0..100).map(rule));
+        reports.push(DdlReport::new("CREATE VIEW", "view s.v", "y", Lsn(2)));
+        let expected = [
+            "CREATE RULE (rule r0) was not replicated: x; the same for 99 more",
+            "CREATE VIEW (view s.v) was not replicated: y",
+            "`walbraid status --json` lists all 101",
+        ];
+        assert_eq!(describe(&reports, ""), expected);
+        assert_eq!(describe(&reports[..3], "").len(), 3);
+    }
 }

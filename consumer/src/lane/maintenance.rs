@@ -1,21 +1,66 @@
 //! The periodic work of an epoch besides flushing: conflict records, `explain`, `dag`, the gate for
-//! table copies, and the markers of prepared transactions.
+//! table copies, the markers of prepared transactions, and forgetting dropped tables.
 //!
 //! The flusher calls it between flushes. It must use the flusher's session, which holds the locks.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
 use walbraid_reader::error::repair::is_same_error;
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::notice::LaneStop;
 use walbraid_subscriber::conflicts::ConflictRecorder;
 use walbraid_subscriber::diagnostics::explain::ExplainWriter;
 use walbraid_subscriber::diagnostics::recording::requests::RecordingRequests;
+use walbraid_subscriber::out_of_sync::published_tables;
 use walbraid_subscriber::prepared::store::watch::StoreWatch;
+use walbraid_subscriber::store::cleanup;
 use walbraid_subscriber::store::lanes::state::LaneRow;
 use walbraid_subscriber::store::lanes::status;
 
 use crate::lane::side_session::SideSession;
 use crate::table_sync::gate::GateWatch;
+
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Forgets the rows and the metrics of tables that are gone.
+pub(super) struct TableCleanup {
+    metrics: LaneMetrics,
+    due_at: Instant,
+}
+
+impl TableCleanup {
+    pub(super) fn new(metrics: LaneMetrics) -> Self {
+        let due_at = Instant::now();
+        Self { metrics, due_at }
+    }
+
+    async fn run(&mut self, session: &SideSession) -> Result<(), Failure> {
+        let (sql, stream) = (&session.sql, &session.stream);
+        self.due_at = Instant::now() + CLEANUP_INTERVAL;
+        let labels = self.metrics.list_table_labels();
+        if !labels.is_empty() {
+            self.metrics
+                .forget_tables(&cleanup::list_unknown_labels(sql, &labels).await?);
+        }
+        if session.lane != 0 {
+            return Ok(());
+        }
+        cleanup::forget_oids(sql, stream).await?;
+        let mut absent = cleanup::list_absent(sql, stream).await?;
+        if !absent.is_empty()
+            && let Some(published) = published_tables(sql, stream).await?
+        {
+            for table in &published {
+                absent.remove(table);
+            }
+            cleanup::forget_tables(sql, stream, &absent).await?;
+        }
+        Ok(())
+    }
+}
 
 /// Work that is due before the next tick.
 pub(super) enum MaintenanceTask {
@@ -30,6 +75,7 @@ pub(super) struct Maintenance {
     pub(super) recordings: RecordingRequests,
     pub(super) gate: GateWatch,
     pub(super) store: StoreWatch,
+    pub(super) cleanup: TableCleanup,
 }
 
 impl Maintenance {
@@ -74,6 +120,9 @@ impl Maintenance {
             in_time(limit, self.watch_store(session, row, flushed)).await?;
         }
         in_time(limit, self.conflicts.tick(sql)).await?;
+        if self.cleanup.due_at <= Instant::now() {
+            in_time(limit, self.cleanup.run(session)).await?;
+        }
         if self.explainer.is_due() {
             self.write_statistics(session).await?;
         }

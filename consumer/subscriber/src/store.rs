@@ -1,6 +1,7 @@
 //! The tables of the subscriber's `walbraid` schema. Each module owns one table: its row type, its
 //! enums and its SQL.
 
+pub mod cleanup;
 pub mod copy_chunks;
 pub mod ddl_state;
 pub mod deferred;

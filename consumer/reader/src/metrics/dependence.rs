@@ -4,6 +4,7 @@
 //! when another engine begins to count.
 
 mod cross_lane;
+mod tables;
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
@@ -18,6 +19,7 @@ use walbraid_apply::keyplan::reason::SerialReason;
 use walbraid_schemas::metric_set;
 
 use self::cross_lane::CrossLaneFamilies;
+use self::tables::{SeriesLabels, TableSeries};
 use super::LaneLabels;
 use super::label::LabelText;
 
@@ -58,6 +60,7 @@ metric_set! {
         busy: Family<LaneLabels, Counter> => "busy_microseconds",
             "Time that workers spent on committed transactions";
         cross_lane: CrossLaneFamilies;
+        tables: TableSeries;
     }
 }
 
@@ -93,7 +96,7 @@ impl DependenceMetrics {
         let reported = &mut self.told.cross_lane;
         self.families
             .cross_lane
-            .count(&self.labels, engine, reported);
+            .count(&self.labels, engine, reported, &self.families.tables);
     }
 
     /// Sets how long the engine has been waiting for another lane.
@@ -132,6 +135,7 @@ impl DependenceMetrics {
                     key: waited.key.name.to_string().into(),
                 };
                 families.waits.get_or_create(&labels).inc_by(new);
+                (families.tables).add(stream, &waited.key.table_name, SeriesLabels::Key(labels));
             });
         }
         for (space, reason, serial) in tally.serial() {
@@ -145,6 +149,9 @@ impl DependenceMetrics {
                     reason: reason.name(),
                 };
                 families.serial.get_or_create(&labels).inc_by(new);
+                if let Some(of) = &serial.of {
+                    (families.tables).add(stream, &of.table_name, SeriesLabels::Serial(labels));
+                }
             });
         }
         let busy = families.busy.get_or_create(&self.labels);

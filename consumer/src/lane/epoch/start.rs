@@ -36,7 +36,7 @@ use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{AppliedCommit, Flusher};
 use crate::lane::isolation::BlockWatch;
-use crate::lane::maintenance::Maintenance;
+use crate::lane::maintenance::{Maintenance, TableCleanup};
 use crate::lane::peers::PeerConnection;
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
@@ -123,6 +123,7 @@ impl<'a> Epoch<'a> {
                 gate: GateWatch::new(&lane.options, &lane.wake_loader, &lane.wake_index_builder),
                 store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
                 explainer: ExplainWriter::new(explained_seen, lane.since),
+                cleanup: TableCleanup::new(lane.metrics.clone()),
             },
             bundle: bundle_rows(lane, owned),
             held: lane.held.clone(),

@@ -3,10 +3,11 @@
 //! Every decision depends on a report's kind. A row that has none was written before
 //! version 6 of the schema, or by an earlier release, and gets the kind of its command here.
 //!
-//! A report's object is a key, and no message. The drift monitor and `schema apply` match it with
-//! the kind and name of a compared object, and a report about privileges ends with those.
+//! A report's object is its label and a part of its key. Its subject says which object that is now.
 
+mod cleanup;
 mod kind;
+mod subject;
 
 use std::fmt;
 use std::time::SystemTime;
@@ -17,7 +18,9 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_wire::Sql;
 
+pub use self::cleanup::{follow_change, forget_absent};
 use self::kind::ReportKind;
+pub use self::subject::ReportSubject;
 use crate::database::encoding::legible;
 use crate::store::schema::{self, SchemaFeature};
 
@@ -43,6 +46,9 @@ pub struct DdlReport {
     kind: ReportKind,
     /// The version of the subscriber's view or routine, if the report says that it is stale.
     stale_version: Option<String>,
+    subject: Option<ReportSubject>,
+    /// False for a row of an earlier release, whose subject may have been renamed since.
+    has_stored_subject: bool,
 }
 
 #[doc(hidden)]
@@ -58,6 +64,8 @@ impl DdlReport {
             reported_at: SystemTime::now(),
             kind: ReportKind::from_command(command),
             stale_version: None,
+            subject: ReportSubject::from_label(object),
+            has_stored_subject: true,
         }
     }
 
@@ -75,6 +83,7 @@ impl DdlReport {
         let object = format!("{label}, version {version}");
         Self {
             stale_version: Some(version.to_owned()),
+            subject: ReportSubject::from_label(label),
             ..Self::of_kind(ReportKind::Stale, &object, reason, commit_lsn)
         }
     }
@@ -84,15 +93,21 @@ impl DdlReport {
         self.stale_version.as_deref()
     }
 
+    /// The object under its present name, if the report is about a single one.
+    pub fn subject(&self) -> Option<&ReportSubject> {
+        self.subject.as_ref()
+    }
+
     /// Adds the report, or replaces an earlier one. The schema must be of version 6 or later.
     pub async fn store(&self, sql: &Sql, stream: &str) -> Result<(), Failure> {
         let insert = "
             INSERT INTO walbraid.ddl_reports_writer
-                (stream, command, object, reason, is_compared, commit_lsn, kind, stale_version)
-            VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
+                (stream, command, object, reason, is_compared, commit_lsn, kind, stale_version,
+                 subject)
+            VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9::text::jsonb)
             ON CONFLICT (stream, command, object) DO UPDATE
             SET reason = $4, is_compared = $5, commit_lsn = $6, kind = $7, stale_version = $8,
-                reported_at = clock_timestamp()";
+                subject = excluded.subject, reported_at = clock_timestamp()";
         let (kind, version) = (self.kind.name(), self.stale_version());
         let [object, reason] =
             [&self.object, &self.reason].map(|one| legible(sql.server_encoding(), one.clone()));
@@ -108,6 +123,7 @@ impl DdlReport {
                 &lsn,
                 &kind,
                 &version,
+                &encode_subject(sql, self.subject()),
             ],
         )
         .await?;
@@ -163,12 +179,11 @@ impl DdlReport {
     /// The ordinary report for an unseen change that has left only acceptable differences.
     #[must_use]
     pub fn without_drift(&self) -> Self {
-        Self::of_kind(
-            ReportKind::UnknownCommand,
-            &self.object,
-            &self.reason,
-            self.commit_lsn,
-        )
+        let kind = ReportKind::UnknownCommand;
+        Self {
+            subject: self.subject.clone(),
+            ..Self::of_kind(kind, &self.object, &self.reason, self.commit_lsn)
+        }
     }
 
     /// Stores why the consumer cannot compare the schemas, or that it can.
@@ -230,18 +245,35 @@ async fn read_rows(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Failure> {
     if !schema::supports(sql, SchemaFeature::Ddl).await? {
         return Ok(Vec::new());
     }
-    // Version 5 of the schema lacks the last two columns.
-    let select = "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
-                         to_jsonb(r) ->> 'kind', to_jsonb(r) ->> 'stale_version'
-                  FROM walbraid.ddl_reports r WHERE stream = $1 ORDER BY commit_lsn, reported_at";
-    let rows = sql.query(select, &[&stream]).await?;
+    select_rows(sql, stream, None).await
+}
+
+/// With `schemas`, it omits the rows whose stored subject is in another schema.
+async fn select_rows(
+    sql: &Sql,
+    stream: &str,
+    schemas: Option<&[String]>,
+) -> Result<Vec<DdlReport>, Failure> {
+    // Version 5 of the schema lacks the last three columns.
+    let view = schemas.map_or("", |_| "_writer");
+    let select = format!(
+        "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
+                j ->> 'kind', j ->> 'stale_version', j ->> 'subject'
+         FROM walbraid.ddl_reports{view} r, to_jsonb(r) j
+         WHERE stream = $1 AND (j -> 'subject' ->> 'schema' = ANY ($2) OR $2 IS NULL
+             OR j ->> 'subject' IS NULL)
+         ORDER BY commit_lsn, reported_at"
+    );
+    let storable = |name: &String| legible(sql.server_encoding(), name.clone());
+    let schemas = schemas.map(|all| Vec::from_iter(all.iter().map(storable)));
+    let rows = sql.query(&select, &[&stream, &schemas]).await?;
     rows.iter().map(decode_row).collect()
 }
 
 /// The versions of the views and routines that are reported as stale.
 pub async fn read_stale_versions(sql: &Sql, stream: &str) -> Result<Vec<String>, Failure> {
     let select = "SELECT command, object, reason, is_compared, commit_lsn, reported_at,
-                         kind, stale_version
+                         kind, stale_version, subject::text
                   FROM walbraid.ddl_reports_writer
                   WHERE stream = $1 AND coalesce(kind = $2, command = $3)";
     let kind = ReportKind::Stale;
@@ -260,7 +292,14 @@ fn decode_row(row: &Row) -> Result<DdlReport, Failure> {
         Some(kind) => (kind, row.try_get(7)?),
         None => convert_old_row(&command, &object),
     };
+    let stored: Option<&str> = row.try_get(8)?;
+    let subject = match stored {
+        Some(stored) => serde_json::from_str(stored).ok(),
+        None => convert_old_object(&object, kind),
+    };
     Ok(DdlReport {
+        subject,
+        has_stored_subject: stored.is_some(),
         command,
         object,
         reason: row.try_get(2)?,
@@ -270,6 +309,22 @@ fn decode_row(row: &Row) -> Result<DdlReport, Failure> {
         kind,
         stale_version,
     })
+}
+
+/// The JSON of a subject, in characters that the server can store.
+fn encode_subject(sql: &Sql, subject: Option<&ReportSubject>) -> Option<String> {
+    let json = serde_json::to_string(subject?).ok()?;
+    Some(legible(sql.server_encoding(), json))
+}
+
+/// The subject of a row that has none stored.
+fn convert_old_object(object: &str, kind: ReportKind) -> Option<ReportSubject> {
+    let label = match kind {
+        _ if object.chars().count() >= OBJECT_CHARS_MAX => return None,
+        ReportKind::Stale => object.rsplit_once(", version ")?.0,
+        _ => object,
+    };
+    ReportSubject::from_label(label)
 }
 
 /// The kind and the stale version of a row that has neither, as `version_6/reports.sql` finds them.

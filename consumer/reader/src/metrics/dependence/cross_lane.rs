@@ -9,11 +9,12 @@ use prometheus_client::metrics::gauge::Gauge;
 use walbraid_apply::engine::{Engine, WaitCount, WaitReason};
 use walbraid_schemas::metric_set;
 
+use super::tables::{SeriesLabels, TableSeries};
 use crate::metrics::LaneLabels;
 use crate::metrics::label::LabelText;
 
 #[derive(Clone, Debug, Default, EncodeLabelSet, Eq, Hash, PartialEq)]
-struct WaitLabels {
+pub(super) struct WaitLabels {
     stream: String,
     lane: u32,
     table: LabelText,
@@ -41,9 +42,16 @@ impl CrossLaneFamilies {
         lane: &LaneLabels,
         engine: &Engine,
         reported: &mut BTreeMap<WaitReason, WaitCount>,
+        tables: &TableSeries,
     ) {
         for (reason, now) in engine.lane_waits() {
-            let before = reported.insert(reason.clone(), *now).unwrap_or_default();
+            let before = reported.insert(reason.clone(), *now);
+            let counts = |one: &WaitCount| (one.transactions, one.waits, one.waited_ms);
+            // The series of a dropped table must not return.
+            if before.as_ref().map(counts) == Some(counts(now)) {
+                continue;
+            }
+            let before = before.unwrap_or_default();
             let labels = WaitLabels {
                 stream: lane.stream.clone(),
                 lane: lane.lane,
@@ -59,6 +67,15 @@ impl CrossLaneFamilies {
                     .get_or_create(&labels)
                     .inc_by(now.saturating_sub(before));
             }
+            if let Some(table) = &reason.table {
+                tables.add(&lane.stream, table, SeriesLabels::Wait(labels));
+            }
+        }
+    }
+
+    pub(super) fn remove(&self, labels: &WaitLabels) {
+        for family in [&self.transactions, &self.waits, &self.waited_ms] {
+            family.remove(labels);
         }
     }
 

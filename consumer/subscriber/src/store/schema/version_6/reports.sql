@@ -1,14 +1,17 @@
--- Version 6: a report has a kind.
+-- Version 6: a report has a kind and a subject.
 --
--- A consumer of an earlier release inserts rows without one. Its updates keep the command and the
--- object, so both columns stay true.
+-- A consumer of an earlier release inserts rows without them. Its updates keep the command and the
+-- object, so the columns stay true.
 
-ALTER TABLE walbraid.ddl_reports ADD COLUMN kind text, ADD COLUMN stale_version text;
+ALTER TABLE walbraid.ddl_reports
+    ADD COLUMN kind text, ADD COLUMN stale_version text, ADD COLUMN subject jsonb;
 
 COMMENT ON COLUMN walbraid.ddl_reports.kind IS
     'the meaning of the row; null if an earlier release wrote it, and then its command tells';
 COMMENT ON COLUMN walbraid.ddl_reports.stale_version IS
     'for the kind stale, the version of the view or routine that differs from the publisher''s';
+COMMENT ON COLUMN walbraid.ddl_reports.subject IS
+    'the kind and present name of the object; null if it is unknown or an earlier release wrote it';
 
 UPDATE walbraid.ddl_reports SET
     kind = CASE command

@@ -1,0 +1,287 @@
+//! The object that a report is about, as data.
+//!
+//! The topic and the planner name that object only by its label. The label is read once, when the
+//! report is made, and only if it has a single reading. From then on the subject follows renames,
+//! while the label stays as it was. A report without a subject is never forgotten.
+
+use serde::{Deserialize, Serialize};
+use walbraid_schemas::ddl::{ChangeSubject, ObjectRename};
+
+/// The way in which a label names an object of some kind.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum LabelForm {
+    Schema,
+    /// `schema.name`
+    Qualified,
+    /// `schema.name`, perhaps with the types of its arguments
+    Routine,
+    /// `schema.table.column`
+    Column,
+    /// `name on schema.table`
+    Part,
+    /// The identity that PostgreSQL prints
+    Other,
+}
+
+/// Each form with its kinds.
+const KINDS: [(LabelForm, &str); 6] = [
+    (LabelForm::Schema, "schema"),
+    (
+        LabelForm::Qualified,
+        "table,foreign table,view,materialized view,sequence,index,type,enum,domain,\
+         composite type,collation,statistics,statistics object",
+    ),
+    (LabelForm::Routine, "function,procedure,routine,aggregate"),
+    (LabelForm::Column, "column,table column,view column,default,identity"),
+    (
+        LabelForm::Part,
+        "constraint,table constraint,domain constraint,foreign key,trigger,rule,policy",
+    ),
+    (
+        LabelForm::Other,
+        "access method,cast,conversion,event trigger,extension,foreign-data wrapper,language,\
+         operator,operator class,operator family,server,text search configuration,\
+         text search dictionary,text search parser,text search template,transform,user mapping",
+    ),
+];
+
+/// The catalog in which a subject, or the object that it is part of, has its name.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Hash, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum SubjectClass {
+    Schema,
+    /// A relation, type, collation or statistics object.
+    Object,
+    Routine,
+    /// Its existence is not looked up.
+    Other,
+}
+
+/// The value of the column `subject`. Names have no quotes.
+#[derive(Clone, Debug, Deserialize, Eq, Hash, PartialEq, Serialize)]
+pub struct ReportSubject {
+    pub(super) class: SubjectClass,
+    /// Such as `table` or `trigger`.
+    pub(super) kind: String,
+    pub(super) schema: String,
+    /// The name of the object, or of the one that it is part of. It is empty for a schema.
+    pub(super) name: String,
+    /// The name of a part, or the types of a routine's arguments.
+    pub(super) part: Option<String>,
+    /// The report is only about the object's privileges or comment.
+    pub(super) is_aspect: bool,
+}
+
+fn unquote(name: &str) -> String {
+    name.replace('"', "")
+}
+
+/// Makes the spellings of argument types alike.
+fn shorten_types(types: &str) -> String {
+    unquote(types).replace("pg_catalog.", "").replace(' ', "")
+}
+
+impl ReportSubject {
+    /// The subject of a label such as `the grants on table public.t`.
+    pub fn from_label(label: &str) -> Option<Self> {
+        let label = unquote(label);
+        let about = label.strip_prefix("the ").and_then(|rest| rest.split_once(" on "));
+        let subject = Self::read_object(about.map_or(label.as_str(), |(_, object)| object))?;
+        let is_aspect = about.is_some();
+        (!label.ends_with(" and others")).then_some(Self { is_aspect, ..subject })
+    }
+
+    fn new(class: SubjectClass, kind: &str, [schema, name]: [&str; 2], part: Option<&str>) -> Self {
+        Self {
+            class,
+            kind: kind.to_owned(),
+            schema: schema.to_owned(),
+            name: name.to_owned(),
+            part: part.map(str::to_owned),
+            is_aspect: false,
+        }
+    }
+
+    fn read_object(label: &str) -> Option<Self> {
+        use SubjectClass::{Object, Other, Routine, Schema};
+        if let Some(objects) = label.strip_prefix("future ") {
+            let (part, schema) = objects.split_once(" in schema ")?;
+            return Some(Self::new(Schema, "future", [schema, ""], Some(part)));
+        } else if label.starts_with("default privileges ") {
+            return None;
+        }
+        let kinds = KINDS.iter().flat_map(|(form, all)| all.split(',').map(move |one| (*form, one)));
+        let readings = kinds.filter_map(|(form, kind)| {
+            Some((form, kind, label.strip_prefix(kind)?.strip_prefix(' ')?))
+        });
+        let (form, kind, rest) = readings.max_by_key(|(_, kind, _)| kind.len())?;
+        let split = |name: &str, part: Option<&str>, class: SubjectClass| {
+            let (schema, name) = name.split_once('.').filter(|(_, name)| !name.contains('.'))?;
+            Some(Self::new(class, kind, [schema, name], part))
+        };
+        if let Some((part, whole)) = rest.split_once(" of ")
+            && let Some(whole) = Self::read_object(whole).filter(|one| one.class == Object)
+        {
+            return Some(Self::new(Object, kind, [&whole.schema, &whole.name], Some(part)));
+        }
+        match form {
+            LabelForm::Schema => Some(Self::new(Schema, kind, [rest, ""], None)),
+            LabelForm::Qualified => split(rest, None, Object),
+            LabelForm::Routine => match rest.split_once('(') {
+                Some((name, types)) => {
+                    split(name, Some(&shorten_types(types.strip_suffix(')')?)), Routine)
+                }
+                None => split(rest, None, Routine),
+            },
+            LabelForm::Column => {
+                let (table, column) = rest.rsplit_once('.')?;
+                split(table, Some(column), Object)
+            }
+            LabelForm::Part => {
+                let rest = rest.replace(" ON DOMAIN ", " on ").replace(" ON ", " on ");
+                let (part, table) = rest.split_once(" on ")?;
+                split(table, Some(part), Object).filter(|_| !table.contains(" on "))
+            }
+            LabelForm::Other => Some(Self::new(Other, kind, ["", rest], None)),
+        }
+    }
+
+    /// The same object, in a report about its privileges or comment.
+    #[must_use]
+    pub fn to_aspect(&self) -> Self {
+        Self { is_aspect: true, ..self.clone() }
+    }
+
+    /// Whether this is the object of a command, or a part of it, under the given name.
+    fn belongs_to(&self, changed: &ChangeSubject, schema: &str, name: &str) -> bool {
+        let has_name = self.schema == unquote(schema) && self.name == unquote(name);
+        match (self.class, &changed.arguments) {
+            _ if changed.kind == "SCHEMA" => self.schema == unquote(name),
+            (SubjectClass::Routine, Some(types)) => {
+                has_name && (self.part.as_ref()).is_none_or(|own| *own == shorten_types(types))
+            }
+            (SubjectClass::Object, None) => has_name,
+            (SubjectClass::Other, _) => {
+                self.kind.eq_ignore_ascii_case(&changed.kind) && self.name == unquote(name)
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether this is the part of `changed` that has this SQL keyword and name.
+    fn is_part(&self, changed: &ChangeSubject, keyword: &str, part: &str) -> bool {
+        let keyword = keyword.to_lowercase();
+        let is_kind = match self.kind.as_str() {
+            "default" | "identity" if keyword == "column" => true,
+            "foreign key" => keyword == "constraint",
+            kind => kind.split(' ').any(|word| word == keyword),
+        };
+        is_kind && match &self.part {
+            Some(own) => {
+                *own == unquote(part) && self.belongs_to(changed, &changed.schema, &changed.name)
+            }
+            // An index has a name of its own in its table's schema.
+            None => self.belongs_to(changed, &changed.schema, part),
+        }
+    }
+
+    /// Whether the command dropped it on the publisher.
+    pub(super) fn is_dropped_with(&self, changed: &ChangeSubject) -> bool {
+        changed.drops.iter().any(|one| match (&one.part, &one.identity) {
+            (Some(part), _) => self.is_part(changed, &one.kind, part),
+            (None, Some(identity)) if self.class == SubjectClass::Other => {
+                self.name == unquote(identity)
+            }
+            (None, _) => self.belongs_to(changed, &changed.schema, &changed.name),
+        })
+    }
+
+    /// The subject after the command, if that has renamed it.
+    pub(super) fn rename(&self, changed: &ChangeSubject) -> Option<Self> {
+        let follow = |one: &ObjectRename| {
+            let mut new = self.clone();
+            match &one.schema {
+                Some(schema) if !self.belongs_to(changed, schema, &one.from) => return None,
+                Some(_) if changed.kind == "SCHEMA" => new.schema = unquote(&changed.name),
+                Some(_) => (new.schema, new.name) = (unquote(&changed.schema), unquote(&one.to)),
+                None if !self.is_part(changed, &one.kind, &one.from) => return None,
+                None if self.part.is_some() => new.part = Some(unquote(&one.to)),
+                None => new.name = unquote(&one.to),
+            }
+            Some(new)
+        };
+        changed.renames.iter().find_map(follow)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::ddl::ObjectDrop;
+
+    use super::*;
+
+    #[test]
+    fn a_label_has_a_subject_only_if_it_has_one_reading() {
+        for (label, expected) in [
+            ("table s.t", Some("table|s|t|")),
+            ("the grants on materialized view \"S 1\".v", Some("materialized view|S 1|v|")),
+            ("column s.t.c", Some("column|s|t|c")),
+            ("the comment on column c of table s.t", Some("column|s|t|c")),
+            ("trigger g ON s.t", Some("trigger|s|t|g")),
+            ("domain constraint k ON DOMAIN s.d", Some("domain constraint|s|d|k")),
+            ("function s.f(pg_catalog.text, s.e)", Some("function|s|f|text,s.e")),
+            ("future tables of app in schema s", Some("future|s||tables of app")),
+            ("operator class s.c USING btree", Some("operator class||s.c USING btree|")),
+            ("table s.a.b", None),
+            ("table s.t and others", None),
+            ("rule a on b on s.t", None),
+            ("default privileges FOR ROLE a.b.c ON TABLES", None),
+            ("unknown objects", None),
+            ("table", None),
+        ] {
+            let found = ReportSubject::from_label(label).map(|one| {
+                [one.kind, one.schema, one.name, one.part.unwrap_or_default()].join("|")
+            });
+            assert_eq!(found.as_deref(), expected, "{label}");
+        }
+    }
+
+    #[test]
+    fn any_label_is_read_without_a_panic() {
+        let words = ["table", "rule", "function", "the", " ", " on ", " of ", ".", "(", ")", "é\""];
+        let mut seed = 60_u64;
+        for _ in 0..20_000 {
+            let label = String::from_iter((0..8).map(|_| {
+                seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                words[(seed >> 33) as usize % words.len()]
+            }));
+            if let Some(subject) = ReportSubject::from_label(&label) {
+                assert!(label.replace('"', "").contains(&subject.name), "{label}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_drop_takes_only_its_object_and_the_parts_of_that() {
+        let make_drop = |kind: &str, part: Option<&str>| {
+            let (mut changed, mut dropped) = (ChangeSubject::default(), ObjectDrop::default());
+            (changed.kind, changed.schema, changed.name) = ("TABLE".into(), "s".into(), "t".into());
+            (dropped.kind, dropped.part) = (kind.to_owned(), part.map(str::to_owned));
+            changed.drops.push(dropped);
+            changed
+        };
+        let drops = [("TABLE", None), ("COLUMN", Some("c")), ("INDEX", Some("i"))];
+        for (label, expected) in [
+            ("table s.t", [true, false, false]),
+            ("default s.t.c", [true, true, false]),
+            ("trigger c ON s.t", [true, false, false]),
+            ("index s.i", [false, false, true]),
+            ("function s.t()", [false, false, false]),
+            ("table other.t", [false, false, false]),
+        ] {
+            let subject = ReportSubject::from_label(label).unwrap();
+            let found = drops.map(|(kind, part)| subject.is_dropped_with(&make_drop(kind, part)));
+            assert_eq!(found, expected, "{label}");
+        }
+    }
+}
