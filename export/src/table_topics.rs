@@ -9,6 +9,7 @@ mod names;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
@@ -30,6 +31,26 @@ use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, fold_name, with_privileges};
 
 use names::check_routed_topics;
 pub use names::check_topic_names;
+
+/// The tables that are no longer exported, each with its topic, if no exported table shares that.
+pub(crate) fn list_former_tables(
+    config: &ExportConfig,
+    state: &ExportState,
+) -> Vec<(TableName, String)> {
+    let tables = state.tables().iter();
+    let (gone, current): (Vec<_>, Vec<_>) =
+        tables.partition(|(_, one)| one.listing == TableListing::Gone);
+    if gone.is_empty() {
+        return Vec::new();
+    }
+    let used = current.iter().map(|(table, _)| name_topic(config, table));
+    let used: HashSet<String> = used.chain(state.routed_topics().iter().cloned()).collect();
+    let written = gone.into_iter().filter(|(table, one)| {
+        one.has_events && !config.is_outbox(table) && !is_in_shared_topic(config, table)
+    });
+    let named = written.map(|(table, _)| (table.clone(), name_topic(config, table)));
+    named.filter(|(_, topic)| !used.contains(topic)).collect()
+}
 
 /// The topics of one session.
 pub(crate) struct TableTopics<'a> {
@@ -112,11 +133,34 @@ impl<'a> TableTopics<'a> {
         if self.may_read_settings {
             self.may_read_settings = self.admin.check_state_settings(self.config).await?;
         }
+        self.forget_deleted(state).await?;
         let current = state.tables().iter().filter(|(table, one)| {
             one.listing != TableListing::Gone && !self.config.is_outbox(table)
         });
         let tables = Vec::from_iter(current.map(|(table, _)| table.clone()));
         self.compare_topics(state, &tables, &HashSet::new()).await
+    }
+
+    /// Forgets the former tables whose topic has been deleted. A broker that has just started may
+    /// not know a topic yet, so it must be missing twice.
+    async fn forget_deleted(&mut self, state: &mut ExportState) -> Result<(), Failure> {
+        let mut former = list_former_tables(self.config, state);
+        former.retain(|(table, _)| {
+            (state.tables().get(table)).is_some_and(|one| one.mark.is_none() && !one.is_pending())
+        });
+        for delay in [Duration::ZERO, RECHECK_DELAY] {
+            if former.is_empty() {
+                return Ok(());
+            }
+            tokio::time::sleep(delay).await;
+            let names = Vec::from_iter(former.iter().map(|(_, topic)| topic.clone()));
+            let topics = self.admin.describe(&names).await?;
+            former.retain(|(_, topic)| !topics.contains_key(topic));
+        }
+        for (table, _) in former {
+            state.remove_table(&table);
+        }
+        Ok(())
     }
 
     /// `created` has the topics that this exporter has just created.

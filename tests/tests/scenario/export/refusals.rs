@@ -11,6 +11,35 @@ mod long {
     use crate::export::{TABLE, alone, events, start, status, topic, wait};
 
     #[tokio::test]
+    async fn a_dropped_table_is_listed_until_its_topic_is_deleted() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let create = "CREATE TABLE old (id int PRIMARY KEY); CREATE TABLE kept (LIKE old)";
+        publisher.run(create).await;
+        let mut pipeline = bed.set_up(&alone(&bed)).await;
+        pipeline.start_producer();
+        let exporter = start(&pipeline, "export");
+        publisher.run("INSERT INTO old VALUES (1)").await;
+        wait(&pipeline).await;
+        publisher.run("DROP TABLE old").await;
+        let former = until("the table has gone", PATIENCE, async || {
+            status(&pipeline).await["former_tables"].get(0).cloned()
+        })
+        .await;
+        assert_eq!(former["topic"], topic(&bed, "old").name.as_str());
+        exporter.terminate().await;
+
+        topic(&bed, "old").delete().await;
+        let exporter = start(&pipeline, "export");
+        until("the table is forgotten", PATIENCE, async || {
+            (status(&pipeline).await["former_tables"] == serde_json::json!([])).then_some(())
+        })
+        .await;
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_value_or_a_row_that_does_not_fit_stops_the_export_until_a_setting_allows_it() {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
