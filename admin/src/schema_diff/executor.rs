@@ -12,6 +12,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
+use walbraid_subscriber::store::table_sync::list_requested;
 use walbraid_wire::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 
 use super::value_types::{has_reused_label, list_holders};
@@ -225,7 +226,7 @@ impl StepExecutor<'_> {
         let table = self
             .source
             .get(&step.object)
-            .filter(|_| alters(step, PARTITION_FACTS));
+            .filter(|_| self.may_empty && alters(step, PARTITION_FACTS));
         let Some(parent) = table.and_then(|table| table.fact("partition of")) else {
             return Vec::new();
         };
@@ -338,6 +339,8 @@ impl StepExecutor<'_> {
             .filter_map(|one| one.table_name());
         if let Some(name) = above.find(is_replicated) {
             return vec![name];
+        } else if (self.source.get(table)).is_none_or(|one| one.fact("partition key").is_none()) {
+            return Vec::new();
         }
         let tables = self.source.of_kind(ObjectKind::Table);
         let below = tables.filter(|one| self.source.ancestors(&one.id).any(|up| up.id == *table));
@@ -362,10 +365,9 @@ impl StepExecutor<'_> {
             (Some(CopyNeed::NewTable(table)), CopyPolicy::First | CopyPolicy::Always) => {
                 // The rows of a new partition arrive through its replicated parent.
                 let name = self.source.get(table).and_then(|one| one.table_name());
-                let replicated = self.replicated(table).into_iter();
-                return Ok(replicated
-                    .filter(|one| Some(one) == name.as_ref())
-                    .collect());
+                let replicated = &self.servers.published.tables;
+                let name = name.filter(|name| replicated.binary_search(name).is_ok());
+                return Ok(Vec::from_iter(name));
             }
             (_, CopyPolicy::Never | CopyPolicy::First) => return Ok(Vec::new()),
             (None, _) if step.object.kind == ObjectKind::Enum && alters(step, &["labels"]) => {
@@ -405,11 +407,11 @@ impl StepExecutor<'_> {
             return Ok(());
         }
         let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
-        let known = table_sync::read(subscriber, stream).await?;
-        let known: BTreeSet<TableName> = known.into_iter().map(|one| one.table).collect();
+        let tables = Vec::from_iter(tables.iter().cloned());
+        let known = list_requested(subscriber, stream, &tables).await?;
         let is_first =
             |table: &TableName| self.policy == CopyPolicy::First && !known.contains(table);
-        let (first, again): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(is_first);
+        let (first, again): (Vec<_>, Vec<_>) = tables.into_iter().partition(is_first);
         table_sync::request(subscriber, stream, &again, Reason::Resync).await?;
         table_sync::request(subscriber, stream, &first, Reason::Initial).await
     }

@@ -21,6 +21,7 @@ use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::table_sync::list_requested;
 
 use self::privileges::PrivilegeGuard;
 use self::whole::WholeSchemaPlan;
@@ -227,11 +228,7 @@ impl SetupRun<'_> {
         tables: &[TableName],
     ) -> Result<(), Failure> {
         let stream = &self.config.stream;
-        let known = table_sync::read(subscriber, stream)
-            .await?
-            .into_iter()
-            .map(|one| one.table);
-        let recreated: Vec<_> = known.filter(|table| tables.contains(table)).collect();
+        let recreated = Vec::from_iter(list_requested(subscriber, stream, tables).await?);
         table_sync::request(subscriber, stream, &recreated, Reason::Resync).await?;
         table_sync::request(subscriber, stream, tables, Reason::Initial).await
     }

@@ -37,5 +37,6 @@ pub(super) async fn choose_tables(
     let large = rows
         .iter()
         .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)));
+    let missing = BTreeSet::from_iter(missing);
     Ok(large.filter(|table| missing.contains(table)).collect())
 }

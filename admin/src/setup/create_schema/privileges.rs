@@ -15,7 +15,8 @@ use crate::session::Session;
 /// publisher needs it, and whether it would have an effect. Only older versions quote `json`.
 const RESTRICTIONS: &str = "
 SELECT replace(sql, '\"json\"', 'json') AS key, sql, replace(name, '\"', '') AS name,
-       kind = 'definer' AS is_definer, has_effect = (kind = 'definer') AS is_needed, has_effect
+       kind = 'definer' AS is_definer, has_effect = (kind = 'definer') AS is_needed, has_effect,
+       kind
 FROM (SELECT 'definer', oid::regprocedure::text, prosecdef FROM pg_proc
       WHERE oid >= 16384
         AND (tableoid, oid) NOT IN (SELECT classid, objid FROM pg_depend WHERE deptype = 'e')
@@ -35,6 +36,8 @@ FROM (SELECT 'definer', oid::regprocedure::text, prosecdef FROM pg_proc
 /// The restrictions of the objects that the subscriber does not have yet.
 pub(super) struct PrivilegeGuard {
     pending: BTreeSet<String>,
+    /// Whether the publisher restricts a type.
+    has_types: bool,
     /// The SECURITY DEFINER functions that were created as SECURITY INVOKER.
     pub(super) invokers: Vec<String>,
 }
@@ -42,7 +45,7 @@ pub(super) struct PrivilegeGuard {
 impl PrivilegeGuard {
     /// Must be called before any object is created.
     pub(super) async fn read(servers: &SchemaComparer) -> Result<Self, Stop> {
-        let select = format!("SELECT key FROM ({RESTRICTIONS}) r WHERE is_needed");
+        let select = format!("SELECT key, kind = 'TYPE' FROM ({RESTRICTIONS}) r WHERE is_needed");
         let needed = servers.publisher.fetch_all(&select, &[]).await?;
         let mut pending: BTreeSet<String> = needed.iter().map(|row| row.get(0)).collect();
         for row in servers.subscriber.fetch_all(RESTRICTIONS, &[]).await? {
@@ -50,6 +53,7 @@ impl PrivilegeGuard {
         }
         Ok(Self {
             pending,
+            has_types: needed.iter().any(|row| row.get(1)),
             invokers: Vec::new(),
         })
     }
@@ -79,9 +83,14 @@ impl PrivilegeGuard {
         if self.pending.is_empty() {
             return Ok(Vec::new());
         }
-        let select =
-            format!("SELECT * FROM ({RESTRICTIONS}) r WHERE has_effect AND key = ANY ($1)");
+        // Every table has two types, so reading them after each batch would take quadratic time.
+        let select = format!(
+            "SELECT * FROM ({RESTRICTIONS}) r
+             WHERE has_effect AND key = ANY ($1) AND (kind <> 'TYPE' OR $2)"
+        );
         let keys = Vec::from_iter(&self.pending);
-        subscriber.fetch_all(&select, &[&keys]).await
+        subscriber
+            .fetch_all(&select, &[&keys, &self.has_types])
+            .await
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use walbraid_apply::mapping::Target;
+use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::finding::Finding;
@@ -11,7 +12,7 @@ use walbraid_wire::Sql;
 
 use super::published::{Published, TABLES, query_each};
 use super::{access, definition, indexes};
-use crate::database::catalog::{self, Session};
+use crate::database::catalog::{self, Session, TruncateScope};
 use crate::database::target;
 
 /// Tables whose catalog queries are pipelined, to save round trips to a distant server.
@@ -109,23 +110,43 @@ async fn map_all(
         // Start small, so that the first table prepares the statements for all others.
         let count = targets.len().clamp(1, PIPELINED_MAX).min(tables.len());
         let (batch, rest) = tables.split_at(count);
-        targets.extend(try_join_all(batch.iter().map(|one| map(session, options, one))).await?);
+        let relations = batch.iter().zip(read_relations(session, batch).await?);
+        let mapped = relations.map(|(one, relation)| map(session, options, one, relation));
+        targets.extend(try_join_all(mapped).await?);
         tables = rest;
     }
     Ok(targets)
+}
+
+/// The partitions of one table share their scope, which is therefore read once for all of them.
+async fn read_relations(
+    session: &Session,
+    tables: &[&Published],
+) -> Result<Vec<Option<Arc<Relation>>>, Failure> {
+    let tables = tables.iter().map(|one| &one.table);
+    let reads = tables.map(|table| catalog::read_for_rows(session, &table.schema, &table.name));
+    let relations = try_join_all(reads).await?.into_iter();
+    let mut relations = Vec::from_iter(relations.map(|one| one.map(Arc::new)));
+    let found = Vec::from_iter(relations.iter().flatten().cloned());
+    let scopes = TruncateScope::read_all(session, &found, false).await?;
+    drop(found);
+    for (relation, scope) in relations.iter_mut().flatten().zip(scopes) {
+        scope.apply_to(Arc::make_mut(relation));
+    }
+    Ok(relations)
 }
 
 async fn map(
     session: &Session,
     options: &Options,
     published: &Published,
+    relation: Option<Arc<Relation>>,
 ) -> Result<Target, Failure> {
     let table = &published.table;
-    let relation = catalog::read(session, &table.schema, &table.name).await?;
     let types: Vec<_> = published
         .columns
         .iter()
         .map(|one| one.value_type.clone())
         .collect();
-    target::map(session, options, table, &types, relation.map(Arc::new)).await
+    target::map(session, options, table, &types, relation).await
 }
