@@ -173,9 +173,7 @@ pub async fn check_schema(subscriber: &Client) -> Result<Option<Finding>, Failur
     };
     let subject = "subscriber: schema version";
     let message = format!("schema \"walbraid\" has version {version}, not {VERSION}");
-    let is_owner = "SELECT pg_has_role(relowner, 'USAGE') FROM pg_class
-                    WHERE oid = 'walbraid.lanes'::regclass";
-    let mut finding = if subscriber.query_one(is_owner, &[]).await?.try_get(0)? {
+    let mut finding = if schema::find_other_owner(subscriber).await?.is_none() {
         Finding::warning(subject, message, UPGRADE_HINT)
     } else {
         let message = format!("the consumer cannot start: {message}");

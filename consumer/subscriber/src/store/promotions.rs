@@ -51,12 +51,9 @@ pub async fn require_rights(client: &Client) -> Result<(), Failure> {
         let stop = Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT);
         return Err(Failure::Definite(stop));
     }
-    let select = "SELECT relowner::regrole::text FROM pg_class
-                  WHERE oid = 'walbraid.lanes'::regclass AND NOT pg_has_role(relowner, 'USAGE')";
-    let Some(row) = client.query_opt(select, &[]).await? else {
+    let Some(owner) = schema::find_other_owner(client).await? else {
         return Ok(());
     };
-    let owner: &str = row.try_get(0)?;
     let stop = Stop::new(
         StopKind::MissingRight,
         "permission denied to promote the subscriber",

@@ -21,18 +21,3 @@ CREATE TRIGGER refuse_insert BEFORE INSERT ON walbraid.former_labels FOR EACH ST
         AND NOT has_table_privilege('walbraid.former_labels'::regclass, 'INSERT'))
     EXECUTE FUNCTION walbraid.refuse_insert();
 ALTER TABLE walbraid.former_labels ENABLE ALWAYS TRIGGER refuse_insert;
-
--- A role that backs up the other tables must be able to read this one.
-DO $$
-DECLARE
-    reader text;
-BEGIN
-    FOR reader IN
-        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
-        FROM pg_class c, aclexplode(c.relacl) a
-        WHERE c.oid = 'walbraid.lanes'::regclass AND a.privilege_type = 'SELECT'
-    LOOP
-        EXECUTE format('GRANT SELECT ON walbraid.former_labels TO %s', reader);
-    END LOOP;
-END
-$$;

@@ -3,8 +3,6 @@
 -- Earlier releases created this table at the first promotion. A row goes with the lanes, as their
 -- fence does.
 DO $$
-DECLARE
-    item text;
 BEGIN
     IF to_regclass('walbraid.promotions') IS NULL THEN
         CREATE TABLE walbraid.promotions (
@@ -20,13 +18,6 @@ BEGIN
             target_time_us      bigint
         );
     END IF;
-    FOR item IN
-        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
-        FROM pg_class c, aclexplode(c.relacl) a
-        WHERE c.oid = 'walbraid.lanes'::regclass AND a.privilege_type = 'SELECT'
-    LOOP
-        EXECUTE format('GRANT SELECT ON walbraid.promotions TO %s', item);
-    END LOOP;
 END
 $$;
 
