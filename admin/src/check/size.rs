@@ -13,7 +13,7 @@ const SUBJECT: &str = "publisher: size";
 const TABLES_MAX: i64 = 10_000;
 const PARTITIONS_MAX: i64 = 2_000;
 
-/// The number of published tables that are no partitions, and the table with the most partitions.
+/// The table with the most partitions, after the number of all other tables and partitions.
 const SIZE: &str = "
 WITH RECURSIVE roots AS (
     SELECT DISTINCT coalesce(pg_partition_root(relid)::oid, relid) AS root
@@ -21,13 +21,15 @@ WITH RECURSIVE roots AS (
 ), tree (root, oid) AS (
     SELECT root, root FROM roots JOIN pg_class c ON c.oid = root WHERE relkind = 'p'
     UNION ALL SELECT root, inhrelid FROM tree JOIN pg_inherits ON inhparent = tree.oid
+), leaves AS (
+    SELECT root FROM tree JOIN pg_class USING (oid) WHERE relkind <> 'p'
 ), largest AS (
-    SELECT root, count(*) AS partitions FROM tree JOIN pg_class USING (oid) WHERE relkind <> 'p'
-    GROUP BY 1 ORDER BY 2 DESC LIMIT 1)
-SELECT tables, coalesce(partitions, 0), coalesce(nspname::text, ''), coalesce(relname::text, '')
+    SELECT root, count(*) AS partitions FROM leaves GROUP BY 1 ORDER BY 2 DESC LIMIT 1)
+SELECT tables + (SELECT count(*) FROM leaves) - coalesce(partitions, 0), coalesce(partitions, 0),
+    coalesce(nspname::text, ''), coalesce(relname::text, '')
 FROM (SELECT count(*) FROM roots JOIN pg_class c ON c.oid = root
       JOIN pg_namespace n ON n.oid = relnamespace
-      WHERE nspname NOT IN ('walbraid', 'walbraid_ddl')) t (tables)
+      WHERE relkind <> 'p' AND nspname NOT IN ('walbraid', 'walbraid_ddl')) t (tables)
 LEFT JOIN (largest JOIN pg_class c ON c.oid = root JOIN pg_namespace n ON n.oid = relnamespace)
     ON true";
 

@@ -83,8 +83,14 @@ impl DriftComparison {
         let before = read_subscriber_state(config, &subscriber).await?;
         let mut servers = SchemaComparer::open(config, APPLICATION).await?;
         let mut guards = JoinSet::new();
-        guards.spawn(give_way(publisher, limit_session(&servers.publisher).await?));
-        guards.spawn(give_way(subscriber, limit_session(&servers.subscriber).await?));
+        guards.spawn(give_way(
+            publisher,
+            limit_session(&servers.publisher).await?,
+        ));
+        guards.spawn(give_way(
+            subscriber,
+            limit_session(&servers.subscriber).await?,
+        ));
         let roles = servers.publisher.fetch_all(ROLES, &[]).await?;
         let rules = DriftRules {
             options: &config.consumer_options,

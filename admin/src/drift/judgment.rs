@@ -105,7 +105,10 @@ impl DifferenceJudge for DriftRules<'_> {
             (false, true) => FindingClass::Note,
             (false, false) => FindingClass::Definition,
         };
-        Some(((!self.explanations.explains(id, &drift)).then_some(class), drift))
+        Some((
+            (!self.explanations.explains(id, &drift)).then_some(class),
+            drift,
+        ))
     }
 
     fn knows_role(&self, role: &str) -> bool {
@@ -142,7 +145,10 @@ impl DriftRules<'_> {
             let first = list.into_iter().take(FINDINGS_MAX);
             Vec::from_iter(first.map(|(id, drift)| make(&id.to_string(), &drift.reason)))
         };
-        (report(found, DdlReport::of_drift), report(notes, DdlReport::of_note))
+        (
+            report(found, DdlReport::of_drift),
+            report(notes, DdlReport::of_note),
+        )
     }
 
     fn judge_missing(&self, id: &ObjectId) -> Option<ObjectDrift> {

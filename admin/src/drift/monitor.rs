@@ -112,7 +112,8 @@ impl DriftMonitor<'_> {
     async fn update_drift(&mut self, subscriber: &Session) -> Result<(), Stop> {
         let config = self.config;
         if self.pending.is_none() {
-            let Some(input) = read_new_input(config, subscriber, self.judged.as_ref()).await? else {
+            let Some(input) = read_new_input(config, subscriber, self.judged.as_ref()).await?
+            else {
                 return Ok(());
             };
             let began = Instant::now();

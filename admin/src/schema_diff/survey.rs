@@ -1,8 +1,8 @@
 //! Compares the schemas in bounded memory, for processes that do it again and again.
 //!
-//! A survey reads an [`outline`] of both catalogs, and describes a piece of it at a time. It keeps a
-//! small [`record`] for each entry, under a hash of everything that the entry's comparison depends
-//! on. The next survey describes only the entries whose hash is new, also after an interruption.
+//! A survey reads an outline of both catalogs, and describes a piece of it at a time. It keeps
+//! a small record for each entry, under a hash of all that the entry's comparison depends on.
+//! The next survey describes only the entries whose hash is new, also after an interruption.
 //!
 //! The facts that pieces share begin empty in each survey. They grow until no hash changes, so an
 //! object that nothing needs any longer is no longer compared.

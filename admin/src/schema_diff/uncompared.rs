@@ -19,7 +19,8 @@ const UNKNOWN_OBJECTS: &str = "
 SELECT DISTINCT concat(prefix, i.type, ' ', replace(i.identity, '\"', '')),
        (parse_ident(i.schema))[1]
 FROM (SELECT classid, objid, 0, '' FROM pg_depend
-      WHERE objid >= 16384 AND CASE WHEN classid <> ALL ('{pg_am, pg_amop, pg_amproc, pg_attrdef, pg_cast, pg_class,
+      WHERE objid >= 16384 AND CASE WHEN classid <> ALL ('{
+            pg_am, pg_amop, pg_amproc, pg_attrdef, pg_cast, pg_class,
             pg_collation, pg_constraint, pg_conversion, pg_default_acl, pg_extension,
             pg_foreign_data_wrapper, pg_foreign_server, pg_namespace, pg_opclass, pg_operator,
             pg_opfamily, pg_policy, pg_proc, pg_rewrite, pg_statistic_ext, pg_trigger, pg_ts_config,

@@ -13,8 +13,7 @@ use walbraid_schemas::inventory::TableName;
 use crate::session::Session;
 
 /// The catalogs may have no statistics, and only hash joins are then certain to take linear time.
-const BEGIN: &str =
-    "BEGIN READ ONLY; SET LOCAL enable_nestloop = off; SET LOCAL work_mem = '16MB'";
+const BEGIN: &str = "BEGIN READ ONLY; SET LOCAL enable_nestloop = off; SET LOCAL work_mem = '16MB'";
 
 /// The size of a piece, in columns and other parts. This is about 100 ordinary tables.
 pub(super) const PIECE_PARTS_MAX: u64 = 2500;
@@ -202,12 +201,19 @@ impl CatalogOutline {
         for &place in *pending {
             let context = self.find_context(place);
             let added = self.count_parts(context.with_parts.difference(&piece.with_parts))
-                + context.without_parts.difference(&piece.without_parts).count() as u64;
+                + context
+                    .without_parts
+                    .difference(&piece.without_parts)
+                    .count() as u64;
             if count > 0 && parts + added > PIECE_PARTS_MAX {
                 break;
             }
             // The first entry's context can fill a piece, and its neighbors often share it.
-            parts += if count == 0 { added.min(PIECE_PARTS_MAX / 2) } else { added };
+            parts += if count == 0 {
+                added.min(PIECE_PARTS_MAX / 2)
+            } else {
+                added
+            };
             count += 1;
             piece.with_parts.extend(context.with_parts);
             piece.without_parts.extend(context.without_parts);
@@ -241,7 +247,9 @@ mod tests {
 
     #[test]
     fn a_chain_of_foreign_keys_is_compared_in_bounded_pieces() {
-        let outline = make_outline(1000, |place, entry| entry.referenced = vec![place % 1000 + 1]);
+        let outline = make_outline(1000, |place, entry| {
+            entry.referenced = vec![place % 1000 + 1]
+        });
         let all = Vec::from_iter(0..=1000);
         let (mut pending, mut compared) = (&all[..], Vec::new());
         while !pending.is_empty() {

@@ -116,14 +116,17 @@ impl PieceComparison<'_> {
                 push_new(&mut facts.prerequisites, need.id.clone());
             }
             let whole = source.find_whole(&need.id);
-            let whole = whole.filter(|one| Some(&one.id) != own && !self.scope.is_root(source, one));
+            let whole =
+                whole.filter(|one| Some(&one.id) != own && !self.scope.is_root(source, one));
             if let Some(needed) = whole.and_then(|whole| self.name_object(&whole.id)) {
                 push_new(&mut facts.needed, needed);
             }
         }
         if object.id.kind == ObjectKind::Column {
             let tables = source.list_stored_tables(object).into_iter();
-            facts.stored.extend(tables.filter_map(|id| self.name_object(id)));
+            facts
+                .stored
+                .extend(tables.filter_map(|id| self.name_object(id)));
         }
     }
 
@@ -135,21 +138,25 @@ impl PieceComparison<'_> {
         counts: &mut FindingCounts,
     ) -> HashMap<usize, EntryRecord<J::Judgment>> {
         let SchemaComparison { source, target, .. } = &self.comparison;
-        let mut records: HashMap<usize, EntryRecord<J::Judgment>> = HashMap::from_iter(members.iter().map(|place| {
-            let (facts, findings) = (EntryFacts::default(), Vec::new());
-            (*place, EntryRecord { facts, findings })
-        }));
-        let mut update = |place: Option<usize>, change: &mut dyn FnMut(&mut EntryRecord<J::Judgment>)| {
-            if let Some(record) = place.and_then(|place| records.get_mut(&place)) {
-                change(record);
-            }
-        };
+        let mut records: HashMap<usize, EntryRecord<J::Judgment>> =
+            HashMap::from_iter(members.iter().map(|place| {
+                let (facts, findings) = (EntryFacts::default(), Vec::new());
+                (*place, EntryRecord { facts, findings })
+            }));
+        let mut update =
+            |place: Option<usize>, change: &mut dyn FnMut(&mut EntryRecord<J::Judgment>)| {
+                if let Some(record) = place.and_then(|place| records.get_mut(&place)) {
+                    change(record);
+                }
+            };
         for object in source.objects.values() {
             let place = self.find_place(&object.id);
             update(place, &mut |one| self.add_object(object, &mut one.facts));
         }
         for id in self.writable.iter().filter(|id| source.get(id).is_some()) {
-            update(self.find_place(id), &mut |one| one.facts.reader_writes = true);
+            update(self.find_place(id), &mut |one| {
+                one.facts.reader_writes = true
+            });
         }
         for difference in self.comparison.differences() {
             let (id, kind) = (&difference.object, difference.kind);
@@ -171,17 +178,26 @@ impl PieceComparison<'_> {
                 let class = class.filter(|_| !is_unpublished);
                 if counts.admit(class) {
                     let object = id.clone();
-                    (record.findings).push(SurveyFinding { object, kind, class, judgment });
+                    (record.findings).push(SurveyFinding {
+                        object,
+                        kind,
+                        class,
+                        judgment,
+                    });
                 } else {
                     record.facts.is_provisional = true;
                 }
             });
         }
         let mut remark = |place: Option<usize>, add: &dyn Fn(&mut ComparisonRemarks)| {
-            update(place, &mut |one| add(one.facts.remarks.get_or_insert_default()));
+            update(place, &mut |one| {
+                add(one.facts.remarks.get_or_insert_default())
+            });
         };
         for table in source.list_reordered_tables(target) {
-            remark(self.find_place(&table), &|all| all.reordered.push(table.clone()));
+            remark(self.find_place(&table), &|all| {
+                all.reordered.push(table.clone())
+            });
         }
         for (owner, objects) in &self.comparison.owners.accepted {
             for id in objects {
@@ -207,5 +223,7 @@ pub(super) fn list_table_schemas<'a>(
     facts: impl Iterator<Item = &'a EntryFacts>,
 ) -> BTreeSet<String> {
     let with_table = (outline.entries.iter().zip(facts)).filter(|(_, facts)| facts.has_table);
-    with_table.map(|(entry, _)| entry.name.schema.clone()).collect()
+    with_table
+        .map(|(entry, _)| entry.name.schema.clone())
+        .collect()
 }

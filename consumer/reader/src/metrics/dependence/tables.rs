@@ -43,7 +43,9 @@ impl LaneMetrics {
     #[doc(hidden)]
     pub fn list_table_labels(&self) -> Vec<Arc<str>> {
         let series = self.families.dependence.tables.lock();
-        let own = series.keys().filter(|(stream, _)| *stream == self.labels.stream);
+        let own = series
+            .keys()
+            .filter(|(stream, _)| *stream == self.labels.stream);
         own.map(|(_, table)| Arc::clone(table)).collect()
     }
 

@@ -29,7 +29,8 @@ WITH wanted AS (
         UNION ALL SELECT 'object', oid, collnamespace, collname::text FROM pg_collation
         UNION ALL SELECT 'object', oid, stxnamespace, stxname::text FROM pg_statistic_ext
         UNION ALL SELECT 'routine', oid, pronamespace, proname::text FROM pg_proc
-    ) o (catalog, oid, space, own) ON (catalog, space, replace(own, '"', '')) = (class, n.oid, name))
+    ) o (catalog, oid, space, own)
+    ON (catalog, space, replace(own, '"', '')) = (class, n.oid, name))
 SELECT place - 1 FROM found f
 WHERE part IS NULL OR class <> 'object' OR EXISTS (
     SELECT FROM (
@@ -78,10 +79,12 @@ async fn replace_subject(
         let update = format!(
             "UPDATE walbraid.ddl_reports_writer SET subject = $6::text::jsonb WHERE {IS_UNCHANGED}"
         );
-        sql.execute(&update, &[&stream, command, object, &lsn, &old, &new]).await?;
+        sql.execute(&update, &[&stream, command, object, &lsn, &old, &new])
+            .await?;
     } else {
         let delete = format!("DELETE FROM walbraid.ddl_reports_writer WHERE {IS_UNCHANGED}");
-        sql.execute(&delete, &[&stream, command, object, &lsn, &old]).await?;
+        sql.execute(&delete, &[&stream, command, object, &lsn, &old])
+            .await?;
     }
     Ok(())
 }
@@ -102,8 +105,15 @@ pub async fn follow_change(
     }
     let mut schemas = vec![String::new()];
     for one in &changed {
-        let former = one.renames.iter().flat_map(|one| one.schema.iter().chain([&one.from]));
-        schemas.extend(former.chain([&one.schema, &one.name]).map(|name| name.replace('"', "")));
+        let former = one
+            .renames
+            .iter()
+            .flat_map(|one| one.schema.iter().chain([&one.from]));
+        schemas.extend(
+            former
+                .chain([&one.schema, &one.name])
+                .map(|name| name.replace('"', "")),
+        );
     }
     // The comparison renews its own findings.
     let mut reports = select_rows(sql, stream, Some(&schemas)).await?;
@@ -136,7 +146,8 @@ pub async fn forget_absent(
 ) -> Result<usize, Failure> {
     // An earlier release followed no rename. A comparison still shows the others' differences.
     let may_forget = |one: &&DdlReport| {
-        one.subject().is_some_and(|subject| subject.class != SubjectClass::Other)
+        one.subject()
+            .is_some_and(|subject| subject.class != SubjectClass::Other)
             && !one.is_found_drift()
             && one.kind != ReportKind::Stale
             && (one.is_compared || one.has_stored_subject)

@@ -32,7 +32,10 @@ const KINDS: [(LabelForm, &str); 6] = [
          composite type,collation,statistics,statistics object",
     ),
     (LabelForm::Routine, "function,procedure,routine,aggregate"),
-    (LabelForm::Column, "column,table column,view column,default,identity"),
+    (
+        LabelForm::Column,
+        "column,table column,view column,default,identity",
+    ),
     (
         LabelForm::Part,
         "constraint,table constraint,domain constraint,foreign key,trigger,rule,policy",
@@ -85,10 +88,15 @@ impl ReportSubject {
     /// The subject of a label such as `the grants on table public.t`.
     pub fn from_label(label: &str) -> Option<Self> {
         let label = unquote(label);
-        let about = label.strip_prefix("the ").and_then(|rest| rest.split_once(" on "));
+        let about = label
+            .strip_prefix("the ")
+            .and_then(|rest| rest.split_once(" on "));
         let subject = Self::read_object(about.map_or(label.as_str(), |(_, object)| object))?;
         let is_aspect = about.is_some();
-        (!label.ends_with(" and others")).then_some(Self { is_aspect, ..subject })
+        (!label.ends_with(" and others")).then_some(Self {
+            is_aspect,
+            ..subject
+        })
     }
 
     fn new(class: SubjectClass, kind: &str, [schema, name]: [&str; 2], part: Option<&str>) -> Self {
@@ -110,27 +118,38 @@ impl ReportSubject {
         } else if label.starts_with("default privileges ") {
             return None;
         }
-        let kinds = KINDS.iter().flat_map(|(form, all)| all.split(',').map(move |one| (*form, one)));
+        let kinds = KINDS
+            .iter()
+            .flat_map(|(form, all)| all.split(',').map(move |one| (*form, one)));
         let readings = kinds.filter_map(|(form, kind)| {
             Some((form, kind, label.strip_prefix(kind)?.strip_prefix(' ')?))
         });
         let (form, kind, rest) = readings.max_by_key(|(_, kind, _)| kind.len())?;
         let split = |name: &str, part: Option<&str>, class: SubjectClass| {
-            let (schema, name) = name.split_once('.').filter(|(_, name)| !name.contains('.'))?;
+            let (schema, name) = name
+                .split_once('.')
+                .filter(|(_, name)| !name.contains('.'))?;
             Some(Self::new(class, kind, [schema, name], part))
         };
         if let Some((part, whole)) = rest.split_once(" of ")
             && let Some(whole) = Self::read_object(whole).filter(|one| one.class == Object)
         {
-            return Some(Self::new(Object, kind, [&whole.schema, &whole.name], Some(part)));
+            return Some(Self::new(
+                Object,
+                kind,
+                [&whole.schema, &whole.name],
+                Some(part),
+            ));
         }
         match form {
             LabelForm::Schema => Some(Self::new(Schema, kind, [rest, ""], None)),
             LabelForm::Qualified => split(rest, None, Object),
             LabelForm::Routine => match rest.split_once('(') {
-                Some((name, types)) => {
-                    split(name, Some(&shorten_types(types.strip_suffix(')')?)), Routine)
-                }
+                Some((name, types)) => split(
+                    name,
+                    Some(&shorten_types(types.strip_suffix(')')?)),
+                    Routine,
+                ),
                 None => split(rest, None, Routine),
             },
             LabelForm::Column => {
@@ -149,7 +168,10 @@ impl ReportSubject {
     /// The same object, in a report about its privileges or comment.
     #[must_use]
     pub fn to_aspect(&self) -> Self {
-        Self { is_aspect: true, ..self.clone() }
+        Self {
+            is_aspect: true,
+            ..self.clone()
+        }
     }
 
     /// Whether this is the object of a command, or a part of it, under the given name.
@@ -176,24 +198,29 @@ impl ReportSubject {
             "foreign key" => keyword == "constraint",
             kind => kind.split(' ').any(|word| word == keyword),
         };
-        is_kind && match &self.part {
-            Some(own) => {
-                *own == unquote(part) && self.belongs_to(changed, &changed.schema, &changed.name)
+        is_kind
+            && match &self.part {
+                Some(own) => {
+                    *own == unquote(part)
+                        && self.belongs_to(changed, &changed.schema, &changed.name)
+                }
+                // An index has a name of its own in its table's schema.
+                None => self.belongs_to(changed, &changed.schema, part),
             }
-            // An index has a name of its own in its table's schema.
-            None => self.belongs_to(changed, &changed.schema, part),
-        }
     }
 
     /// Whether the command dropped it on the publisher.
     pub(super) fn is_dropped_with(&self, changed: &ChangeSubject) -> bool {
-        changed.drops.iter().any(|one| match (&one.part, &one.identity) {
-            (Some(part), _) => self.is_part(changed, &one.kind, part),
-            (None, Some(identity)) if self.class == SubjectClass::Other => {
-                self.name == unquote(identity)
-            }
-            (None, _) => self.belongs_to(changed, &changed.schema, &changed.name),
-        })
+        changed
+            .drops
+            .iter()
+            .any(|one| match (&one.part, &one.identity) {
+                (Some(part), _) => self.is_part(changed, &one.kind, part),
+                (None, Some(identity)) if self.class == SubjectClass::Other => {
+                    self.name == unquote(identity)
+                }
+                (None, _) => self.belongs_to(changed, &changed.schema, &changed.name),
+            })
     }
 
     /// The subject after the command, if that has renamed it.
@@ -224,14 +251,29 @@ mod tests {
     fn a_label_has_a_subject_only_if_it_has_one_reading() {
         for (label, expected) in [
             ("table s.t", Some("table|s|t|")),
-            ("the grants on materialized view \"S 1\".v", Some("materialized view|S 1|v|")),
+            (
+                "the grants on materialized view \"S 1\".v",
+                Some("materialized view|S 1|v|"),
+            ),
             ("column s.t.c", Some("column|s|t|c")),
             ("the comment on column c of table s.t", Some("column|s|t|c")),
             ("trigger g ON s.t", Some("trigger|s|t|g")),
-            ("domain constraint k ON DOMAIN s.d", Some("domain constraint|s|d|k")),
-            ("function s.f(pg_catalog.text, s.e)", Some("function|s|f|text,s.e")),
-            ("future tables of app in schema s", Some("future|s||tables of app")),
-            ("operator class s.c USING btree", Some("operator class||s.c USING btree|")),
+            (
+                "domain constraint k ON DOMAIN s.d",
+                Some("domain constraint|s|d|k"),
+            ),
+            (
+                "function s.f(pg_catalog.text, s.e)",
+                Some("function|s|f|text,s.e"),
+            ),
+            (
+                "future tables of app in schema s",
+                Some("future|s||tables of app"),
+            ),
+            (
+                "operator class s.c USING btree",
+                Some("operator class||s.c USING btree|"),
+            ),
             ("table s.a.b", None),
             ("table s.t and others", None),
             ("rule a on b on s.t", None),
@@ -248,7 +290,9 @@ mod tests {
 
     #[test]
     fn any_label_is_read_without_a_panic() {
-        let words = ["table", "rule", "function", "the", " ", " on ", " of ", ".", "(", ")", "é\""];
+        let words = [
+            "table", "rule", "function", "the", " ", " on ", " of ", ".", "(", ")", "é\"",
+        ];
         let mut seed = 60_u64;
         for _ in 0..20_000 {
             let label = String::from_iter((0..8).map(|_| {
