@@ -32,6 +32,7 @@ pub mod setup;
 pub mod signals;
 pub mod startup;
 pub mod status;
+mod stream_slot;
 mod stream_state;
 pub mod subscriber;
 pub mod teardown;

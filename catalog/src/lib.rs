@@ -14,6 +14,7 @@ mod difference;
 mod name;
 mod object;
 mod owners;
+mod piece;
 mod plan;
 mod query;
 mod scope;
@@ -29,7 +30,7 @@ pub use command::{
     label_subject, omit_tables,
 };
 #[doc(hidden)]
-pub use constants::{ConstantType, replace_constants};
+pub use constants::{ConstantType, parse_labels, replace_constants};
 #[doc(hidden)]
 pub use creation::{CreationBatch, TableCreation};
 #[doc(hidden)]
@@ -38,6 +39,8 @@ pub use difference::{DifferenceKind, SchemaDifference, compare};
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 #[doc(hidden)]
 pub use owners::{OwnerRules, OwnerSubstitutions, UnassignableRole};
+#[doc(hidden)]
+pub use piece::{SharedFacts, select_piece};
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};
 pub use query::{ALL_OBJECTS, listed_objects, listed_parts, objects_without_queries, pair_values};
 pub use scope::{ReplicatedTable, SchemaScope};

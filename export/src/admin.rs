@@ -14,6 +14,7 @@ use crate::listing::has_followed;
 use crate::producer::TransactionalProducer;
 use crate::state::{ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, TableListing, encode};
 use crate::state_topic::{StateReader, write_records};
+use crate::table_topics::list_former_tables;
 use crate::topics::TopicAdmin;
 use crate::writer::read_clock_us;
 
@@ -33,6 +34,18 @@ pub struct ExportStatus {
     pub open_requests: usize,
     /// The exported tables.
     pub tables: Vec<ExportedTable>,
+    /// The tables that were dropped, renamed, unpublished or excluded, and have left a topic.
+    pub former_tables: Vec<FormerTable>,
+}
+
+/// A table that is no longer exported.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FormerTable {
+    /// Its last name.
+    pub name: TableName,
+    /// The topic that has its events. No exported table uses it.
+    pub topic: String,
 }
 
 /// One exported table.
@@ -53,6 +66,7 @@ pub struct ExportWatch {
     pub(crate) reader: StateReader,
     state: ExportState,
     group: String,
+    config: ExportConfig,
 }
 
 impl ExportWatch {
@@ -70,6 +84,7 @@ impl ExportWatch {
             reader,
             state,
             group: config.group(),
+            config: config.clone(),
         }))
     }
 
@@ -94,6 +109,8 @@ impl ExportWatch {
             .tables()
             .values()
             .filter(|one| one.renamed_lsn.is_some());
+        let former = list_former_tables(&self.config, state).into_iter();
+        let former = former.map(|(name, topic)| FormerTable { name, topic });
         Ok(ExportStatus {
             exported_lsn: progress.map(|one| one.exported_lsn),
             unheld_lsn: state.progress.as_ref().map(|one| one.exported_lsn),
@@ -102,6 +119,7 @@ impl ExportWatch {
             stop: state.stop.clone(),
             open_requests: state.requests.len() + renamed.count(),
             tables: tables.collect(),
+            former_tables: former.collect(),
         })
     }
 

@@ -31,7 +31,8 @@ mod unmasked;
 mod writer;
 
 pub use admin::{
-    ExportStatus, ExportWatch, ExportedTable, check_transactions, create_export, send_requests,
+    ExportStatus, ExportWatch, ExportedTable, FormerTable, check_transactions, create_export,
+    send_requests,
 };
 pub use config::ExportConfig;
 pub use listing::MARK_HINT;

@@ -50,6 +50,8 @@ pub use source::ddl::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, REPLICA_IDENTITIES, capture_script,
     capture_status,
 };
+#[doc(hidden)]
+pub use source::failover::protection::{FailoverProtection, FailoverState};
 pub use source::failover::{enable_failover, failover_findings};
 pub use source::inventory::take_inventory;
 pub use source::sequences::{PublishedSequence, published_sequences};

@@ -14,6 +14,8 @@ pub mod ddl;
 pub mod envelope;
 pub mod finding;
 pub mod fingerprint;
+#[doc(hidden)]
+pub mod fragments;
 pub mod frame;
 pub mod headers;
 pub mod incarnation;
@@ -29,6 +31,8 @@ pub mod names;
 pub mod notice;
 pub mod pattern;
 pub mod quote;
+#[doc(hidden)]
+pub mod recent;
 pub mod registry;
 pub mod row;
 pub mod schema_copy;

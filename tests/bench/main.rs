@@ -21,6 +21,7 @@ mod distance;
 mod drain;
 mod end_to_end;
 mod export;
+mod failover;
 mod identity;
 mod lanes;
 mod latency;
@@ -33,6 +34,7 @@ mod resolution;
 mod resolver;
 mod restarts;
 mod row;
+mod scale;
 mod schema;
 mod shares;
 mod small;
@@ -88,6 +90,7 @@ async fn main() -> ExitCode {
             };
             passed
         }
+        Some("failover") => failover::run(number(1).unwrap_or(1).max(1)).await,
         Some("identity") => identity::run(number(1).unwrap_or(3)).await,
         Some("lanes") => {
             lanes::run(number(1).unwrap_or(3), u64::from(number(2).unwrap_or(100))).await
@@ -106,6 +109,14 @@ async fn main() -> ExitCode {
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
         Some("verify") => verify::run(number(1).unwrap_or(50)).await,
         Some("promote") => promote::run(number(1).unwrap_or(1_000).max(1)).await,
+        Some("scale") => {
+            let part = arguments.get(1).map_or("both", String::as_str);
+            let Some(passed) = scale::run(part, number(2).unwrap_or(100)).await else {
+                eprintln!("the part must be both, tables or partitions");
+                return ExitCode::from(2);
+            };
+            passed
+        }
         Some("schema") => schema::run(number(1).unwrap_or(3_000).max(1)).await,
         Some("shares") => shares::run().await,
         Some("snapshot") => {

@@ -111,6 +111,13 @@ impl ExportReport {
                 "mark": table.mark,
             })
         });
+        let former = status.former_tables.iter().map(|table| {
+            json!({
+                "schema": table.name.schema,
+                "table": table.name.name,
+                "topic": table.topic,
+            })
+        });
         json!({
             "topic_prefix": self.prefix,
             "state": self.state(),
@@ -119,6 +126,7 @@ impl ExportReport {
             "last_commit_time": status.commit_time.map(rfc3339),
             "stop": status.stop,
             "tables": Vec::from_iter(tables),
+            "former_tables": Vec::from_iter(former),
         })
     }
 

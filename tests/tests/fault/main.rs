@@ -7,8 +7,11 @@
 
 mod catch_up;
 mod connections;
+mod failover_slot;
 mod hosted_registry;
+mod hosts;
 mod kafka;
+mod kubernetes;
 mod large;
 mod limits;
 mod network;
@@ -20,6 +23,8 @@ mod restored;
 mod secured_kafka;
 mod sequences;
 mod settings;
+mod site;
+mod stalls;
 mod standby;
 mod stops;
 mod streamed;

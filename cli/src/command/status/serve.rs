@@ -14,10 +14,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
 use walbraid_admin::drift::DriftFallback;
-use walbraid_admin::schema_diff::SchemaComparer;
+use walbraid_admin::schema_diff::DifferenceWatcher;
 use walbraid_admin::signals::Interrupts;
 use walbraid_admin::status::read_report;
-use walbraid_catalog::SchemaDifference;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::metrics::StreamMetrics;
@@ -94,10 +93,12 @@ async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration
         board.publish_schemas(view::of_schemas(Err("this needs the URLs of both servers")));
         return std::future::pending().await;
     }
+    let mut watcher = DifferenceWatcher::default();
     loop {
         board.wait_for_visit().await;
         let began = Instant::now();
-        let compared = timeout(COMPARISON_TIME_MAX, compare_schemas(config)).await;
+        let comparing = Box::pin(watcher.list_differences(config, "walbraid status"));
+        let compared = timeout(COMPARISON_TIME_MAX, comparing).await;
         board.publish_schemas(view::of_schemas(match &compared {
             Ok(Ok(differences)) => Ok(differences),
             Ok(Err(stop)) => Err(&stop.message),
@@ -106,9 +107,4 @@ async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration
         let pause = began.elapsed().max(interval);
         sleep(pause.saturating_mul(COMPARISON_PAUSE_FACTOR)).await;
     }
-}
-
-async fn compare_schemas(config: &Config) -> Result<Vec<SchemaDifference>, Stop> {
-    let mut comparer = SchemaComparer::open(config, "walbraid status").await?;
-    Ok(comparer.compare_once(config).await?.differences())
 }

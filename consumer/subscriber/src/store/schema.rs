@@ -87,9 +87,12 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_6/table_sync.sql"),
         include_str!("schema/version_6/deferred.sql"),
         include_str!("schema/version_6/former_labels.sql"),
+        include_str!("schema/version_6/inventories.sql"),
+        include_str!("schema/version_6/readers.sql"),
         include_str!("schema/version_6/watch.sql"),
+        include_str!("schema/version_6/own_writes.sql"),
         // It gives the new objects the schema's owner.
-        include_str!("schema/version_5/finish.sql"),
+        include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_6/finish.sql"),
     ),
 ];
@@ -144,6 +147,14 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
         client.batch_execute(step).await?;
     }
     Ok(installed)
+}
+
+/// The quoted owner of the schema's tables, unless the session's role has its privileges.
+pub(crate) async fn find_other_owner(client: &Client) -> Result<Option<String>, Failure> {
+    let select = "SELECT relowner::regrole::text FROM pg_class
+                  WHERE oid = 'walbraid.lanes'::regclass AND NOT pg_has_role(relowner, 'USAGE')";
+    let row = client.query_opt(select, &[]).await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// The version that is installed; `None` when there is no walbraid schema.

@@ -158,6 +158,23 @@ pub async fn request(
     Ok(())
 }
 
+/// Those of the tables that have been requested before.
+pub async fn list_requested(
+    sql: &Sql,
+    stream: &str,
+    tables: &[TableName],
+) -> Result<BTreeSet<TableName>, Failure> {
+    let select = "SELECT table_schema, table_name
+                  FROM unnest($2::text[], $3::text[]) u (table_schema, table_name)
+                  JOIN walbraid.table_sync_writer USING (table_schema, table_name)
+                  WHERE stream = $1";
+    let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
+    let schemas = Vec::from_iter(tables.iter().map(|table| stored(&table.schema)));
+    let names = Vec::from_iter(tables.iter().map(|table| stored(&table.name)));
+    let rows = sql.query(select, &[&stream, &schemas, &names]).await?;
+    rows.iter().map(|row| table_name(sql, row)).collect()
+}
+
 /// Deletes the stream's table states, parked changes and chunks. The lanes must be fenced.
 pub async fn reset(sql: &Sql, stream: &str) -> Result<(), Failure> {
     let delete = "DELETE FROM walbraid.table_sync_writer WHERE stream = $1";

@@ -43,7 +43,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "config signals text < options < operator < session < copies script startup subscriber \
+        "config signals text < options < operator < session \
+         < copies script startup stream_slot subscriber \
          < export publisher recovery < schema_diff stream_state < ddl writers < drift \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
