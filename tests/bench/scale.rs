@@ -114,6 +114,8 @@ pub(crate) async fn run(part: &str, percent: u32) -> Option<bool> {
 async fn measure_size(size: SchemaSize, measures_idle: bool) -> FigureSet {
     let mut figures = FigureSet::default();
     let mut deployment = ScaleDeployment::create(&size.list_creation_transactions()).await;
+    commands::print_cost_without_capture(&deployment.application).await;
+    deployment.initialize().await;
 
     let setup = deployment.run_command(&["setup", "--create-schema=all"]);
     figures.add_cpu("setup", LINEAR, &deployment.measure(setup).await);

@@ -26,22 +26,30 @@ const CONSTANT: FigureLimit = FigureLimit::Growth(2.0);
 const SETTLING: Duration = Duration::from_secs(4);
 const LAG_MAX: Duration = Duration::from_secs(600);
 
+/// Prints what the commands cost in PostgreSQL alone, and undoes them.
+pub(super) async fn print_cost_without_capture(application: &Session) {
+    for (name, template) in COMMANDS {
+        let mut cpu_ms = Samples::default();
+        for repeat in 0..REPEATS {
+            cpu_ms.push(time_command_ms(application, template, repeat).await);
+        }
+        println!("{name} without walbraid, CPU ms: {:.2}", cpu_ms.median());
+    }
+    for repeat in 0..REPEATS {
+        application.run(&format!("DROP TABLE new{repeat}")).await;
+    }
+}
+
 pub(super) async fn measure_commands(deployment: &ScaleDeployment, figures: &mut FigureSet) {
     let (application, topic) = (&deployment.application, &deployment.bed.topic);
     let subscriber = deployment.bed.subscriber().await;
-    let backend = application.value("SELECT pg_backend_pid()").await;
     let mut probe_id = 0;
     moment(SETTLING).await;
     for (name, template) in COMMANDS {
         let first_offsets = topic.list_end_offsets(1).await;
         let (mut cpu_ms, mut lag_ms) = (Samples::default(), Samples::default());
         for repeat in 0..REPEATS {
-            let statement = template
-                .replace('#', &repeat.to_string())
-                .replace('@', &(repeat + 1).to_string());
-            let before_ms = read_cpu_ms(&backend);
-            application.run(&statement).await;
-            cpu_ms.push(read_cpu_ms(&backend) - before_ms);
+            cpu_ms.push(time_command_ms(application, template, repeat).await);
             probe_id += 1;
             lag_ms.push(time_row_ms(application, &subscriber, probe_id).await);
             deployment.catch_up().await;
@@ -54,6 +62,17 @@ pub(super) async fn measure_commands(deployment: &ScaleDeployment, figures: &mut
         let lag = format!("{name}, ms of the next row's lag");
         figures.add(&lag, CONSTANT, lag_ms.median());
     }
+}
+
+/// The CPU time that one repetition of a command takes the application's backend.
+async fn time_command_ms(application: &Session, template: &str, repeat: u32) -> f64 {
+    let backend = application.value("SELECT pg_backend_pid()").await;
+    let statement = template
+        .replace('#', &repeat.to_string())
+        .replace('@', &(repeat + 1).to_string());
+    let before_ms = read_cpu_ms(&backend);
+    application.run(&statement).await;
+    read_cpu_ms(&backend) - before_ms
 }
 
 /// The CPU time of a process so far. Unlike clock ticks, it is exact.

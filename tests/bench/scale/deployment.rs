@@ -26,51 +26,57 @@ pub(super) struct ScaleDeployment {
 }
 
 impl ScaleDeployment {
-    /// Creates the application's schema on the publisher, and runs `init` and its scripts.
+    /// Creates the application's schema on the publisher.
     pub(super) async fn create(schema: &[String]) -> Self {
         let bed = Bed::new().await;
         let (name, owner) = (&bed.name, format!("{}_app", bed.name));
-        let own = format!("CREATE ROLE {owner} LOGIN; ALTER DATABASE {name} OWNER TO {owner}");
-        bed.both(&own).await;
+        bed.both(&format!(
+            "CREATE ROLE {owner} LOGIN PASSWORD 'secret'; ALTER DATABASE {name} OWNER TO {owner}"
+        ))
+        .await;
         let publisher = bed.publisher().await;
         publisher
             .run(&format!("DROP PUBLICATION {PUBLICATION}"))
             .await;
-        let with_role = |url: &str, role: &str| url.replace("postgres@", &format!("{role}@"));
-        let application = Session::open(&with_role(&bed.publisher_url, &owner)).await;
+        let url = with_login(&bed.publisher_url, &format!("{owner}:secret"));
+        let application = Session::open(&url).await;
         for transaction in schema {
             application.run(transaction).await;
         }
         // Otherwise autovacuum's work on the catalogs would count towards `setup`.
         publisher.run("VACUUM ANALYZE").await;
-        let options = [
-            format!("--stream={name}"),
-            format!("--owner={owner}"),
-            format!("--publisher={}", with_role(&bed.publisher_url, name)),
-            format!("--subscriber={}", with_role(&bed.subscriber_url, name)),
-            format!("--kafka={}", bed.topic.kafka),
-            format!("--registry={}", bed.stack.addresses.registry_url),
-            format!("--set=publisher.slot={name}"),
-        ];
-        let deployment = Self {
+        Self {
             processes: Vec::new(),
             application,
             bed,
             folder: TempDir::new().unwrap(),
             search_path: Client::find_version("pg_dump", 18).await.search_path(),
-        };
-        let mut init = vec!["init", "--goal=migration", "--no-reverse"];
-        init.extend(options.iter().map(String::as_str));
-        deployment.run_command(&init).await;
-        let bed = &deployment.bed;
+        }
+    }
+
+    /// Runs `init` and its scripts, which install the capture.
+    pub(super) async fn initialize(&self) {
+        let (bed, name) = (&self.bed, &self.bed.name);
+        self.run_command(&[
+            "init",
+            "--goal=migration",
+            "--no-reverse",
+            &format!("--stream={name}"),
+            &format!("--owner={name}_app"),
+            &format!("--publisher={}", with_login(&bed.publisher_url, name)),
+            &format!("--subscriber={}", with_login(&bed.subscriber_url, name)),
+            &format!("--kafka={}", bed.topic.kafka),
+            &format!("--registry={}", bed.stack.addresses.registry_url),
+            &format!("--set=publisher.slot={name}"),
+        ])
+        .await;
         for (url, script) in [
             (&bed.publisher_url, "walbraid.publisher.sql"),
             (&bed.subscriber_url, "walbraid.subscriber.sql"),
         ] {
-            let mut psql = deployment.prepare(Command::new("psql"));
+            let mut psql = self.prepare(Command::new("psql"));
             run_to_success(psql.args(["-qX", "-v", "ON_ERROR_STOP=1", url, "-f", script])).await;
         }
-        deployment
     }
 
     fn prepare(&self, mut command: Command) -> Command {
@@ -146,6 +152,11 @@ impl Drop for ScaleDeployment {
             eprintln!("--- the {name} wrote:\n{}", lines.join("\n"));
         }
     }
+}
+
+/// `url` with another role, and optionally its password.
+fn with_login(url: &str, login: &str) -> String {
+    format!("postgres://{login}@{}", url.rsplit_once('@').unwrap().1)
 }
 
 async fn run_to_success(command: &mut Command) {
