@@ -249,9 +249,11 @@ mod long {
             containers.push(PlainContainer::start(&cluster, pod, &secret, &own).await);
         }
         drop(cluster);
-        for id in 1..=2 {
+        // The exporter of a new stream waits for the producer's first record.
+        let first = ["producer", "consumer", "exporter"];
+        for (id, unready) in [(1, &first[..]), (2, &first[..2])] {
             proxies.iter().for_each(Proxy::cut);
-            await_readiness(&mut containers, &["producer", "consumer"]).await;
+            await_readiness(&mut containers, unready).await;
             for proxy in &proxies {
                 proxy.pass(std::time::Duration::ZERO);
             }
