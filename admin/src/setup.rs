@@ -79,7 +79,9 @@ pub async fn set_up_stream(
     if let Ok(protection) = Box::pin(stream_slot::assess_protection(config, "walbraid setup")).await
     {
         for warning in protection.list_lasting_warnings() {
-            operator.report(warning.text().trim_end());
+            for line in warning.text().lines() {
+                operator.report(line);
+            }
         }
     }
     let publications = &config.producer.publisher.publications;
