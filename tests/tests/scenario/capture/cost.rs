@@ -10,7 +10,7 @@ mod long {
         CREATE TABLE app.tree (id serial, day int, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
         CREATE TABLE app.leaf PARTITION OF app.tree FOR VALUES IN (0)";
 
-    /// Together they leave the catalog as it was.
+    /// They change only new tables, because the slot keeps the dead versions of catalog rows.
     const COMMANDS: &str = "CREATE TABLE app.t (id serial PRIMARY KEY, a app.mood)
         ALTER PUBLICATION listed ADD TABLE app.t
         ALTER TABLE app.t ADD b int
@@ -20,9 +20,9 @@ mod long {
         DROP INDEX app.i
         ALTER PUBLICATION listed DROP TABLE app.t
         DROP TABLE app.t
-        ALTER TABLE app.tree DETACH PARTITION app.leaf
-        ALTER TABLE app.tree ATTACH PARTITION app.leaf FOR VALUES IN (0)
         CREATE TABLE app.last PARTITION OF app.tree FOR VALUES IN (-1)
+        ALTER TABLE app.tree DETACH PARTITION app.last
+        ALTER TABLE app.tree ATTACH PARTITION app.last FOR VALUES IN (-1)
         CREATE INDEX whole ON ONLY app.tree (day)
         CREATE INDEX part ON app.last (day)
         ALTER INDEX app.whole ATTACH PARTITION app.part
