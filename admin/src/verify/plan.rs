@@ -44,7 +44,10 @@ LEFT JOIN LATERAL (
         SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END,
                CASE typtype WHEN 'd' THEN typtypmod ELSE modifier END,
                arrays + (typtype <> 'd')::int, depth + 1
-        FROM below JOIN pg_type USING (oid)
+        -- A join would scan all types for each column.
+        FROM below, LATERAL (
+            SELECT typtype, typbasetype, typelem, typtypmod, typinput FROM pg_type
+            WHERE oid = below.oid OFFSET 0) y
         WHERE typtype = 'd' OR typinput = 'array_in'::regproc)
     SELECT * FROM below ORDER BY depth DESC LIMIT 1) b ON true
 LEFT JOIN pg_type t ON t.oid = b.oid

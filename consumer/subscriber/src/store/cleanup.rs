@@ -21,11 +21,11 @@ WITH labels AS (
 DELETE FROM walbraid.found_empty_writer
 WHERE stream = $1 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = relation)";
 
-/// The subscriber has the row's table neither under its name nor under another.
+/// The subscriber has the row's table neither under its name nor under another. With a join, the
+/// server would visit every schema's table of that name.
 const IS_ABSENT: &str = "stream = $1 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = relation)
-    AND NOT EXISTS (
-        SELECT FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
-        WHERE (nspname, relname) = (table_schema::name, table_name::name))";
+    AND (SELECT oid FROM pg_class WHERE relname = table_name::name AND relnamespace = (
+             SELECT oid FROM pg_namespace WHERE nspname = table_schema::name)) IS NULL";
 
 /// A new mark can precede the inventory that publishes its table.
 const IS_SETTLED: &str = "since < now() - interval '10 seconds'";
@@ -35,9 +35,9 @@ pub async fn list_unknown_labels(sql: &Sql, labels: &[Arc<str>]) -> Result<Vec<A
     let select = "SELECT NOT EXISTS (
             SELECT FROM generate_series(1, length(label)) dot
             WHERE CASE substr(label, dot, 1) WHEN '.' THEN (
-                SELECT true FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
-                WHERE nspname = left(label, dot - 1)::name
-                    AND relname = substr(label, dot + 1)::name)
+                SELECT true FROM pg_class WHERE relname = substr(label, dot + 1)::name
+                    AND relnamespace = (
+                        SELECT oid FROM pg_namespace WHERE nspname = left(label, dot - 1)::name))
             END)
         FROM unnest($1::text[]) WITH ORDINALITY u (label, place) ORDER BY place";
     let storable = |label: &Arc<str>| legible(sql.server_encoding(), label.to_string());
