@@ -179,6 +179,6 @@ impl<'a> ExportSession<'a> {
 fn choose_delta_wait(inventory: Option<&Inventory>) -> Duration {
     let large = inventory.filter(|one| !one.is_small());
     large.map_or(Duration::ZERO, |one| {
-        DELTA_WAIT + DELTA_WAIT_PER_TABLE * one.members.len() as u32
+        DELTA_WAIT + DELTA_WAIT_PER_TABLE * one.count_tables() as u32
     })
 }

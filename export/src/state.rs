@@ -223,7 +223,7 @@ impl ExportState {
 
     /// The delta to `new`, if it fits into one record and the topic does not hold too many.
     fn encode_delta(&self, new: &Inventory) -> Option<Vec<u8>> {
-        let has_room = self.delta_count < new.members.len() / TABLES_PER_DELTA;
+        let has_room = self.delta_count < new.count_tables() / TABLES_PER_DELTA;
         let old = self.inventory.as_ref().filter(|_| has_room)?;
         let delta = InventoryDelta::between(old, new)?;
         let mut chunks = delta.to_chunks(ANY_INCARNATION, INVENTORY_PIECE_BYTES);

@@ -53,7 +53,7 @@ impl InventoryDelta {
         }
         let mut scope = find_changed(old, new);
         add_related(&mut scope, old, new);
-        (2 * scope.tables.len() <= new.members.len()).then(|| Self {
+        (2 * scope.tables.len() <= new.count_tables()).then(|| Self {
             before: old.select(&scope),
             after: new.select(&scope),
             checksum: compute_checksum(new),
@@ -92,7 +92,13 @@ impl Inventory {
     /// Whether the inventory has too few tables for deltas.
     #[doc(hidden)]
     pub fn is_small(&self) -> bool {
-        self.members.len() <= SMALL_TABLES_MAX
+        self.count_tables() <= SMALL_TABLES_MAX
+    }
+
+    /// The tables that have an entry. Unpublished ones have a trail too.
+    #[doc(hidden)]
+    pub fn count_tables(&self) -> usize {
+        self.members.len().max(self.trails.len().saturating_sub(1))
     }
 
     /// A copy without the members, trails and labels outside `scope`.

@@ -116,7 +116,7 @@ impl Baseline {
             self.stored = None;
             return self.save(client, stream).await;
         }
-        let limit = CHANGED_TABLES_MAX.min(self.inventory.members.len() / 4);
+        let limit = CHANGED_TABLES_MAX.min(self.inventory.count_tables() / 4);
         let stored = self.stored.take();
         let mut stored = match stored.filter(|one| one.changed.tables.len() <= limit) {
             Some(stored) => stored,

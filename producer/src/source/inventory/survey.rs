@@ -33,6 +33,8 @@ pub(super) struct InventorySurvey {
     pub(super) inventory: Inventory,
     /// A table could not be examined because it was locked, renamed or dropped.
     pub(super) was_disturbed: bool,
+    /// The tables in the database, published or not.
+    pub(super) table_count: u32,
 }
 
 /// Takes an inventory, reusing the results in `previous` for tables that have not changed.
@@ -108,6 +110,7 @@ pub(super) async fn take(
     Ok(InventorySurvey {
         inventory,
         was_disturbed,
+        table_count: catalog.tables.len() as u32,
     })
 }
 

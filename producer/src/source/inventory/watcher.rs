@@ -26,7 +26,7 @@ use crate::source::poll_monitor::{PollFailure, PollMonitor};
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The pause grows with the number of published tables, which limits the cost of polling.
+/// The pause grows with the number of tables in the database, which limits the cost of polling.
 const PAUSE_PER_TABLE: Duration = Duration::from_millis(1);
 
 /// Reading the catalog's version scans the columns of all tables. While the server's statistics
@@ -68,6 +68,7 @@ impl InventoryWatcher {
             session: None,
             version: None,
             latest: None,
+            table_count: 0,
             write_count: None,
             scanned_at: Instant::now(),
             planner: InventoryPlanner::default(),
@@ -125,6 +126,8 @@ struct InventoryPoller {
     /// The catalog version of `latest`.
     version: Option<String>,
     latest: Option<Arc<Inventory>>,
+    /// The tables in the database at the last survey.
+    table_count: u32,
     /// The count of catalog writes before `version` was last read, and the time of that.
     write_count: Option<i64>,
     scanned_at: Instant,
@@ -171,17 +174,12 @@ impl InventoryPoller {
             } else if let Some(sql) = self.session.take() {
                 let _ = tokio::time::timeout(PAUSE_MIN, sql.close()).await;
             }
-            let pause = (PAUSE_PER_TABLE * self.count_tables()).clamp(PAUSE_MIN, PAUSE_MAX);
+            let pause = (PAUSE_PER_TABLE * self.table_count).clamp(PAUSE_MIN, PAUSE_MAX);
             let requested = tokio::time::timeout(pause, self.request.notified());
             if requested.await.is_ok() {
                 (self.is_requested, self.version) = (true, None);
             }
         }
-    }
-
-    fn count_tables(&self) -> u32 {
-        let latest = self.latest.as_ref();
-        latest.map_or(0, |latest| latest.members.len() as u32)
     }
 
     async fn poll(&mut self) -> Result<(), Error> {
@@ -203,7 +201,7 @@ impl InventoryPoller {
         };
         // Statistics arrive late, or not at all, so they only put the scan off.
         let write_count = catalog::count_writes(&sql).await?;
-        let scan_pause = (SCAN_PAUSE_PER_TABLE * self.count_tables()).min(LIMIT);
+        let scan_pause = (SCAN_PAUSE_PER_TABLE * self.table_count).min(LIMIT);
         if self.version.is_some()
             && self.relations.is_empty()
             && write_count == self.write_count
@@ -219,6 +217,7 @@ impl InventoryPoller {
         }
         if version != self.version || !self.relations.is_empty() {
             let mut survey = survey::take(&sql, &self.settings, self.latest.as_deref()).await?;
+            self.table_count = survey.table_count;
             if !survey
                 .inventory
                 .has_publications(&self.settings.publications)
