@@ -55,10 +55,7 @@ impl StallFacts {
     /// The cause of a backlog, if the facts show one.
     pub(super) fn explain(&self) -> Option<Reason> {
         let standby = |name: &String, state: &str| {
-            let message = format!(
-                "the publisher waits for standby slot \"{name}\" of synchronized_standby_slots, \
-                 which {state}"
-            );
+            let message = format!("standby slot \"{name}\" of synchronized_standby_slots {state}");
             (message, STANDBY_HINT)
         };
         let (message, hint) = if let Some(name) = self.inactive_standbys.first() {
@@ -106,7 +103,7 @@ mod tests {
                 facts.awaited_standbys = vec!["a".to_owned(), "b".to_owned()];
                 facts.inactive_standbys = vec!["b".to_owned()];
             },
-            "\"b\" of synchronized_standby_slots, which is not in use",
+            "\"b\" of synchronized_standby_slots is not in use",
         );
         check(
             |facts| facts.awaited_standbys = vec!["a".to_owned()],

@@ -8,7 +8,6 @@ mod long {
     use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::stack::Stack;
-    use walbraid_tests::trouble::CARRYING;
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
     /// Waits until a route of the process responds with the status, and returns the body.
@@ -51,12 +50,23 @@ mod long {
             .text("sequences", "mode", "replicate")
             .text("metrics", "listen", "127.0.0.1:0");
         let mut pipeline = bed.pipeline_with(&config).await;
-        let producer = pipeline.producer().expect(&[CARRYING]);
+        let producer = pipeline.producer();
+        producer.expect_in_log("absent");
         producer.expect_in_log(SETTING).wait_for_log(SETTING).await;
         let publisher = bed.publisher().await;
         let slot = "SELECT pg_create_physical_replication_slot('absent')";
         publisher.run(slot).await;
-        bed.stack.configure_publisher(&[(SETTING, "absent")]).await;
+        pipeline.catch_up().await;
+        // The producer reports a watermark once it has passed its first sample.
+        let has_watermark = "SELECT EXISTS (SELECT FROM pg_locks
+                             WHERE locktype = 'advisory' AND objid::int8 > 1700000000)";
+        until("the watermark", PATIENCE, async || {
+            publisher.holds(has_watermark).await.then_some(())
+        })
+        .await;
+        let set = format!("ALTER SYSTEM SET {SETTING} = absent");
+        publisher.run(&set).await;
+        publisher.run("SELECT pg_reload_conf()").await;
 
         until("the metric shows the lag", PATIENCE, async || {
             publisher.run("INSERT INTO t DEFAULT VALUES").await;
@@ -114,7 +124,8 @@ mod long {
         pipeline.catch_up().await;
 
         let start = |command| Process::start(&pipeline.config, &[command]);
-        let standbys = ["produce", "consume", "export"].map(start);
+        let mut standbys = ["produce", "consume", "export"].map(start);
+        standbys[0].expect_in_log(event("slot_in_use"));
         for standby in &standbys {
             await_route(standby, "/ready", 200).await;
         }
@@ -128,7 +139,7 @@ mod long {
 
     #[tokio::test]
     async fn an_idle_stream_on_a_busy_server_writes_little_and_stays_healthy() {
-        let bed = Bed::new().await.watched();
+        let bed = Bed::new().await.unwatched("the stream must be idle");
         bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
         let mut config = bed.config();
         config
