@@ -79,11 +79,11 @@ async fn held_up(
         .await;
     let wider = "ALTER TABLE n ALTER f TYPE float8";
     bed.sql.batch_execute(wider).await.unwrap();
-    // Once it looks for the second time, the first look has been told. Prepared transactions are
-    // read on the same session.
-    for _ in 0..2 {
+    // Each poll reads the marks beside the catalog. The first may have begun before the change, and
+    // the third follows the report of the second. Prepared transactions use the same session.
+    for _ in 0..3 {
         let now = bed.value("SELECT clock_timestamp()").await;
-        let is_look = format!("query_start > '{now}' AND query LIKE '%above (relation, oid)%'");
+        let is_look = format!("query_start > '{now}' AND query LIKE '%walbraid.out_of_sync%'");
         let looks = session("catalogue", &is_look);
         bed.until("the catalogue is looked at", async || is(&looks).await)
             .await;
