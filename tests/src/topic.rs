@@ -15,7 +15,8 @@ use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 const REQUEST: Duration = Duration::from_secs(10);
 
-fn count_bytes(record: &OwnedMessage) -> usize {
+/// The uncompressed size of a record's key, value and headers.
+pub fn count_bytes(record: &OwnedMessage) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers = record.headers().into_iter().flat_map(Headers::iter);
     let headers: usize = headers.map(|one| one.key.len() + length(one.value)).sum();
@@ -133,15 +134,14 @@ impl Topic {
         tokio::task::spawn_blocking(list).await.unwrap()
     }
 
-    /// The uncompressed size of the keys, values and headers from an offset of each partition on.
-    pub async fn count_bytes_from(&self, offsets: &[i64]) -> usize {
+    /// The records of its first partitions, each from its offset in `offsets` on.
+    pub async fn list_records_from(&self, offsets: &[i64]) -> Vec<OwnedMessage> {
         let (topic, offsets) = (self.clone(), offsets.to_vec());
-        let count = move || {
+        let list = move || {
             let partitions = (0..).zip(offsets);
-            let records = partitions.flat_map(|(partition, first)| topic.read(partition, first));
-            records.map(|record| count_bytes(&record)).sum()
+            Vec::from_iter(partitions.flat_map(|(partition, first)| topic.read(partition, first)))
         };
-        tokio::task::spawn_blocking(count).await.unwrap()
+        tokio::task::spawn_blocking(list).await.unwrap()
     }
 
     /// Every record of its first partition, from the beginning to the end at the time of the call.

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use rdkafka::message::{Headers, Message, OwnedMessage};
 use walbraid_tests::session::Session;
+use walbraid_tests::topic::count_bytes;
 use walbraid_tests::wait::moment;
 
 use super::deployment::ScaleDeployment;
@@ -55,13 +57,23 @@ pub(super) async fn measure_commands(deployment: &ScaleDeployment, figures: &mut
             deployment.catch_up().await;
         }
         moment(SETTLING).await;
-        let bytes = topic.count_bytes_from(&first_offsets).await;
+        // All sequence values are repeated at up to 1 kB/s while anything is written.
+        let records = topic.list_records_from(&first_offsets).await;
+        let (values, others): (Vec<_>, Vec<_>) = records.iter().partition(|one| has_sequences(one));
+        let [value_bytes, bytes]: [usize; 2] =
+            [values, others].map(|records| records.into_iter().map(count_bytes).sum());
+        println!("{name}: {value_bytes} bytes of sequence values meanwhile, not counted");
         let kilobytes = bytes as f64 / 1e3 / f64::from(REPEATS);
         figures.add(&format!("{name}, CPU ms"), CONSTANT, cpu_ms.median());
         figures.add(&format!("{name}, kB in Kafka"), CONSTANT, kilobytes);
         let lag = format!("{name}, ms of the next row's lag");
         figures.add(&lag, CONSTANT, lag_ms.median());
     }
+}
+
+fn has_sequences(record: &OwnedMessage) -> bool {
+    let mut headers = record.headers().into_iter().flat_map(Headers::iter);
+    headers.any(|header| header.key == "walbraid.sequences")
 }
 
 /// The CPU time that one repetition of a command takes the application's backend.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use walbraid_tests::session::Session;
+use walbraid_tests::topic::count_bytes;
 use walbraid_tests::wait::moment;
 
 use super::deployment::ScaleDeployment;
@@ -49,7 +50,8 @@ pub(super) async fn measure_topic(deployment: &mut ScaleDeployment, figures: &mu
     let first_offsets = topic.list_end_offsets(LANES).await;
     let started = Instant::now();
     write_for(TOPIC_PERIOD).await;
-    let bytes = topic.count_bytes_from(&first_offsets).await;
+    let records = topic.list_records_from(&first_offsets).await;
+    let bytes: usize = records.iter().map(count_bytes).sum();
     let gigabytes = bytes as f64 / 1e9 * YEAR_SECONDS / started.elapsed().as_secs_f64();
     let name = "idle, GB a year in four lanes";
     figures.add(name, FigureLimit::Ceiling(2.0), gigabytes);
