@@ -78,6 +78,11 @@ mod long {
                     .with("schema.name.adjustment.mode", "avro")
                     .with("field.name.adjustment.mode", "avro")
             };
+            // As the guide says. Debezium accepts only one of its two lists of prefixes.
+            let include_list = "message.prefix.include.list";
+            if settings.iter().all(|(key, _)| *key != include_list) {
+                config = config.with("message.prefix.exclude.list", r"walbraid\..*");
+            }
             for (key, value) in settings {
                 config = config.with(key, &value.replace("PREFIX", &bed.name));
             }

@@ -243,6 +243,8 @@ fn fault_tests_are_watched_or_say_why_not() {
         }
         for statement in text.split(';') {
             let words: String = statement.split_whitespace().collect();
+            // A `StandbyBed` gives its own reason.
+            let words = words.replace("StandbyBed::new(", "");
             let makes = ["Bed::new(", "Bed::on("]
                 .iter()
                 .any(|make| words.contains(make));
