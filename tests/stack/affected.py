@@ -53,7 +53,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     "admin/src/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
-    "admin/src/status/failover": _faults("site standby"),
+    "admin/src/status/failover": _faults("site failover_slot"),
     "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/explain": _scenarios("dependence dependency_order") + _INTERFACE,

@@ -34,6 +34,7 @@ PARAMETERS = {
     "wal_keep_size": "512MB",
     "wal_retrieve_retry_interval": "1s",
     "shared_buffers": "32MB",
+    "dynamic_shared_memory_type": "mmap",  # A killed server leaves nothing in /dev/shm.
     "jit": "off",
     "unix_socket_directories": "",
     "log_line_prefix": postgres.SETTINGS["log_line_prefix"],
