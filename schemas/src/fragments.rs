@@ -169,7 +169,7 @@ mod tests {
         ];
         let mut out = Vec::new();
         for (carrier, value) in CARRIERS.into_iter().zip(values) {
-            row::write(carrier, value, &mut out).unwrap();
+            row::write(carrier, value, &mut out).expect("the value fits its carrier");
         }
         out.into()
     }
@@ -182,7 +182,7 @@ mod tests {
             let mut datum = Vec::new();
             write_longs(head, &mut datum);
             (0..rows).for_each(|_| write_bytes(&row, &mut datum));
-            decode_change(&datum.clone().into()).unwrap();
+            decode_change(&datum.clone().into()).expect("the datum is a change");
             datums.push(datum);
         }
         datums

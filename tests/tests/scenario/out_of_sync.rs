@@ -431,7 +431,8 @@ mod long {
         let offsets = bed.topic.list_end_offsets(1).await;
         publisher.run(ADD_INVOICE).await;
         until_marks(&pipeline, &["public.invoice:added"]).await;
-        let bytes = bed.topic.count_bytes_from(&offsets).await;
+        let records = bed.topic.list_records_from(&offsets).await;
+        let bytes: usize = records.iter().map(walbraid_tests::topic::count_bytes).sum();
         assert!(bytes < 15_000, "{bytes}");
 
         // A new consumer continues from the stored changes, so the cleared mark stays away.

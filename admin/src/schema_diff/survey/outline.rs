@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn a_chain_of_foreign_keys_is_compared_in_bounded_pieces() {
         let outline = make_outline(1000, |place, entry| {
-            entry.referenced = vec![place % 1000 + 1]
+            entry.referenced = vec![place % 1000 + 1];
         });
         let all = Vec::from_iter(0..=1000);
         let (mut pending, mut compared) = (&all[..], Vec::new());

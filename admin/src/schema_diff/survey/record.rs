@@ -155,7 +155,7 @@ impl PieceComparison<'_> {
         }
         for id in self.writable.iter().filter(|id| source.get(id).is_some()) {
             update(self.find_place(id), &mut |one| {
-                one.facts.reader_writes = true
+                one.facts.reader_writes = true;
             });
         }
         for difference in self.comparison.differences() {
@@ -191,12 +191,12 @@ impl PieceComparison<'_> {
         }
         let mut remark = |place: Option<usize>, add: &dyn Fn(&mut ComparisonRemarks)| {
             update(place, &mut |one| {
-                add(one.facts.remarks.get_or_insert_default())
+                add(one.facts.remarks.get_or_insert_default());
             });
         };
         for table in source.list_reordered_tables(target) {
             remark(self.find_place(&table), &|all| {
-                all.reordered.push(table.clone())
+                all.reordered.push(table.clone());
             });
         }
         for (owner, objects) in &self.comparison.owners.accepted {

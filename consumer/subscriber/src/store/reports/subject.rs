@@ -128,7 +128,7 @@ impl ReportSubject {
         let split = |name: &str, part: Option<&str>, class: SubjectClass| {
             let (schema, name) = name
                 .split_once('.')
-                .filter(|(_, name)| !name.contains('.'))?;
+                .filter(|(_, name)| !name.is_empty() && !name.contains('.'))?;
             Some(Self::new(class, kind, [schema, name], part))
         };
         if let Some((part, whole)) = rest.split_once(" of ")
@@ -275,6 +275,7 @@ mod tests {
                 Some("operator class||s.c USING btree|"),
             ),
             ("table s.a.b", None),
+            ("aggregate s.", None),
             ("table s.t and others", None),
             ("rule a on b on s.t", None),
             ("default privileges FOR ROLE a.b.c ON TABLES", None),
