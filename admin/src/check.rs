@@ -237,7 +237,14 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
             findings.push(delay::describe_uncompared());
             return set_up;
         }
-        match tables::look(config, &publisher).await {
+        match Box::pin(ddl::check_tables(
+            config,
+            &publisher,
+            &session,
+            set_up == SetUp::Yes,
+        ))
+        .await
+        {
             Ok(tables) => findings.extend(tables),
             Err(stop) => findings.push(Finding::error("subscriber: tables", stop)),
         }

@@ -89,6 +89,7 @@ pub enum CheckId {
     TopicSetting,
     LaneReading,
     TableExistence,
+    ColumnExistence,
 }
 
 impl CheckId {
@@ -103,7 +104,7 @@ impl CheckId {
             Self::Topic | Self::TopicSetting => "kafka: topic",
             Self::TopicPartitions => "kafka: partitions",
             Self::LaneReading => "kafka: reading the lane",
-            Self::TableExistence => "subscriber: tables",
+            Self::TableExistence | Self::ColumnExistence => "subscriber: tables",
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio_postgres::Row;
 use walbraid_producer::capture_status;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 
@@ -13,10 +13,12 @@ use super::{NOT_THERE, unchecked};
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
 use crate::copies::copy_targets::{self, list};
-use crate::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison};
+use crate::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, catch_up};
 use crate::publisher::capture::{self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT};
 use crate::schema_diff::{SchemaComparer, UncomparedObject};
 use crate::session::{self, OrStop, Session};
+use crate::stream_state::StreamState;
+use crate::subscriber::tables;
 
 const CAPTURE: &str = "publisher: DDL capture";
 const PRIVILEGES: &str = "subscriber: DDL privileges";
@@ -24,6 +26,7 @@ const SCHEMA: &str = "subscriber: replicated schema";
 
 /// How long a running stream gets to show that a difference is only its lag.
 const CATCH_UP: Duration = Duration::from_secs(5);
+const CHECK_AGAIN: &str = "Check again once `walbraid wait` has returned.";
 
 const UNKNOWN_ROLES: &str = "
 SELECT name FROM unnest($1::text[]) name WHERE name NOT IN (SELECT rolname::text FROM pg_roles)";
@@ -83,6 +86,44 @@ pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
         findings.extend(found.unwrap_or_else(|cause| vec![unchecked(SCHEMA, &cause)]));
     }
     findings
+}
+
+/// Checks the subscriber's tables. A missing table or column is only a warning while the stream
+/// may still create it.
+pub(super) async fn check_tables(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+    is_set_up: bool,
+) -> Result<Vec<Finding>, Stop> {
+    let is_missing = |one: &Finding| {
+        matches!(
+            one.check,
+            Some(CheckId::TableExistence | CheckId::ColumnExistence)
+        )
+    };
+    let mut findings = tables::look(config, publisher).await?;
+    if !(is_set_up && config.consumer_options.replicates_ddl && findings.iter().any(is_missing)) {
+        return Ok(findings);
+    }
+    match catch_up(config, publisher, subscriber, CATCH_UP).await {
+        Ok(Some(true)) => return tables::look(config, publisher).await,
+        Ok(_) => {}
+        // Other checks report a stream whose state cannot be read.
+        Err(_) => return Ok(findings),
+    }
+    let state = StreamState::read_lanes(subscriber, &config.stream).await?;
+    if state.has_stopped_lane() {
+        return Ok(findings);
+    }
+    for finding in findings.iter_mut().filter(|one| is_missing(one)) {
+        if let Some(stop) = finding.stop() {
+            let warning = Finding::warning(&finding.subject, &stop.message, CHECK_AGAIN)
+                .detail("The stream is not caught up, so the change may still be on its way.");
+            finding.standing = warning.standing;
+        }
+    }
+    Ok(findings)
 }
 
 async fn check_publisher(
@@ -252,10 +293,7 @@ async fn check_schema(config: &Config, subscriber: &Session) -> Result<Vec<Findi
              shows how, and `walbraid schema apply` repairs it.",
         )
     } else {
-        (
-            "but the stream is not caught up",
-            "Check again once `walbraid wait` has returned.",
-        )
+        ("but the stream is not caught up", CHECK_AGAIN)
     };
     let objects = list(&Vec::from_iter(differences.iter().map(|one| &one.object)));
     let message = format!("the schemas differ, {state}: {objects}");

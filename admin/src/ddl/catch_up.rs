@@ -50,13 +50,15 @@ impl SettledComparison {
         timeout: Duration,
     ) -> Result<Option<Self>, Stop> {
         let began = Instant::now();
-        let mut outcome = catch_up(config, servers, timeout).await?;
+        let mut outcome =
+            catch_up(config, &servers.publisher, &servers.subscriber, timeout).await?;
         while outcome.is_some() {
             let last_change = read_last_change(config, &servers.subscriber).await?;
             servers.refresh(config).await?;
             let comparison = servers.compare(config).await?;
             if outcome == Some(true) {
-                outcome = catch_up(config, servers, timeout).await?;
+                outcome =
+                    catch_up(config, &servers.publisher, &servers.subscriber, timeout).await?;
             }
             let is_current = read_last_change(config, &servers.subscriber).await? == last_change;
             if is_current && let Some(is_caught_up) = outcome {
@@ -75,15 +77,16 @@ impl SettledComparison {
 
 /// Waits until every lane has applied what the publisher has committed so far. Returns false if the
 /// stream has stopped or no consumer runs, and `None` after `timeout`.
-async fn catch_up(
+pub(crate) async fn catch_up(
     config: &Config,
-    servers: &SchemaComparer,
+    publisher: &Session,
+    subscriber: &Session,
     timeout: Duration,
 ) -> Result<Option<bool>, Stop> {
-    let (subscriber, stream) = (&servers.subscriber, &config.stream);
+    let stream = &config.stream;
     let earlier = StreamState::read_lanes(subscriber, stream).await?;
-    let target = WalTarget::read(&servers.publisher, &earlier).await?;
-    request_heartbeat(config, &servers.publisher).await;
+    let target = WalTarget::read(publisher, &earlier).await?;
+    request_heartbeat(config, publisher).await;
     poll_within(timeout, POLL, async || {
         let state = StreamState::read_consumers(subscriber, stream).await?;
         if state.has_reached(&target) == StreamAnswer::Yes {

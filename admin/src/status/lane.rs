@@ -315,10 +315,11 @@ impl LaneReport {
     pub fn lag_ms(&self) -> Option<u64> {
         let (publisher_lsn, now) = self.known(self.publisher?)?;
         let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
-        let follows = self.producer == StreamAnswer::Yes && self.silent.is_none();
+        // The last transaction of an idle lane can be much older than a producer's silence.
+        let is_measured = self.silent.is_none() || !self.producer_lag.is_zero();
         if publisher_lsn <= self.seen() {
             Some(0)
-        } else if !waiting && follows {
+        } else if !waiting && self.producer == StreamAnswer::Yes && is_measured {
             Some(count_millis(self.producer_lag.saturating_sub(self.delay)))
         } else {
             self.measure_backlog_age(now).map(count_millis)

@@ -27,7 +27,7 @@ WHERE s.slot_name::text = $1"#;
 
 const STANDBY_HINT: &str = "Start or repair the standby. To replicate without it, remove its slot \
     from synchronized_standby_slots on the publisher and reload; a failover to that standby can \
-    then lose the stream. See \"walbraid help high-availability\".";
+    then lose the stream. See \"walbraid help failover\".";
 
 /// The publisher's view of the process that decodes the slot.
 #[derive(Debug, Default)]

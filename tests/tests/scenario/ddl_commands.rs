@@ -292,6 +292,10 @@ mod long {
         pipeline.run(&["schema", "diff"]).await.expect(0);
         pipeline.terminate().await;
 
+        publisher.run("ALTER TABLE t ADD pending int").await;
+        let checked = pipeline.run(&["check"]).await.stdout;
+        assert_has(&checked, &["no column \"pending\"", "still be on its way"]);
+
         let subscriber = bed.subscriber().await;
         subscriber
             .run(&format!("CREATE ROLE {role} LOGIN PASSWORD 'secret'"))

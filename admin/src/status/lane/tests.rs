@@ -82,6 +82,14 @@ fn lag_in_time_is_only_while_something_waits() {
         |lane| lane.producer_lag = Duration::from_secs(90),
         Some(90_000),
     );
+    check(
+        |lane| {
+            lane.silent = Some(Duration::from_secs(20));
+            lane.producer_lag = Duration::from_secs(21);
+            lane.row.applied_commit_time = Some(SystemTime::UNIX_EPOCH);
+        },
+        Some(21_000),
+    );
     check(|lane| lane.link_lsn = None, Some(2_000));
     check(|lane| lane.publisher = None, None);
     check(

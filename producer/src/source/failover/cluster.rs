@@ -31,6 +31,7 @@ select json_build_object(
        where slot_name = n[1] and slot_type = 'physical' and active))
       from regexp_matches(lower(current_setting('synchronized_standby_slots', true)),
                           '[a-z0-9_]+', 'g') n),
+  'physical_slot', current_setting('primary_slot_name'),
   'senders', array(
     select coalesce(s.slot_name::text, '')
       from pg_stat_replication w join pg_stat_activity a using (pid)
@@ -52,6 +53,9 @@ select json_build_object(
   'syncs_slots', coalesce(current_setting('sync_replication_slots', true)::bool, false),
   'physical_slot', current_setting('primary_slot_name'),
   'slot', (select to_json(s) from pg_replication_slots s where slot_name = $1),
+  'awaited', array(
+    select n[1] from regexp_matches(lower(current_setting('synchronized_standby_slots', true)),
+                                    '[a-z0-9_]+', 'g') n),
   'unsynced_slots', array(
     select slot_name from pg_replication_slots s
      where to_jsonb(s) ->> 'synced' = 'false'
@@ -78,6 +82,8 @@ pub(super) struct PrimaryFacts {
     pub(super) has_slot_extension: bool,
     pub(super) slot: Option<Slot>,
     pub(super) awaited: Vec<AwaitedSlot>,
+    /// The physical slot that it would use as a standby; empty if that is not set yet.
+    pub(super) physical_slot: String,
     /// The physical slot of each connected standby; empty for one without a slot.
     pub(super) senders: Vec<String>,
     pub(super) has_idle_physical_slot: bool,
@@ -95,6 +101,8 @@ pub(super) struct HostFacts {
     pub(super) sends_feedback: bool,
     pub(super) syncs_slots: bool,
     pub(super) physical_slot: String,
+    /// Its own `synchronized_standby_slots`, which takes effect at its promotion.
+    pub(super) awaited: Vec<String>,
     /// Its slot of the stream's name.
     pub(super) slot: Option<Slot>,
     /// Those among that slot and the failover slots that did not come from the primary (17+).

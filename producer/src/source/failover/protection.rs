@@ -337,6 +337,16 @@ impl RiskReview<'_> {
             let is_explained = self.risks.len() > before;
             self.judge_copy(address, slot, host.slot.as_ref(), is_explained);
         }
+        // The nodes of a pair may use one slot name in turn.
+        let own = &host.physical_slot;
+        if self.is_failover && host.awaited.contains(own) && *own != primary.physical_slot {
+            let message =
+                format!("standby {address} lists its own slot in synchronized_standby_slots");
+            let detail = "After its promotion the stream would stall, because no standby would \
+                          use that slot.";
+            let hint = format!("On that standby, replace \"{own}\" with the other nodes' slots.");
+            self.add(RiskKind::Found, message, detail, &hint);
+        }
     }
 
     fn add_stale(&mut self, address: &str, name: &str) {

@@ -12,10 +12,11 @@ fn describe_pair() -> Value {
     json!({
         "primary": {"major": 18, "started_at": "1", "is_under_patroni": false, "slot": slot,
             "has_slot_extension": false, "awaited": [{"name": "b", "is_active": true}],
-            "senders": ["b"], "has_idle_physical_slot": false, "has_catalog_feedback": true},
+            "senders": ["b"], "has_idle_physical_slot": false, "has_catalog_feedback": true,
+            "physical_slot": ""},
         "host": {"started_at": "2", "is_in_recovery": true, "is_streaming": true, "slot": slot,
             "is_logical": true, "sends_feedback": true, "syncs_slots": true, "physical_slot": "b",
-            "unsynced_slots": []},
+            "awaited": ["a"], "unsynced_slots": []},
     })
 }
 
@@ -55,6 +56,9 @@ fn check(changes: &str, state: FailoverState, first: &str) {
 #[test]
 fn a_failover_slot_is_protected_only_by_a_synchronized_copy() {
     check("", Protected, "");
+    check("host/awaited=[]", Protected, "");
+    let shared_name = "host/awaited=[\"b\"] primary/physical_slot=\"b\"";
+    check(shared_name, Protected, "");
     check("primary/slot=null host/slot=null", Unknown, "");
     for (changes, message) in [
         ("host/slot=null", "is missing on standby h"),
@@ -68,6 +72,8 @@ fn a_failover_slot_is_protected_only_by_a_synchronized_copy() {
         ("host/sends_feedback=false", "hot_standby_feedback"),
         ("host/physical_slot=\"\"", "primary_slot_name"),
         ("host/physical_slot=\"c\"", "not in synchronized"),
+        ("host/awaited=[\"b\"]", "lists its own slot"),
+        ("host/awaited=[\"a\",\"b\"]", "lists its own slot"),
         ("host/is_streaming=false", "not receiving WAL"),
         ("host/is_in_recovery=false", "second primary"),
         ("primary/awaited=[]", "is empty"),
