@@ -15,22 +15,22 @@ pub(super) fn failure(published: &Published, error: &MappingError) -> Vec<Findin
         stop.message = message;
         Finding::error(&subject, stop).grouped(TABLES, summary, object)
     };
-    let missing =
-        |column: &String| {
-            let place = published
-                .table
-                .columns
-                .iter()
-                .position(|one| one.name == *column)?;
-            let type_sql = &published.columns[place].type_sql;
-            Some(finding(
+    let missing = |column: &String| {
+        let place = published
+            .table
+            .columns
+            .iter()
+            .position(|one| one.name == *column)?;
+        let type_sql = &published.columns[place].type_sql;
+        let found = finding(
             "published columns are missing",
             &format!("{name}.{column}"),
             format!("table \"{name}\" of the subscriber has no column \"{column}\" ({type_sql})"),
             "Run `walbraid schema apply`; `walbraid schema diff` shows what it changes. If a \
              column was renamed on the publisher, rename it instead.",
-        ).with_check(CheckId::ColumnExistence))
-        };
+        );
+        Some(found.with_check(CheckId::ColumnExistence))
+    };
     let required = |column: &String| {
         let message =
             format!("column \"{column}\" of the subscriber is NOT NULL and has no default");
