@@ -11,12 +11,14 @@ use tokio::time::{Instant, sleep, timeout};
 use walbraid_consumer::ddl::{DdlReport, clear_reports, read_reports};
 use walbraid_producer::read_catalog_version;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::reports::forget_absent;
+use walbraid_subscriber::store::reports::{find_absent, forget_absent};
 
 use super::comparison::{APPLICATION, DriftComparison, DriftSurvey};
 use super::{DRIFT_HINT, list_drifted};
 use crate::config::Config;
 use crate::session::{self, OrStop, Session};
+use crate::stream_state::{StreamAnswer, StreamState, WalTarget};
+use crate::subscriber::progress::request_heartbeat;
 
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(150);
 const ROUND_TIME_MAX: Duration = Duration::from_secs(200);
@@ -47,6 +49,7 @@ pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
         survey: DriftSurvey::default(),
         judged: None,
         pending: None,
+        absent: None,
         sightings: Vec::new(),
         failures: 0,
         comparison_time: Duration::ZERO,
@@ -71,6 +74,13 @@ struct ComparisonInput {
     reports: Vec<DdlReport>,
 }
 
+/// Reports whose object neither server had. Until the stream has passed `target`, a rename of that
+/// object may be on its way.
+struct AbsentReports {
+    reports: Vec<DdlReport>,
+    target: WalTarget,
+}
+
 struct DriftMonitor<'a> {
     config: &'a Config,
     survey: DriftSurvey,
@@ -78,6 +88,7 @@ struct DriftMonitor<'a> {
     judged: Option<ComparisonInput>,
     /// A comparison that the stream has not passed yet.
     pending: Option<(ComparisonInput, DriftComparison)>,
+    absent: Option<AbsentReports>,
     /// The suspects of the last comparison, and how many in a row have found each.
     sightings: Vec<(DdlReport, u32)>,
     failures: u32,
@@ -111,9 +122,16 @@ impl DriftMonitor<'_> {
 
     async fn update_drift(&mut self, subscriber: &Session) -> Result<(), Stop> {
         let config = self.config;
+        if let Some(absent) = &self.absent {
+            let state = StreamState::read_lanes(subscriber, &config.stream).await?;
+            if state.has_reached(&absent.target) == StreamAnswer::Yes {
+                forget_absent(subscriber, &config.stream, absent.reports.clone()).await?;
+                self.absent = None;
+            }
+        }
         if self.pending.is_none() {
-            let Some(input) = read_new_input(config, subscriber, self.judged.as_ref()).await?
-            else {
+            let (judged, absent) = (self.judged.as_ref(), &mut self.absent);
+            let Some(input) = read_new_input(config, subscriber, judged, absent).await? else {
                 return Ok(());
             };
             let began = Instant::now();
@@ -178,9 +196,13 @@ impl DriftMonitor<'_> {
             suspects.all(|suspect| suspect.object != one.object)
         };
         let mut obsolete = Vec::from_iter(stored.into_iter().filter(is_gone).cloned());
-        // The publisher's audit does not know whether the subscriber differs.
-        if self.sightings.is_empty() {
-            for unseen in input.reports.iter().filter(|one| one.is_unseen()) {
+        // The publisher's audit does not know whether the subscriber differs. While other objects
+        // do, its report ends only with a repair, because `schema apply` may need it.
+        let repaired = obsolete.clone();
+        for unseen in input.reports.iter().filter(|one| one.is_unseen()) {
+            let is_repaired = repaired.iter().any(|one| !are_apart(one, unseen))
+                && self.sightings.iter().all(|one| are_apart(&one.0, unseen));
+            if is_repaired || self.sightings.is_empty() {
                 if !comparison.are_equal {
                     unseen.without_drift().store(subscriber, stream).await?;
                 }
@@ -202,6 +224,11 @@ fn is_same(one: &DdlReport, other: &DdlReport) -> bool {
     one.object == other.object && one.reason == other.reason
 }
 
+fn are_apart(one: &DdlReport, other: &DdlReport) -> bool {
+    let subjects = one.subject().zip(other.subject());
+    subjects.is_some_and(|(one, other)| one.is_apart_from(other))
+}
+
 /// A note that is already stored keeps its time.
 async fn replace_notes(
     subscriber: &Session,
@@ -220,11 +247,12 @@ async fn replace_notes(
     Ok(())
 }
 
-/// The input, unless it is the `judged` one. It first forgets the reports of objects that are gone.
+/// The input, unless it is the `judged` one. With a new input, it also renews `absent`.
 async fn read_new_input(
     config: &Config,
     subscriber: &Session,
     judged: Option<&ComparisonInput>,
+    absent: &mut Option<AbsentReports>,
 ) -> Result<Option<ComparisonInput>, Stop> {
     if !config.sides.publisher {
         let message = "the consumer has no \"publisher.url\"";
@@ -234,15 +262,21 @@ async fn read_new_input(
     let publisher = session::primary(config, APPLICATION).await?;
     let source = read_catalog_version(&publisher).await;
     let target = read_catalog_version(subscriber).await;
-    let mut input = ComparisonInput {
+    let input = ComparisonInput {
         catalog_versions: [source.or_stop("publisher")?, target.or_stop("subscriber")?],
         reports,
     };
     if judged == Some(&input) {
         return Ok(None);
     }
-    if forget_absent((&publisher, subscriber), &config.stream, &input.reports).await? > 0 {
-        input.reports = read_reports(subscriber, &config.stream).await?;
+    let reports = find_absent((&publisher, subscriber), &input.reports).await?;
+    if reports.is_empty() {
+        *absent = None;
+    } else if absent.as_ref().is_none_or(|known| known.reports != reports) {
+        let lanes = StreamState::read_lanes(subscriber, &config.stream).await?;
+        let target = WalTarget::read(&publisher, &lanes).await?;
+        request_heartbeat(config, &publisher).await;
+        *absent = Some(AbsentReports { reports, target });
     }
     Ok(Some(input))
 }

@@ -14,7 +14,6 @@ use walbraid_schemas::notice::LaneStop;
 use walbraid_subscriber::conflicts::ConflictRecorder;
 use walbraid_subscriber::diagnostics::explain::ExplainWriter;
 use walbraid_subscriber::diagnostics::recording::requests::RecordingRequests;
-use walbraid_subscriber::out_of_sync::published_tables;
 use walbraid_subscriber::prepared::store::watch::StoreWatch;
 use walbraid_subscriber::store::cleanup;
 use walbraid_subscriber::store::lanes::state::LaneRow;
@@ -49,16 +48,7 @@ impl TableCleanup {
             return Ok(());
         }
         cleanup::forget_oids(sql, stream).await?;
-        let mut absent = cleanup::list_absent(sql, stream).await?;
-        if !absent.is_empty()
-            && let Some(published) = published_tables(sql, stream).await?
-        {
-            for table in &published {
-                absent.remove(table);
-            }
-            cleanup::forget_tables(sql, stream, &absent).await?;
-        }
-        Ok(())
+        cleanup::forget_tables(sql, stream).await
     }
 }
 

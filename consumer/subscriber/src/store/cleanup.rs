@@ -4,15 +4,18 @@
 //! dropped by hand, and the rows that hold only an OID, which PostgreSQL may assign again.
 //!
 //! Invariant: a copy or a mark stays while the table is published, or the subscriber has it.
+//! A mark also stays until the stored inventory is as recent as the mark.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
 use crate::database::encoding::{escaped, legible, unescaped};
+use crate::store::inventories::Baseline;
 
 const DELETE_BY_OID: &str = "
 WITH labels AS (
@@ -29,6 +32,11 @@ const IS_ABSENT: &str = "stream = $1 AND NOT EXISTS (SELECT FROM pg_class WHERE 
 
 /// A new mark can precede the inventory that publishes its table.
 const IS_SETTLED: &str = "since < now() - interval '10 seconds'";
+
+/// The inventory of this WAL position and Unix time in microseconds knows the mark's table. An
+/// earlier one does not, and its successor may be anywhere in the backlog.
+const PRECEDES_INVENTORY: &str =
+    "coalesce(seen_lsn <= $4::pg_lsn, extract(epoch FROM since) * 1000000 < $5::int8)";
 
 /// Those of the `labels`, each `schema.table`, that name no table of the subscriber.
 pub async fn list_unknown_labels(sql: &Sql, labels: &[Arc<str>]) -> Result<Vec<Arc<str>>, Failure> {
@@ -58,7 +66,7 @@ pub async fn forget_oids(sql: &Sql, stream: &str) -> Result<(), Failure> {
 }
 
 /// The tables that have a finished copy or a mark, although the subscriber lacks them.
-pub async fn list_absent(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, Failure> {
+async fn list_absent(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, Failure> {
     let select = format!(
         "SELECT table_schema, table_name FROM walbraid.table_sync_writer
          WHERE state = 'ready' AND {IS_ABSENT}
@@ -74,12 +82,22 @@ pub async fn list_absent(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, 
     Ok(tables)
 }
 
-/// Deletes the finished copies and the marks of these unpublished tables, if they are still absent.
-pub async fn forget_tables(
-    sql: &Sql,
-    stream: &str,
-    tables: &HashSet<TableName>,
-) -> Result<(), Failure> {
+/// Deletes the finished copies and the marks of the unpublished tables that the subscriber lacks.
+pub async fn forget_tables(sql: &Sql, stream: &str) -> Result<(), Failure> {
+    let mut tables = list_absent(sql, stream).await?;
+    if tables.is_empty() {
+        return Ok(());
+    }
+    let Some(baseline) = Baseline::load(sql, stream).await? else {
+        return Ok(());
+    };
+    for member in &baseline.inventory.members {
+        if !member.routes.is_empty() {
+            tables.remove(member.target());
+        }
+    }
+    let (_, lsn, time) = baseline.inventory.taken;
+    let lsn = PgLsn::from(lsn);
     let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
     let names = tables
         .iter()
@@ -94,8 +112,10 @@ pub async fn forget_tables(
          parked AS (DELETE FROM walbraid.parked_writer WHERE table_id IN (TABLE gone)),
          shapes AS (DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (TABLE gone)),
          chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id IN (TABLE gone))
-         DELETE FROM walbraid.out_of_sync_writer WHERE {IS_SETTLED} AND {is_listed} AND {IS_ABSENT}"
+         DELETE FROM walbraid.out_of_sync_writer
+         WHERE {IS_SETTLED} AND {PRECEDES_INVENTORY} AND {is_listed} AND {IS_ABSENT}"
     );
-    sql.execute(&delete, &[&stream, &schemas, &names]).await?;
+    sql.execute(&delete, &[&stream, &schemas, &names, &lsn, &time])
+        .await?;
     Ok(())
 }

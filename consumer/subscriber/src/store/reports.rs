@@ -18,7 +18,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_wire::Sql;
 
-pub use self::cleanup::{follow_change, forget_absent};
+pub use self::cleanup::{find_absent, follow_change, forget_absent};
 use self::kind::ReportKind;
 pub use self::subject::ReportSubject;
 use crate::database::encoding::legible;
@@ -230,7 +230,13 @@ impl fmt::Display for DdlReport {
         write!(
             formatter,
             "{command} ({object}) was not replicated: {reason}"
-        )
+        )?;
+        match (convert_old_object(object, self.kind), &self.subject) {
+            (Some(old), Some(new)) if old != *new => {
+                write!(formatter, "; the object is now {}", new.to_label())
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -367,6 +373,16 @@ pub async fn report_skipped(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_report_names_its_renamed_object() {
+        let mut report = DdlReport::new("CREATE RULE", "rule r on s.t", "x", Lsn(1));
+        let text = "CREATE RULE (rule r on s.t) was not replicated: x";
+        assert_eq!(report.to_string(), text);
+        report.subject = ReportSubject::from_label("rule r on s.u");
+        let renamed = format!("{text}; the object is now rule r on s.u");
+        assert_eq!(report.to_string(), renamed);
+    }
 
     #[test]
     fn an_earlier_release_reads_each_new_row_as_the_same_kind() {

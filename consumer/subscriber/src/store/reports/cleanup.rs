@@ -137,13 +137,12 @@ pub async fn follow_change(
     Ok(())
 }
 
-/// Deletes those of `reports` whose subject neither server has. This covers the objects that went
-/// with another one or by hand, and the drops that an earlier release applied.
-pub async fn forget_absent(
+/// Those of `reports` whose subject neither server has. This covers the objects that went with
+/// another one or by hand, and the drops that an earlier release applied.
+pub async fn find_absent(
     (publisher, subscriber): (&Sql, &Sql),
-    stream: &str,
     reports: &[DdlReport],
-) -> Result<usize, Failure> {
+) -> Result<Vec<DdlReport>, Failure> {
     // An earlier release followed no rename. A comparison still shows the others' differences.
     let may_forget = |one: &&DdlReport| {
         one.subject()
@@ -155,8 +154,19 @@ pub async fn forget_absent(
     let mut reports = Vec::from_iter(reports.iter().filter(may_forget).cloned());
     retain_absent(publisher, &mut reports).await?;
     retain_absent(subscriber, &mut reports).await?;
+    Ok(reports)
+}
+
+/// Deletes the result of [`find_absent`]. The stream must have passed the moment of that call, so
+/// that a report whose subject was only renamed has followed it, and stays.
+pub async fn forget_absent(
+    subscriber: &Sql,
+    stream: &str,
+    mut reports: Vec<DdlReport>,
+) -> Result<(), Failure> {
+    retain_absent(subscriber, &mut reports).await?;
     for report in &reports {
         replace_subject(subscriber, stream, report, None).await?;
     }
-    Ok(reports.len())
+    Ok(())
 }

@@ -88,10 +88,11 @@ impl ReportSubject {
     /// The subject of a label such as `the grants on table public.t`.
     pub fn from_label(label: &str) -> Option<Self> {
         let label = unquote(label);
-        let about = label
-            .strip_prefix("the ")
-            .and_then(|rest| rest.split_once(" on "));
-        let subject = Self::read_object(about.map_or(label.as_str(), |(_, object)| object))?;
+        let aspect = label.strip_prefix("the ");
+        let aspect = aspect.and_then(|rest| rest.split_once(" on "));
+        let owned = label.strip_prefix("the owner of ");
+        let about = owned.or(aspect.map(|(_, object)| object));
+        let subject = Self::read_object(about.unwrap_or(label.as_str()))?;
         let is_aspect = about.is_some();
         (!label.ends_with(" and others")).then_some(Self {
             is_aspect,
@@ -171,6 +172,33 @@ impl ReportSubject {
         Self {
             is_aspect: true,
             ..self.clone()
+        }
+    }
+
+    /// Whether the two are known to be different objects, and no parts of the same one.
+    pub fn is_apart_from(&self, other: &Self) -> bool {
+        // An index, a sequence and a statistics object do not name their table.
+        let names_whole = |one: &Self| {
+            matches!(one.class, SubjectClass::Object | SubjectClass::Routine)
+                && !matches!(
+                    one.kind.as_str(),
+                    "index" | "sequence" | "statistics" | "statistics object"
+                )
+        };
+        names_whole(self)
+            && names_whole(other)
+            && (self.schema != other.schema || self.name != other.name)
+    }
+
+    /// The object's kind and name, for a message.
+    pub(super) fn to_label(&self) -> String {
+        let (kind, schema, name) = (&self.kind, &self.schema, &self.name);
+        match (self.class, &self.part) {
+            (SubjectClass::Schema, None) => format!("schema {schema}"),
+            (SubjectClass::Schema, Some(part)) => format!("{kind} {part} in schema {schema}"),
+            (SubjectClass::Object, Some(part)) => format!("{kind} {part} on {schema}.{name}"),
+            (SubjectClass::Other, _) => format!("{kind} {name}"),
+            _ => format!("{kind} {schema}.{name}"),
         }
     }
 
@@ -255,6 +283,7 @@ mod tests {
                 "the grants on materialized view \"S 1\".v",
                 Some("materialized view|S 1|v|"),
             ),
+            ("the owner of table s.t", Some("table|s|t|")),
             ("column s.t.c", Some("column|s|t|c")),
             ("the comment on column c of table s.t", Some("column|s|t|c")),
             ("trigger g ON s.t", Some("trigger|s|t|g")),
@@ -286,6 +315,22 @@ mod tests {
                 [one.kind, one.schema, one.name, one.part.unwrap_or_default()].join("|")
             });
             assert_eq!(found.as_deref(), expected, "{label}");
+        }
+    }
+
+    #[test]
+    fn only_another_named_object_is_apart_from_a_table() {
+        let table = ReportSubject::from_label("table s.t").unwrap();
+        for (label, expected) in [
+            ("table s.u", true),
+            ("column other.t.c", true),
+            ("default s.t.c", false),
+            ("trigger g ON s.t", false),
+            ("index s.i", false),
+            ("schema s", false),
+        ] {
+            let other = ReportSubject::from_label(label).unwrap();
+            assert_eq!(table.is_apart_from(&other), expected, "{label}");
         }
     }
 
