@@ -146,6 +146,10 @@ pub struct ChangeSubject {
     /// It or its parts got other names.
     #[serde(skip_serializing_if = "is_default")]
     pub renames: Vec<ObjectRename>,
+    /// The move by which a table joined the stream. It is not in `renames`, because the
+    /// subscriber's table of the former name may be someone else's.
+    #[serde(skip_serializing_if = "is_default")]
+    pub joining_rename: Option<ObjectRename>,
     /// Descriptions of it and its parts.
     #[serde(skip_serializing_if = "is_default")]
     pub objects: Vec<ObjectDescription>,

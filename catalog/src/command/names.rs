@@ -1,6 +1,6 @@
 //! The drops and renames of a command. They need no description of the subscriber.
 
-use walbraid_schemas::ddl::{ChangeSubject, ObjectDrop, ObjectRename};
+use walbraid_schemas::ddl::{ChangeSubject, ObjectDrop, ObjectRename, PublicationMove};
 use walbraid_schemas::quote::{identifier, literal, qualified};
 
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, label_subject, reference};
@@ -144,10 +144,24 @@ impl CommandPlanner<'_> {
                 literal(&whole),
                 literal(&renamed.from)
             )),
+            // A joining table's namesake can stay in the former schema, with its sequences.
+            "SEQUENCE" if self.has_joining_table() => renamed.schema.as_ref().map(|schema| {
+                format!(
+                    "SELECT WHERE NOT EXISTS (SELECT FROM pg_depend \
+                     WHERE classid = 'pg_class'::regclass AND objid = to_regclass({}) \
+                     AND refclassid = classid AND deptype IN ('a', 'i'))",
+                    literal(&qualified(schema, &renamed.from))
+                )
+            }),
             _ => owns_part(subject, kind, &renamed.from),
         };
         step.role = self.acting_role(subject, is_structure || kind == "INDEX");
         step
+    }
+
+    fn has_joining_table(&self) -> bool {
+        self.subjects()
+            .any(|one| one.moves == Some(PublicationMove::Joins))
     }
 
     /// The subscriber's namesake of an object that was not carried may be someone else's.

@@ -21,6 +21,7 @@ use crate::table_sync::OtherWriters;
 /// A change to the names under which copies and marks are stored.
 enum NameChange {
     Forget(TableName),
+    Leave(TableName),
     Table(TableName, TableName),
     Schema(String, String),
 }
@@ -136,6 +137,12 @@ impl CopyLedger {
         self.names.push(NameChange::Forget(table.clone()));
     }
 
+    /// The table has left the stream. If it returns, a copy may replace the rows of an earlier one.
+    /// Call this before [`Self::forget`].
+    pub(super) fn note_left(&mut self, table: &TableName) {
+        self.names.push(NameChange::Leave(table.clone()));
+    }
+
     pub(super) fn rename_table(&mut self, from: &TableName, to: &TableName) {
         self.forget(to);
         self.rename(|table| (table == from).then(|| to.clone()));
@@ -179,6 +186,7 @@ impl CopyLedger {
                 NameChange::Forget(table) => {
                     forget_table(session, stream, table, commit_lsn).await?;
                 }
+                NameChange::Leave(table) => filled::add_copied(session, stream, table).await?,
                 NameChange::Table(from, to) => {
                     rename_table(session, stream, from, to, commit_lsn).await?;
                 }

@@ -180,6 +180,9 @@ impl ChangeApplier<'_> {
         }
         let Some(root) = subject.former_target.clone().filter(|one| *one != name) else {
             if subject.former_target.is_some() && !subject.is_dropped() {
+                if subject.moves == Some(PublicationMove::Leaves) {
+                    self.copies.note_left(&name);
+                }
                 self.copies.forget(&name);
             }
             return Ok(None);

@@ -5,9 +5,20 @@ use walbraid_reader::config::{Options, is_skipped_work_table, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{DescriptionReason, PublicationMove, SchemaChange};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 
+use super::context::DdlContext;
 use super::describe::find_table;
+use crate::table_sync::writers::written_by;
+
+/// A row if schema `$1` has a relation named `$3`, and schema `$2` exists and has none.
+const CAN_MOVE: &str = "
+SELECT FROM pg_namespace source, pg_namespace target
+WHERE source.nspname = $1 AND target.nspname = $2
+    AND EXISTS (SELECT FROM pg_class WHERE relname = $3 AND relnamespace = source.oid)
+    AND NOT EXISTS (SELECT FROM pg_class WHERE relname = $3 AND relnamespace = target.oid)";
 
 /// The schemas in which pg_repack and pg_reorg keep their work objects.
 const WORK_SCHEMAS: [&str; 2] = ["repack", "reorg"];
@@ -48,6 +59,42 @@ pub(super) async fn admit_renamed(
     }
     if is_plain_rename {
         change.subjects.retain(|subject| !subject.is_needed);
+    }
+    Ok(())
+}
+
+/// A table that left the stream stays on the subscriber. If it returns by a move into a published
+/// schema, the move is repeated, so that its views and foreign keys follow it.
+pub(super) async fn admit_returning(
+    session: &Session,
+    change: &mut SchemaChange,
+    context: &DdlContext,
+) -> Result<(), Failure> {
+    let stream = &context.config.stream;
+    for subject in &mut change.subjects {
+        let Some(rename) = subject.joining_rename.take() else {
+            continue;
+        };
+        let Some(schema) = rename.schema.as_deref() else {
+            continue;
+        };
+        let former = TableName::new(schema, rename.from.as_str());
+        if context.options.excludes(&former.schema, &former.name) {
+            continue;
+        }
+        let found = session
+            .query(CAN_MOVE, &[&former.schema, &subject.schema, &former.name])
+            .await?;
+        if found.is_empty() {
+            continue;
+        }
+        let marks = out_of_sync::read(session, stream).await?;
+        let has_left = |mark: &Mark| mark.table == former && mark.kind() == MarkCause::Removed;
+        let is_marked = marks.iter().any(has_left);
+        let written = written_by(session, stream).await?;
+        if is_marked || written.is_some_and(|all| all.contains(&former)) {
+            subject.renames.push(rename);
+        }
     }
     Ok(())
 }

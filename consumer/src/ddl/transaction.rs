@@ -23,7 +23,7 @@ use super::reports::{DdlReport, follow_change};
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
-use super::skipped_tables::{admit_renamed, omit_skipped};
+use super::skipped_tables::{admit_renamed, admit_returning, omit_skipped};
 use crate::table_sync::index_builds::read_pending_indexes;
 
 /// Where a transaction ends, for its progress row.
@@ -158,6 +158,7 @@ impl DdlTransaction {
         let sql = &self.session.sql;
         omit_skipped(&mut change, &context.options);
         admit_renamed(sql, &mut change, &context.options).await?;
+        admit_returning(sql, &mut change, context).await?;
         let mut pending = read_pending_indexes(sql, &context.config.stream).await?;
         defer_attachment(sql, &mut change, &mut pending).await?;
         defer_comments(sql, &mut change, &mut pending).await?;

@@ -133,7 +133,8 @@ impl ChangeSubject {
             };
         }
         if self.moves == Some(PublicationMove::Joins) {
-            self.renames.clear();
+            let mut renames = std::mem::take(&mut self.renames).into_iter();
+            self.joining_rename = renames.find(|one| one.schema.is_some());
             self.drops.clear();
         }
         // A consumer may have skipped a table under its former name.
@@ -220,6 +221,18 @@ mod tests {
         assert_eq!(joined.objects.len(), 1);
         let both = json!([own, {"name": "other", "level": 1}]);
         assert_eq!(restricted(subject, json!([own]), both), None);
+    }
+
+    #[test]
+    fn the_move_by_which_a_table_joins_is_kept_apart_from_the_renames() {
+        let subject = json!({"renames": [
+            {"kind": "TABLE", "schema": "stage", "from": "t", "to": "t"}]});
+        let own = json!([{"name": "p", "level": 1}]);
+        let joined = restricted(subject.clone(), json!([]), own.clone()).unwrap();
+        assert!(joined.renames.is_empty());
+        assert_eq!(joined.joining_rename.unwrap().schema.unwrap(), "stage");
+        let left = restricted(subject, own, json!([])).unwrap();
+        assert_eq!((left.renames.len(), left.joining_rename), (1, None));
     }
 
     #[test]

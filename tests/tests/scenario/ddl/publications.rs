@@ -3,6 +3,7 @@
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
     use walbraid_tests::log::event;
+    use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::ddl::{assert_same, copied_again, migrate, replicating};
 
@@ -138,6 +139,39 @@ mod long {
             assert_eq!(subscriber.value(&select).await, "(11,3)");
         }
         assert_eq!(copied_again(&bed).await, "flat");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_copied_table_that_leaves_its_schema_and_returns_is_moved_back_and_copied() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        bed.both("CREATE SCHEMA stage; CREATE TABLE t (id serial PRIMARY KEY)")
+            .await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        publish(&bed, "FOR TABLES IN SCHEMA public").await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.catch_up().await;
+        let relation = "SELECT string_agg(oid::text, ' ') FROM pg_class WHERE relname = 't'";
+        let original = subscriber.value(relation).await;
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
+        publisher.run("ALTER TABLE t SET SCHEMA stage").await;
+        pipeline
+            .consumer()
+            .wait_for_log(event("table_out_of_sync").with("table stage.t "))
+            .await;
+        let script = "INSERT INTO stage.t VALUES (2)
+            ALTER TABLE stage.t SET SCHEMA public";
+        migrate(&publisher, script).await;
+        pipeline.catch_up().await;
+        assert_eq!(subscriber.value(relation).await, original);
+        until("the table is copied again", PATIENCE, async || {
+            let is_copied = subscriber.holds("SELECT count(*) = 2 FROM public.t").await;
+            is_copied.then_some(())
+        })
+        .await;
         pipeline.terminate().await;
     }
 

@@ -55,6 +55,19 @@ pub async fn add_created(session: &Session, stream: &str, name: &str) -> Result<
     Ok(())
 }
 
+/// Keeps the fact that the stream has copied a table, before the record of that copy is deleted.
+pub async fn add_copied(session: &Session, stream: &str, table: &TableName) -> Result<(), Failure> {
+    let insert = "INSERT INTO walbraid.found_empty_writer
+                  SELECT stream, relation FROM walbraid.table_sync_writer
+                  WHERE (stream, table_schema, table_name) = ($1, $2, $3)
+                      AND relation IS NOT NULL AND started_at IS NOT NULL
+                  ON CONFLICT DO NOTHING";
+    let encoding = session.server_encoding();
+    let [schema, name] = [&table.schema, &table.name].map(|one| escaped(encoding, one));
+    session.query(insert, &[&stream, &schema, &name]).await?;
+    Ok(())
+}
+
 /// The tables with these names or OIDs, with their partitions and ancestors.
 pub async fn locate(
     sql: &Sql,
