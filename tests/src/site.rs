@@ -14,7 +14,7 @@ const BROKERS: usize = 3;
 const SHOWN_LOG_LINES: usize = 40;
 
 /// A running site. Dropping it stops all its servers. A side is `publisher` or `subscriber`.
-pub struct Site {
+pub struct PatroniSite {
     service: Service,
 }
 
@@ -26,7 +26,7 @@ pub struct SiteNode {
     pub url: String,
 }
 
-impl Site {
+impl PatroniSite {
     /// Starts all servers, and installs them on first use.
     pub async fn start() -> Self {
         let service = Service::start("site", &[]).await;
@@ -81,7 +81,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for PatroniSite {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;

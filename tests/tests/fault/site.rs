@@ -13,7 +13,7 @@ mod long {
     use rand::rngs::StdRng;
     use rand::seq::SliceRandom;
     use rand::{RngExt, SeedableRng};
-    use walbraid_tests::site::Site;
+    use walbraid_tests::site::PatroniSite;
     use walbraid_tests::soak;
     use walbraid_tests::wait::moment;
     use walbraid_tests::witness::Witness;
@@ -27,7 +27,7 @@ mod long {
 
     #[derive(Clone, Copy, Debug)]
     enum SiteEvent {
-        /// An action of `Site::change_primary`, and its side.
+        /// An action of `PatroniSite::change_primary`, and its side.
         NewPrimary(&'static str, &'static str),
         /// The publisher's standby is down until a probe row is overdue.
         LostStandby,
@@ -54,7 +54,7 @@ mod long {
         let mut events = EVENTS.repeat(soak::count(1, 3));
         events.shuffle(&mut random);
 
-        let site = Site::start().await;
+        let site = PatroniSite::start().await;
         shop::install(&site, events.len()).await;
         let stream = SiteStream::set_up(&site).await;
         let mut process = stream.start();

@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinHandle;
 use tokio_postgres::error::SqlState;
 use walbraid_tests::session::{Session, with_database};
-use walbraid_tests::site::Site;
+use walbraid_tests::site::PatroniSite;
 use walbraid_tests::wait::{PATIENCE, moment, until};
 use walbraid_tests::witness::Witness;
 
@@ -41,11 +41,11 @@ const TABLES: &str = "
     ALTER ROLE CURRENT_USER SET search_path = public, private";
 
 /// The superuser's URL of the database at an address of the site.
-pub(super) fn admin_url(site: &Site, address: &str) -> String {
+pub(super) fn admin_url(site: &PatroniSite, address: &str) -> String {
     with_database(site.address(address), NAME)
 }
 
-pub(super) fn owner_url(site: &Site, address: &str) -> String {
+pub(super) fn owner_url(site: &PatroniSite, address: &str) -> String {
     admin_url(site, address).replacen("postgres@", &format!("{OWNER}:{OWNER}@"), 1)
 }
 
@@ -58,7 +58,7 @@ pub(super) async fn connect(url: &str) -> Session {
 }
 
 /// Creates the application's database on the publisher, and an empty one on the subscriber.
-pub(super) async fn install(site: &Site, archives: usize) {
+pub(super) async fn install(site: &PatroniSite, archives: usize) {
     let publisher = connect(site.address("publisher")).await;
     let create_role = format!("CREATE ROLE {OWNER} LOGIN PASSWORD '{OWNER}'");
     publisher.run(&create_role).await;
@@ -83,7 +83,7 @@ pub(super) async fn install(site: &Site, archives: usize) {
 }
 
 /// Moves an archive into the publication, and waits until its copy is requested.
-pub(super) async fn publish_archive(site: &Site, number: usize) {
+pub(super) async fn publish_archive(site: &PatroniSite, number: usize) {
     let owner = connect(&owner_url(site, "publisher")).await;
     let publish = format!("ALTER TABLE private.archive_{number} SET SCHEMA public");
     owner.run(&publish).await;
@@ -102,7 +102,7 @@ pub(super) struct ShopLoad {
 }
 
 impl ShopLoad {
-    pub(super) fn start(site: &Site, archives: usize, random: &mut StdRng) -> Self {
+    pub(super) fn start(site: &PatroniSite, archives: usize, random: &mut StdRng) -> Self {
         let (url, is_stopping) = (owner_url(site, "haproxy"), Arc::<AtomicBool>::default());
         let mut choices = StdRng::seed_from_u64(random.random());
         let order = move |number| compose_order(number, archives, &mut choices);

@@ -9,7 +9,7 @@ use walbraid_tests::clients::{Client, run_module};
 use walbraid_tests::oracle;
 use walbraid_tests::process::{Outcome, Process, run};
 use walbraid_tests::session::Session;
-use walbraid_tests::site::Site;
+use walbraid_tests::site::PatroniSite;
 use walbraid_tests::wait::until;
 use walbraid_tests::workspace::root;
 
@@ -29,7 +29,7 @@ const PUBLISHED_TABLES: &str = "
     SELECT schemaname || '.' || tablename FROM pg_tables WHERE schemaname IN ('public', 'witness')";
 
 pub(super) struct SiteStream<'a> {
-    pub(super) site: &'a Site,
+    pub(super) site: &'a PatroniSite,
     pub(super) publisher_url: String,
     pub(super) subscriber_url: String,
     programs: Client,
@@ -39,7 +39,7 @@ pub(super) struct SiteStream<'a> {
 
 impl<'a> SiteStream<'a> {
     /// Runs `init`, its two scripts, and `setup`.
-    pub(super) async fn set_up(site: &'a Site) -> Self {
+    pub(super) async fn set_up(site: &'a PatroniSite) -> Self {
         let folder = TempDir::new().unwrap();
         let config = folder.path().join("walbraid.toml");
         let role_url = |side| {
