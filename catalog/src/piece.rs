@@ -59,3 +59,21 @@ impl SchemaScope {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{objects_without_queries, select_piece};
+
+    #[test]
+    fn every_marker_that_a_piece_replaces_is_in_the_queries() {
+        let whole = objects_without_queries();
+        for marker in ["/*+ AND false +*/", "/*+", "+*/"] {
+            assert!(whole.contains(marker), "{marker}");
+        }
+        assert_eq!(whole.matches("/*+").count(), whole.matches("+*/").count());
+        // A marker in another spelling would leave its condition in the piece.
+        let piece = select_piece().to_lowercase();
+        let words = Vec::from_iter(piece.split_whitespace());
+        assert!(!words.join(" ").contains("and false"), "{piece}");
+    }
+}
