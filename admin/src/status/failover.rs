@@ -30,26 +30,32 @@ impl FailoverReport {
 
     /// The state in words. `None` if the publisher has no standby, or was not reached.
     pub fn describe(&self) -> Option<&'static str> {
-        match self.0.as_ref()?.state() {
+        let protection = self.0.as_ref()?;
+        match protection.state() {
             FailoverState::NoStandby => None,
+            FailoverState::Protected if protection.describe_limit().is_some() => {
+                Some("protected, with a limit")
+            }
             FailoverState::Protected => Some("protected"),
             FailoverState::AtRisk => Some("at risk"),
             _ => Some("unknown"),
         }
     }
 
-    /// The risks, and whatever could not be checked.
+    /// The risks, whatever could not be checked, and the limit of the protection.
     pub fn list_reasons(&self) -> Vec<Reason> {
         let shown = self.0.iter().filter(|_| self.describe().is_some());
         let warnings = shown.flat_map(FailoverProtection::list_warnings);
-        Vec::from_iter(warnings.map(|warning| {
+        let limit = self.0.as_ref().and_then(FailoverProtection::describe_limit);
+        let risks = warnings.map(|warning| {
             let (message, detail, hint) = warning.parts();
             Reason {
                 message: message.to_owned(),
                 detail: detail.map(str::to_owned),
                 hint: hint.map(str::to_owned),
             }
-        }))
+        });
+        Vec::from_iter(risks.chain(limit.map(Reason::of)))
     }
 
     /// The names are stable.

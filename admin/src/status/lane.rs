@@ -133,8 +133,10 @@ pub(super) fn describe_lag(time: Option<Duration>, bytes: Option<u64>) -> String
 
 /// The reason for a process that is not running, with the command that starts it.
 fn advise_start(message: &str, commands: &str) -> Reason {
+    // A process that cannot connect leaves no trace on the servers.
+    let waiting = "If it has been started, its log says what it is waiting for.";
     Reason {
-        hint: Some(format!("Start {commands}, or \"walbraid run\".")),
+        hint: Some(format!("Start {commands}, or \"walbraid run\". {waiting}")),
         ..Reason::of(message)
     }
 }
@@ -287,7 +289,10 @@ impl LaneReport {
             (.., Some(away)) => {
                 Reason::of(format!("no producer is running, or it is waiting: {away}"))
             }
-            _ => advise_start("no producer is running", "\"walbraid produce\""),
+            _ => advise_start(
+                "no producer is running, or it cannot connect to the primary",
+                "\"walbraid produce\"",
+            ),
         }
     }
 

@@ -125,7 +125,7 @@ fn the_first_reason_wins() {
     check(
         |lane| lane.producer = StreamAnswer::No,
         "down",
-        Some("no producer is running"),
+        Some("no producer is running, or it cannot connect to the primary"),
     );
     check(
         |lane| lane.row.age = Duration::from_secs(40),

@@ -181,7 +181,7 @@ fn equal_problems_of_lanes_are_one_and_the_worst_is_first() {
         unhealthy,
         &[
             "all 3 lanes are stopped: null value",
-            "the producer is down: no producer is running",
+            "the producer is down: no producer is running, or it cannot connect to the primary",
         ],
     );
 }

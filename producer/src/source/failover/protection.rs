@@ -23,6 +23,8 @@ const RUNBOOK: &str = "See \"walbraid help failover\".";
 const RECREATION: &str = "After a failover the stream would have to be recreated.";
 const AHEAD: &str = "The subscriber can receive transactions that the promoted standby lacks. The \
     stream would then have to be recreated.";
+const LIMIT: &str = "every standby has the slot, but it is not a failover slot: if the promoted \
+    standby is behind the stream, the stream must be recreated";
 const DECLARE: &str = "Unless it is listed there, add the slot to \"slots\" in Patroni's \
     configuration. See \"walbraid help failover patroni\".";
 
@@ -32,7 +34,7 @@ const DECLARE: &str = "Unless it is listed there, add the slot to \"slots\" in P
 pub enum FailoverState {
     /// Nothing shows that the publisher has a standby.
     NoStandby,
-    /// Yes, whichever standby is promoted.
+    /// Yes, whichever standby is promoted, within [`FailoverProtection::describe_limit`].
     Protected,
     /// No risk was found, but something could not be checked.
     Unknown,
@@ -54,6 +56,8 @@ pub struct FailoverProtection {
     state: FailoverState,
     /// The configuration or the server shows that the publisher is meant to fail over.
     is_expected: bool,
+    /// Only a failover slot is held back by `synchronized_standby_slots`.
+    is_failover: bool,
     /// The most serious first.
     risks: Vec<(RiskKind, Finding)>,
 }
@@ -112,6 +116,7 @@ impl FailoverProtection {
         Self {
             state,
             is_expected: is_cluster || wanted.demands_failover,
+            is_failover,
             risks,
         }
     }
@@ -125,6 +130,12 @@ impl FailoverProtection {
     /// shows no such intention.
     pub fn is_lost(&self) -> bool {
         self.is_expected && self.state == FailoverState::AtRisk
+    }
+
+    /// The limit of a protection that rests on a slot which a cluster manager copies. It is no
+    /// warning, because no setting of PostgreSQL removes it for such a slot.
+    pub fn describe_limit(&self) -> Option<&'static str> {
+        (self.state == FailoverState::Protected && !self.is_failover).then_some(LIMIT)
     }
 
     /// A warning for each risk, and for everything that could not be checked.
@@ -149,6 +160,7 @@ impl FailoverProtection {
         let mut findings = Vec::from_iter(self.list_warnings().cloned());
         if self.state == FailoverState::Protected {
             let message = "the stream would survive one: every standby has the slot";
+            let message = self.describe_limit().unwrap_or(message);
             findings.push(Finding::good(SUBJECT, message));
         }
         findings

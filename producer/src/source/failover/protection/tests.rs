@@ -111,6 +111,19 @@ fn a_server_without_standbys_gets_no_warning_and_a_read_replica_no_alert() {
 }
 
 #[test]
+fn a_copied_slot_states_its_limit_without_an_alert() {
+    let copied = "primary/is_under_patroni=true primary/awaited=[] primary/slot/failover=false";
+    for major in [16, 18] {
+        let found = assess(&format!("{copied} primary/major={major}"));
+        assert_eq!(found.describe_limit(), Some(LIMIT), "{found:?}");
+        assert!(!found.is_lost() && found.list_alarms().is_empty());
+    }
+    assert_eq!(assess("").describe_limit(), None);
+    let missing = assess(&format!("{copied} host/slot=null"));
+    assert_eq!(missing.describe_limit(), None);
+}
+
+#[test]
 fn before_17_only_a_manager_keeps_the_slot() {
     let old = "primary/major=16 primary/awaited=[] primary/slot/failover=null";
     let managed = format!("{old} primary/is_under_patroni=true");
