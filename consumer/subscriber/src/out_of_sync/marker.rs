@@ -50,6 +50,8 @@ pub struct MarkTracker {
     inventories: VecDeque<InventoryUpdate>,
     to_add: Vec<Mark>,
     to_remove: Vec<Mark>,
+    /// Stored marks that DDL on the subscriber can no longer clear.
+    to_keep: Vec<Mark>,
     needs_save: bool,
     /// The marks as last reported.
     reported: Vec<Mark>,
@@ -72,6 +74,7 @@ impl MarkTracker {
             inventories: VecDeque::new(),
             to_add: Vec::new(),
             to_remove: Vec::new(),
+            to_keep: Vec::new(),
             needs_save: false,
             reported: Vec::new(),
         }
@@ -354,7 +357,8 @@ impl MarkTracker {
     }
 
     /// If a name is published again, new rows join the stale ones. Dropping the subscriber's table
-    /// is then no longer a repair.
+    /// is then no longer a repair. A stored mark is not set again, because the copy that repairs it
+    /// may have been requested already, or be complete.
     fn keep_reused(&mut self, marks: &[Mark], next: &Inventory) {
         let published = next
             .members
@@ -364,15 +368,19 @@ impl MarkTracker {
         for mark in marks {
             let is_stale = mark.until.is_some_and(|until| !until.belongs);
             if is_stale && mark.subject.is_empty() && targets.contains(&mark.table) {
-                self.mark(Mark {
-                    until: None,
-                    ..mark.clone()
-                });
+                match self.to_add.iter_mut().find(|one| one.key() == mark.key()) {
+                    Some(queued) => queued.until = None,
+                    None => self.to_keep.push(mark.clone()),
+                }
             }
         }
     }
 
     async fn write(&mut self, sql: &Sql) -> Result<(), Failure> {
+        while let Some(mark) = self.to_keep.last() {
+            marks::drop_condition(sql, &self.stream, mark).await?;
+            self.to_keep.pop();
+        }
         while let Some(mark) = self.to_add.last() {
             marks::insert(sql, &self.stream, mark).await?;
             self.to_add.pop();
@@ -411,5 +419,43 @@ impl MarkTracker {
         self.tables_marked
             .set(i64::try_from(tables.len()).unwrap_or(i64::MAX));
         self.reported = marks;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_is_published_again_does_not_repeat_its_stored_mark() {
+        let stream = Stream {
+            name: "shop".to_owned(),
+            incarnation: Incarnation([0; 16]),
+            publisher_system_identifier: "7".to_owned(),
+            publisher_database: "shop".to_owned(),
+            slot: "shop".to_owned(),
+            topic: "shop".to_owned(),
+            start_lsn: Lsn(1),
+        };
+        let marks = ["stored", "queued", "unpublished"].map(|name| {
+            let table = TableName::new("public", name);
+            Mark::with_cause(table, MarkCause::Removed, "it left").until_removed(20_000)
+        });
+        let mut next = Inventory::default();
+        for mark in &marks[..2] {
+            let mut member = Member::default();
+            member.table.clone_from(&mark.table);
+            member.routes.push((1, 1));
+            next.members.push(member);
+        }
+        let mut tracker = MarkTracker::new(&stream, Options::default(), Gauge::default());
+        tracker.mark(marks[1].clone());
+        tracker.keep_reused(&marks, &next);
+        assert_eq!(tracker.to_keep, [marks[0].clone()]);
+        let unconditional = Mark {
+            until: None,
+            ..marks[1].clone()
+        };
+        assert_eq!(tracker.to_add, [unconditional]);
     }
 }

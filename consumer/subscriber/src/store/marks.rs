@@ -98,6 +98,17 @@ pub async fn withhold(sql: &Sql, stream: &str, mark: &Mark, why: &str) -> Result
     Ok(())
 }
 
+/// Removes the condition of a mark, so that DDL on the subscriber no longer clears it. Its cause
+/// has not recurred, so a copy that would have cleared it still does.
+pub(crate) async fn drop_condition(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.out_of_sync_writer SET relation = NULL
+                  WHERE (stream, table_schema, table_name, cause, subject) = ($1, $2, $3, $4, $5)";
+    let [schema, name, cause, subject] = key(sql, mark);
+    sql.execute(update, &[&stream, &schema, &name, &cause, &subject])
+        .await?;
+    Ok(())
+}
+
 /// Removes a mark.
 pub async fn clear(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
     let delete = "DELETE FROM walbraid.out_of_sync_writer
