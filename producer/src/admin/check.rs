@@ -28,8 +28,10 @@ pub async fn check(config: &Config) -> Vec<released::Finding> {
     let mut findings = publisher_findings(config).await;
     // A publisher that cannot be queried has been reported.
     if let Ok(sql) = connect::sql(&config.publisher).await {
-        let warnings = failover::failover_findings(&sql, &config.publisher).await;
-        findings.extend(warnings.unwrap_or_default());
+        match failover::failover_findings(&sql, &config.publisher).await {
+            Ok(warnings) => findings.extend(warnings),
+            Err(error) => findings.push(Finding::error("publisher: failover", error::stop(&error))),
+        }
     }
     findings.extend(kafka_findings(config).await);
     findings.extend(spool_finding(config).await);
