@@ -30,7 +30,7 @@ use crate::config::Config;
 use crate::session::{self, OrStop};
 use crate::startup::{refusal, resume, reversed, same_database};
 use crate::stream_slot;
-use crate::subscriber::{self, SetUp, unknown_stream};
+use crate::subscriber::{self, SetUp};
 use crate::subscriber::{conflicts, fan_out, out_of_sync, tables};
 
 /// What is said of a thing that is to come.
@@ -289,13 +289,8 @@ async fn foreign_slot(config: &Config) -> Option<Finding> {
     let name = &config.producer.publisher.slot;
     let slot = slot::inspect(&publisher, name).await.ok()??;
     let subscriber = session::subscriber(config, "walbraid check").await.ok();
-    let mut is_adoptable = stream_slot::is_adoptable(config, &publisher).await.ok()?;
-    if let Some(subscriber) = subscriber.as_ref().filter(|_| is_adoptable) {
-        is_adoptable = unknown_stream::suggestion(config, subscriber)
-            .await
-            .is_none();
-    }
-    if is_adoptable {
+    let adopts = stream_slot::may_adopt(config, &publisher, subscriber.as_ref()).await;
+    if adopts.ok()? {
         let message = "is Patroni's and unused; `walbraid setup` adopts it";
         return Some(Finding::good(CheckId::Slot.subject(), message).with_check(CheckId::Slot));
     }

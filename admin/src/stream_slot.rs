@@ -15,6 +15,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
 use crate::session::{self, OrStop, Session};
+use crate::subscriber::unknown_stream;
 
 /// The manager can create the slot between our DROP and our CREATE.
 const ATTEMPTS_MAX: u32 = 3;
@@ -32,6 +33,20 @@ pub(crate) async fn is_adoptable(config: &Config, publisher: &Session) -> Result
     Ok(is_unclaimed.or_stop("publisher")?
         && (topic::inspect(kafka).await?.is_none()
             || reader::inspect(kafka).await?.newest.is_none()))
+}
+
+/// Whether the slot can be adopted, and no other stream of `subscriber` names it.
+pub(crate) async fn may_adopt(
+    config: &Config,
+    publisher: &Session,
+    subscriber: Option<&Session>,
+) -> Result<bool, Stop> {
+    let is_free = is_adoptable(config, publisher).await?;
+    let Some(subscriber) = subscriber.filter(|_| is_free) else {
+        return Ok(is_free);
+    };
+    let other = unknown_stream::suggestion(config, subscriber).await;
+    Ok(other.is_none())
 }
 
 /// Creates the slot with `create`. If `replaces`, any slot of its name is dropped first.

@@ -27,7 +27,9 @@ impl SetupRun<'_> {
         same_database::refuse(self.publisher, self.subscriber).await?;
         let known = self.known(stream).await?;
         let is_ready = matches!(known, Some((_, true)));
-        let adopts = !is_ready && self.may_adopt(known.is_some()).await?;
+        let unannounced = known.is_none().then_some(self.subscriber);
+        let adopts =
+            !is_ready && stream_slot::may_adopt(self.config, self.publisher, unannounced).await?;
         if !is_ready
             && !adopts
             && let Some(joinable) = self.joinable(known.is_some()).await?
@@ -48,16 +50,6 @@ impl SetupRun<'_> {
         self.refuse_foreign_topic(incarnation).await?;
         self.check_copy_targets().await?;
         Ok(None)
-    }
-
-    /// Whether the slot can be adopted, and no other stream of this subscriber names it.
-    async fn may_adopt(&self, is_announced: bool) -> Result<bool, Stop> {
-        let (config, subscriber) = (self.config, self.subscriber);
-        Ok(stream_slot::is_adoptable(config, self.publisher).await?
-            && (is_announced
-                || unknown_stream::suggestion(config, subscriber)
-                    .await
-                    .is_none()))
     }
 
     /// The stream of that name on the subscriber, and whether it is ready.
