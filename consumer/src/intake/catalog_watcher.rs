@@ -31,8 +31,21 @@ use crate::table_sync::gate::ParkedTables;
 /// How often the catalog is checked for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The activity in the lane's status while an error is retried.
-const READING: &str = "reading the subscriber's catalog";
+/// Awaits the future `$read` again after each temporary error, and yields its result. It is a
+/// macro because each attempt borrows the watcher anew.
+macro_rules! retry_read {
+    ($watcher:ident, $stop:ident, $read:expr) => {{
+        let mut retry = ($watcher.session).start_retry("reading the subscriber's catalog");
+        loop {
+            let attempt = in_time($watcher.session.answer_limit, $read);
+            let outcome = $stop.run_until_cancelled(attempt).await;
+            let finished = $watcher.session.finish_attempt(outcome, &mut retry, $stop);
+            if let Some(result) = finished.await.transpose() {
+                break result;
+            }
+        }
+    }};
+}
 
 /// The settings that affect how tables are mapped.
 pub(crate) struct TableRules {
@@ -146,22 +159,14 @@ impl CatalogWatcher {
         if relations.is_empty() {
             return Ok(());
         }
-        let mut retry = self.session.start_retry(READING);
-        loop {
-            let limit = self.session.answer_limit;
-            let attempt = async {
-                let session = self.session.take().await?;
-                let versions = catalog::read_versions(&session, &relations).await?;
-                self.session.put_back(session);
-                Ok(versions)
-            };
-            let outcome = stop.run_until_cancelled(in_time(limit, attempt)).await;
-            let finished = self.session.finish_attempt(outcome, &mut retry, stop);
-            if let Some(versions) = finished.await? {
-                self.relations.compare(&versions);
-                return Ok(());
-            }
-        }
+        let versions = retry_read!(self, stop, async {
+            let session = self.session.take().await?;
+            let versions = catalog::read_versions(&session, &relations).await?;
+            self.session.put_back(session);
+            Ok(versions)
+        })?;
+        self.relations.compare(&versions);
+        Ok(())
     }
 
     /// The scope of each relation's TRUNCATE. Waits for a subscriber that is unreachable.
@@ -170,21 +175,13 @@ impl CatalogWatcher {
         relations: &[Arc<Relation>],
         stop: &CancellationToken,
     ) -> Result<Vec<Arc<TruncateScope>>, Failure> {
-        let mut retry = self.session.start_retry(READING);
-        loop {
-            let (limit, with_keys) = (self.session.answer_limit, self.rules.with_keys);
-            let attempt = async {
-                let session = self.session.take().await?;
-                let scopes = TruncateScope::read_all(&session, relations, with_keys).await?;
-                self.session.put_back(session);
-                Ok(scopes)
-            };
-            let outcome = stop.run_until_cancelled(in_time(limit, attempt)).await;
-            let finished = self.session.finish_attempt(outcome, &mut retry, stop);
-            if let Some(scopes) = finished.await? {
-                return Ok(scopes);
-            }
-        }
+        let with_keys = self.rules.with_keys;
+        retry_read!(self, stop, async {
+            let session = self.session.take().await?;
+            let scopes = TruncateScope::read_all(&session, relations, with_keys).await?;
+            self.session.put_back(session);
+            Ok(scopes)
+        })
     }
 
     /// Maps a table and caches the result. Waits for a subscriber that is unreachable.
@@ -195,15 +192,8 @@ impl CatalogWatcher {
         scope: Option<&TruncateScope>,
         stop: &CancellationToken,
     ) -> Result<Target, Failure> {
-        let mut retry = self.session.start_retry(READING);
-        let WatchedTarget { target, watch } = loop {
-            let attempt = in_time(self.session.answer_limit, self.read_table(table, scope));
-            let outcome = stop.run_until_cancelled(attempt).await;
-            let finished = self.session.finish_attempt(outcome, &mut retry, stop);
-            if let Some(read) = finished.await? {
-                break read;
-            }
-        };
+        let WatchedTarget { target, watch } =
+            retry_read!(self, stop, self.read_table(table, scope))?;
         if target.as_ref().is_ok_and(|mapped| mapped.is_excluded()) {
             self.skipped.report(table, &self.rules.options);
         }
