@@ -14,7 +14,7 @@ use walbraid_apply::table::relation::{Relation, Whole};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::quote;
 
-use super::fragments::tree;
+use super::fragments::{lookup, tree};
 use super::keys;
 use super::session::Session;
 
@@ -28,8 +28,11 @@ SELECT r.oid, n.nspname::text AS schema, r.relname::text AS name,
         WHERE (SELECT relkind FROM pg_catalog.pg_class WHERE oid = part.oid) <> 'p') AS leaves
 FROM pg_catalog.pg_partition_ancestors($1::pg_catalog.oid)
     WITH ORDINALITY AS above (oid, distance)
-CROSS JOIN LATERAL (SELECT * FROM pg_catalog.pg_class WHERE oid = above.oid OFFSET 0) r
-CROSS JOIN LATERAL (SELECT * FROM pg_catalog.pg_namespace WHERE oid = r.relnamespace OFFSET 0) n
+CROSS JOIN ",
+    lookup!("pg_class", "oid = above.oid"),
+    " r CROSS JOIN ",
+    lookup!("pg_namespace", "oid = r.relnamespace"),
+    " n
 WHERE r.oid <> $1 AND (SELECT pg_catalog.bool_or(k.contype = 'f' AND k.conparentid = 0)
                        FROM pg_catalog.pg_constraint k WHERE k.conrelid = r.oid)
 ORDER BY above.distance DESC"

@@ -9,15 +9,19 @@ use walbraid_apply::table::former_labels::FormerLabels;
 use walbraid_reader::error::Failure;
 
 use super::former_labels::RenamedLabels;
+use super::fragments::lookup;
 use super::session::Session;
 
 /// The types that each type is built from, recursively. `kind` is `typtype`, or `a` for an array.
-const PARTS: &str = "
+const PARTS: &str = concat!(
+    "
 WITH RECURSIVE part (owner, kind, place, type, modifier) AS (
     SELECT 0::pg_catalog.oid, ''::text, 0, root, -1 FROM pg_catalog.unnest($1::oid[]) root
     UNION
     SELECT t.oid, below.* FROM part
-    CROSS JOIN LATERAL (SELECT * FROM pg_catalog.pg_type WHERE oid = part.type OFFSET 0) t
+    CROSS JOIN ",
+    lookup!("pg_type", "oid = part.type"),
+    " t
     CROSS JOIN LATERAL (
         SELECT 'd'::text, 0, t.typbasetype, t.typtypmod WHERE t.typtype = 'd'
         UNION ALL
@@ -30,7 +34,8 @@ WITH RECURSIVE part (owner, kind, place, type, modifier) AS (
         WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped
     ) below
 )
-SELECT owner, kind, type, modifier FROM part WHERE owner <> 0 ORDER BY owner, place";
+SELECT owner, kind, type, modifier FROM part WHERE owner <> 0 ORDER BY owner, place"
+);
 
 /// The kind and the parts, as OID and modifier, of user-defined types.
 #[derive(Default)]
