@@ -317,7 +317,7 @@ async fn ask_export(config: &Config) -> Result<Option<ExportReport>, Stop> {
 async fn unreachable_registry(config: &Config) -> Option<Stop> {
     let mut config = config.clone();
     let producer = &mut config.producer;
-    let patience_ms = u64::try_from(refusal::PATIENCE.as_millis()).unwrap_or(u64::MAX);
+    let patience_ms = lane::count_millis(refusal::PATIENCE);
     producer.registry.timeout_ms = producer.registry.timeout_ms.min(patience_ms);
     config.reach_registry().await.err()
 }

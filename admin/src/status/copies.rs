@@ -4,6 +4,7 @@ use indicatif::{DecimalBytes, HumanCount};
 use serde_json::{Value, json};
 use walbraid_consumer::table_sync::{Deferred, Progress, State};
 
+use super::lane::count_millis;
 use crate::copies::copy_progress::CopyProgress;
 use crate::text::time::rfc3339;
 
@@ -18,7 +19,7 @@ pub(super) fn tables_json(progress: &CopyProgress) -> Value {
             "rows": one.rows,
             "rows_total": one.rows_total,
             "bytes": one.bytes,
-            "time_left_ms": one.time_left.and_then(|left| u64::try_from(left.as_millis()).ok()),
+            "time_left_ms": one.time_left.map(count_millis),
             "snapshot_lsn": one.snapshot_lsn.map(|lsn| lsn.to_string()),
             "requested_at": rfc3339(one.requested_at),
             "finished_at": one.finished_at.map(rfc3339),

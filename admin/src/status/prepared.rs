@@ -9,6 +9,7 @@ use walbraid_producer::inspect;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::lanes::status::{PreparedStatus, PreparedTransaction};
 
+use super::lane::count_millis;
 use crate::session::{OrStop, Session};
 
 /// How many are told of in the form for people.
@@ -60,7 +61,7 @@ impl PreparedSummary {
                 "gid": one.gid,
                 "xid": one.xid,
                 "prepare_lsn": one.prepare_lsn,
-                "age_ms": u64::try_from(one.age.as_millis()).unwrap_or(u64::MAX),
+                "age_ms": count_millis(one.age),
                 "bytes": one.bytes,
                 "holds_back_transactions": self.holds_back(one),
             })

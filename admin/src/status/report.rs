@@ -134,7 +134,7 @@ impl StreamReport<'_> {
             "max_lag_ms": count_millis(self.lag_limit),
             "retained_wal_bytes": self.retained_bytes(),
             "producer_catching_up": self.is_catching_up(),
-            "delay_ms": u64::try_from(self.config.consumer_options.delay.as_millis()).ok(),
+            "delay_ms": count_millis(self.config.consumer_options.delay),
             "order": subscriber.map(|one| one.order.name()),
             "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),
             "out_of_sync": subscriber.map(|one| out_of_sync::json(&one.marks)),

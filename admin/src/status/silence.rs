@@ -46,7 +46,7 @@ pub(super) struct ProducerLag {
     pub(super) silent: Option<Duration>,
 }
 
-fn measure_age(now: SystemTime, since: SystemTime) -> Duration {
+pub(super) fn measure_age(now: SystemTime, since: SystemTime) -> Duration {
     now.duration_since(since).unwrap_or_default()
 }
 

@@ -14,6 +14,7 @@ use walbraid_schemas::{Incarnation, Lsn};
 
 use super::lane::{LaneReport, count_millis, describe_time};
 use super::report::StreamReport;
+use super::silence::measure_age;
 use crate::startup::refusal::PATIENCE;
 
 /// The default of `--max-lag`. The shipped alerts have the same limit.
@@ -94,7 +95,7 @@ impl StreamReport<'_> {
 
     async fn measure_export_lag(&self) -> Option<Duration> {
         let (exported_lsn, commit_time) = self.export.as_ref()?.position()?;
-        let age = |time: SystemTime| self.now.duration_since(time).unwrap_or_default();
+        let age = |time: SystemTime| measure_age(self.now, time);
         let bound = commit_time.map(age);
         if self.topic_lsn()? <= exported_lsn {
             return Some(Duration::ZERO);
