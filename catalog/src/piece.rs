@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::column_order::find_stored_types;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
-use crate::query::objects_without_queries;
+use crate::query::{objects_without_queries, restrict_to_list};
 use crate::scope::SchemaScope;
 
 /// The facts about the whole schema that one piece cannot show.
@@ -27,8 +27,7 @@ pub struct SharedFacts {
 /// Like [`objects_without_queries`], for the objects whose OIDs are in `$2`. Of those that are also
 /// in `$3`, it leaves out the parts. `$2` must hold no member of an extension.
 pub fn select_piece() -> String {
-    let query = objects_without_queries().replace("/*+ AND false +*/", "");
-    let query = query.replace("/*+", "").replace("+*/", "");
+    let query = restrict_to_list(&objects_without_queries().replace("/*+ AND false +*/", ""));
     format!(
         "SELECT * FROM ({query}\n) o (kind, class, oid, number, schema, name, parent_class, parent)
          WHERE CASE WHEN parent_class IS NULL THEN oid = ANY ($2) ELSE parent <> ALL ($3) END"

@@ -61,7 +61,7 @@ pub fn listed_parts() -> [(&'static str, String); 3] {
     ]
 }
 
-fn restrict_to_list(query: &str) -> String {
+pub(crate) fn restrict_to_list(query: &str) -> String {
     query.replace("/*+", "").replace("+*/", "")
 }
 
