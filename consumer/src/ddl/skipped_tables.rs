@@ -91,8 +91,9 @@ pub(super) async fn admit_returning(
         let marks = out_of_sync::read(session, stream).await?;
         let has_left = |mark: &Mark| mark.table == former && mark.kind() == MarkCause::Removed;
         let is_marked = marks.iter().any(has_left);
-        let written = written_by(session, stream).await?;
-        if is_marked || written.is_some_and(|all| all.contains(&former)) {
+        if is_marked
+            || (written_by(session, stream).await?).is_some_and(|all| all.contains(&former))
+        {
             subject.renames.push(rename);
         }
     }
