@@ -149,6 +149,10 @@ impl ProducerMetrics {
         }
     }
 
+    pub(crate) fn is_in_state(&self, state: ProducerState) -> bool {
+        self.state.get_or_create(&StateLabel { state }).get() == 1
+    }
+
     pub(crate) fn retry(&self, cause: RetryCause) {
         self.retries.get_or_create(&CauseLabel { cause }).inc();
     }

@@ -8,14 +8,15 @@ use walbraid_wire::Error;
 
 use super::protection::FailoverProtection;
 use crate::config::Publisher;
-use crate::metrics::ProducerMetrics;
+use crate::metrics::{ProducerMetrics, ProducerState};
 use crate::source::connect;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Assesses the protection regularly, and at each `request`. Logs a risk when it appears. While the
-/// primary is unreachable, the metric keeps its value.
+/// primary is unreachable, the metric keeps its value. A standby leaves this to the active
+/// producer.
 pub(crate) async fn watch_protection(
     publisher: Publisher,
     metrics: ProducerMetrics,
@@ -24,6 +25,10 @@ pub(crate) async fn watch_protection(
     let mut logged: Vec<String> = Vec::new();
     loop {
         let _ = tokio::time::timeout(POLL_INTERVAL, request.notified()).await;
+        if metrics.is_in_state(ProducerState::Standby) {
+            metrics.failover_at_risk.set(0);
+            continue;
+        }
         let protection = match tokio::time::timeout(POLL_TIMEOUT, assess(&publisher)).await {
             Ok(Ok(protection)) => protection,
             Ok(Err(error)) => {
