@@ -1,5 +1,6 @@
 //! Finds out from the publisher why a producer that holds the slot does not advance.
 
+use walbraid_producer::source::slot::AWAITED_SLOTS;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::lanes::reason::Reason;
 
@@ -7,12 +8,12 @@ use crate::session::Session;
 
 /// Only a failover slot waits for `synchronized_standby_slots`; both are new in PostgreSQL 17. The
 /// wait event is null unless the role is the producer's, or has `pg_read_all_stats`.
-const STALL_FACTS: &str = r#"
-WITH standby AS (
+/// The text continues a `WITH` clause that has [`AWAITED_SLOTS`].
+const STALL_FACTS: &str = "
+standby AS (
     SELECT name, coalesce(p.active, false) AS is_active,
            coalesce(p.restart_lsn < pg_catalog.pg_current_wal_flush_lsn(), true) AS is_behind
-    FROM (SELECT lower(btrim(one, ' "')) FROM pg_catalog.string_to_table(
-              pg_catalog.current_setting('synchronized_standby_slots', true), ',') one) n (name)
+    FROM awaited
     LEFT JOIN pg_catalog.pg_replication_slots p
         ON p.slot_name::text = name AND p.slot_type = 'physical')
 SELECT ARRAY(SELECT name FROM standby WHERE is_failover AND NOT is_active ORDER BY 1),
@@ -23,7 +24,7 @@ SELECT ARRAY(SELECT name FROM standby WHERE is_failover AND NOT is_active ORDER 
 FROM pg_catalog.pg_replication_slots s
 CROSS JOIN LATERAL (SELECT (pg_catalog.to_jsonb(s) ->> 'failover')::boolean) f (is_failover)
 LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = s.active_pid
-WHERE s.slot_name::text = $1"#;
+WHERE s.slot_name::text = $1";
 
 const STANDBY_HINT: &str = "Start or repair the standby. To replicate without it, remove its slot \
     from synchronized_standby_slots on the publisher and reload; a failover to that standby can \
@@ -43,7 +44,8 @@ pub(super) struct StallFacts {
 
 impl StallFacts {
     pub(super) async fn read(publisher: &Session, slot: &str) -> Result<Self, Stop> {
-        let row = publisher.fetch_optional(STALL_FACTS, &[&slot]).await?;
+        let select = format!("WITH {AWAITED_SLOTS}, {STALL_FACTS}");
+        let row = publisher.fetch_optional(&select, &[&slot]).await?;
         Ok(row.map_or_else(Self::default, |row| Self {
             inactive_standbys: row.get(0),
             awaited_standbys: row.get(1),

@@ -25,6 +25,12 @@ use crate::source::facts::Facts;
 /// The output plugin of our slots.
 const PLUGIN: &str = "pgoutput";
 
+/// A `WITH` query with the entries of `synchronized_standby_slots`; empty before PostgreSQL 17.
+#[doc(hidden)]
+pub const AWAITED_SLOTS: &str = "awaited (name) as (
+  select n[1] from pg_catalog.regexp_matches(pg_catalog.lower(
+    pg_catalog.current_setting('synchronized_standby_slots', true)), '[a-z0-9_]+', 'g') n)";
+
 /// Precedes [`BEGIN_ANEW`] where the configuration may name another's slot.
 const IS_IT_OURS: &str = "Is \"publisher.slot\" correct?";
 

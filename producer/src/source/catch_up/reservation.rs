@@ -18,7 +18,7 @@ use super::file_limit;
 use super::plan::SlotWindow;
 use crate::config::Publisher;
 use crate::source::connect::{self, ServerInstance};
-use crate::source::slot::{ADVANCE, RESERVATION_KEY};
+use crate::source::slot::{ADVANCE, AWAITED_SLOTS, RESERVATION_KEY};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a session may take to release the slot, or a standby to receive the WAL of a batch.
@@ -31,9 +31,8 @@ const PING_INTERVAL_MAX: Duration = Duration::from_millis(500);
 const POSITIONS: &str = "
 select s.restart_lsn, s.confirmed_flush_lsn, flushed, least(flushed, (
            select min(coalesce(p.restart_lsn, '0/0'))
-             from regexp_matches(lower(current_setting('synchronized_standby_slots', true)),
-                                 '[a-z0-9_]+', 'g') n
-             left join pg_replication_slots p on p.slot_name = n[1] and p.slot_type = 'physical'
+             from awaited n
+             left join pg_replication_slots p on p.slot_name = n.name and p.slot_type = 'physical'
             where to_jsonb(s) ->> 'failover' = 'true'))
   from pg_replication_slots s, pg_current_wal_flush_lsn() flushed where s.slot_name = $1";
 
@@ -159,7 +158,10 @@ impl SlotReservation {
     async fn read_positions(&self) -> Result<SlotPositions, CatchUpError> {
         let row = self
             .sql
-            .query_typed_one(POSITIONS, &[(&self.slot, Type::NAME)])
+            .query_typed_one(
+                &format!("with {AWAITED_SLOTS} {POSITIONS}"),
+                &[(&self.slot, Type::NAME)],
+            )
             .await?;
         let lsn = |index: usize| row.try_get(index).map(|lsn: PgLsn| Lsn(lsn.into()));
         Ok(SlotPositions {

@@ -12,7 +12,7 @@ use tokio_postgres::types::Type;
 use walbraid_wire::{ConnectOptions, Error};
 
 use crate::config::Publisher;
-use crate::source::slot::{self, Slot};
+use crate::source::slot::{self, AWAITED_SLOTS, Slot};
 
 /// The time that each host has to answer.
 const HOST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,11 +26,10 @@ select json_build_object(
     current_setting('pg_failover_slots.synchronize_slot_names', true) is not null,
   'slot', (select to_json(s) from pg_replication_slots s where slot_name = $1),
   'awaited', array(
-    select json_build_object('name', n[1], 'is_active', exists (
+    select json_build_object('name', n.name, 'is_active', exists (
       select from pg_replication_slots
-       where slot_name = n[1] and slot_type = 'physical' and active))
-      from regexp_matches(lower(current_setting('synchronized_standby_slots', true)),
-                          '[a-z0-9_]+', 'g') n),
+       where slot_name = n.name and slot_type = 'physical' and active))
+      from awaited n),
   'physical_slot', current_setting('primary_slot_name'),
   'senders', array(
     select coalesce(s.slot_name::text, '')
@@ -53,9 +52,7 @@ select json_build_object(
   'syncs_slots', coalesce(current_setting('sync_replication_slots', true)::bool, false),
   'physical_slot', current_setting('primary_slot_name'),
   'slot', (select to_json(s) from pg_replication_slots s where slot_name = $1),
-  'awaited', array(
-    select n[1] from regexp_matches(lower(current_setting('synchronized_standby_slots', true)),
-                                    '[a-z0-9_]+', 'g') n),
+  'awaited', array(select name from awaited),
   'unsynced_slots', array(
     select slot_name from pg_replication_slots s
      where to_jsonb(s) ->> 'synced' = 'false'
@@ -162,7 +159,8 @@ async fn ask_host(
 }
 
 async fn ask<T: DeserializeOwned>(client: &Client, select: &str, slot: &str) -> Result<T, Error> {
-    let rows = client.query_typed(select, &[(&slot, Type::TEXT)]).await?;
+    let select = format!("with {AWAITED_SLOTS} {select}");
+    let rows = client.query_typed(&select, &[(&slot, Type::TEXT)]).await?;
     let row = rows.first().ok_or(Error::Closed { source: None })?;
     serde_json::from_str(row.try_get(0)?)
         .map_err(|error| Error::Protocol(format!("state of slot \"{slot}\": {error}")))
