@@ -304,10 +304,7 @@ impl SetupRun<'_> {
         name: &str,
         made: &mut SetupProgress,
     ) -> Result<(Lsn, Option<Interrupts>), Stop> {
-        let (config, publisher) = (self.config, self.publisher);
-        let found = self.source().settled_slot(name).await?;
-        let adopts = found.is_some() && stream_slot::is_adoptable(config, publisher).await?;
-        let found = found.filter(|_| !adopts);
+        let (found, adopts) = self.source().find_own_slot(name).await?;
         let (start, interrupts) = match (found, self.copy) {
             (None, None) => (self.source().create_slot(adopts).await?, None),
             (None, Some(command)) => {

@@ -52,6 +52,14 @@ impl SourceSetup<'_> {
         Ok(missing)
     }
 
+    /// Where the stream's own slot stands, if there is one, and whether a slot is to be adopted.
+    pub(super) async fn find_own_slot(&self, name: &str) -> Result<(Option<Lsn>, bool), Stop> {
+        let found = self.settled_slot(name).await?;
+        let adopts =
+            found.is_some() && stream_slot::is_adoptable(self.config, self.publisher).await?;
+        Ok((found.filter(|_| !adopts), adopts))
+    }
+
     /// Where the slot stands, if there is one, once nobody holds it: a run that was ended while it
     /// made the slot leaves a walsender behind, which notices it a second later. Until then the
     /// slot has no consistent point, and it goes with that walsender.
