@@ -10,7 +10,7 @@ use walbraid_schemas::ddl::SchemaChange;
 use walbraid_wire::Sql;
 
 use super::kind::ReportKind;
-use super::subject::{ReportSubject, SubjectClass};
+use super::subject::{ReportSubject, SubjectClass, unquote};
 use super::{DdlReport, encode_subject, select_rows};
 
 /// The places of the subjects that exist. A subject's names have no quotes. A part counts if its
@@ -112,7 +112,7 @@ pub async fn follow_change(
         schemas.extend(
             former
                 .chain([&one.schema, &one.name])
-                .map(|name| name.replace('"', "")),
+                .map(|name| unquote(name)),
         );
     }
     // The comparison renews its own findings.

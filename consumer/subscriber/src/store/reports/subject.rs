@@ -75,7 +75,7 @@ pub struct ReportSubject {
     pub(super) is_aspect: bool,
 }
 
-fn unquote(name: &str) -> String {
+pub(super) fn unquote(name: &str) -> String {
     name.replace('"', "")
 }
 
