@@ -26,6 +26,7 @@ use super::{CutoverProcedure, is_clear, writes};
 use crate::copies::copy_targets::count;
 use crate::options::TeardownArgs;
 use crate::options::diagnosis::ObstacleKind;
+use crate::subscriber::progress::request_heartbeat;
 use crate::teardown::report::TeardownReport;
 use crate::teardown::{self, OnLoss};
 use crate::wait::export::ExportWait;
@@ -48,6 +49,7 @@ impl CutoverProcedure<'_> {
         }
         if let Some(export) = &self.config.export {
             let deadline = Instant::now() + self.options.timeout;
+            request_heartbeat(self.config, &self.publisher).await;
             let wait = ExportWait::new(self.config, export, self.start, true);
             if let marked @ 1.. = Box::pin(wait.run(Some(deadline))).await? {
                 let text = format!(

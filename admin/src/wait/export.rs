@@ -53,9 +53,12 @@ impl<'a> ExportWait<'a> {
         }
     }
 
-    /// Waits, and then warns of marked tables and returns their number.
+    /// Waits, and then warns of marked tables and returns their number. If the stream has a
+    /// subscriber, the caller must have requested a heartbeat for the position.
     pub async fn run(mut self, deadline: Option<Instant>) -> Result<usize, Stop> {
-        progress::wake_producer(self.config, APPLICATION).await;
+        if self.config.lone_export().is_some() {
+            progress::wake_producer(self.config, APPLICATION).await;
+        }
         match deadline {
             Some(deadline) => match timeout_at(deadline, self.await_export()).await {
                 Ok(reached) => reached?,
