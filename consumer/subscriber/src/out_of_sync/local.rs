@@ -31,6 +31,14 @@ AND c.oid = ANY (ARRAY(
         FROM wanted)
     SELECT id FROM wanted))";
 
+/// A value that changes whenever the server may have lost commits. A promoted standby has another
+/// start time, and crash recovery resets the statistics.
+pub(super) async fn identify_server_run(client: &Client) -> Result<String, Failure> {
+    let select = "SELECT pg_catalog.concat(pg_catalog.pg_postmaster_start_time(), ' ', stats_reset)
+                  FROM pg_catalog.pg_stat_bgwriter";
+    Ok(client.query_typed_one(select, &[]).await?.try_get(0)?)
+}
+
 /// Names and partition trees of the subscriber's tables.
 #[derive(Default)]
 pub(super) struct LocalTables {

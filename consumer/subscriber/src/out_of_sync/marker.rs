@@ -4,6 +4,9 @@
 //! later records, so no progress is committed past a mark that a crash could lose. Marks are
 //! written before the baseline, and each write can be repeated, so a save may be interrupted.
 //!
+//! A crash or failover can lose the latest marks. A baseline is therefore saved only to the run of
+//! the server from which it was loaded. Otherwise it is loaded again, and the marks are repeated.
+//!
 //! An inventory delta is compared and stored without the tables that it does not name.
 
 use std::collections::{HashSet, VecDeque};
@@ -20,7 +23,7 @@ use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Incarnation, Lsn};
 use walbraid_wire::Sql;
 
-use super::local::LocalTables;
+use super::local::{LocalTables, identify_server_run};
 use crate::store::inventories::Baseline;
 use crate::store::marks::{self, Mark, REPAIR_HINT};
 use crate::store::streams::Stream;
@@ -41,6 +44,8 @@ pub struct MarkTracker {
     pub is_leader: bool,
     /// Whether the stored baseline has been loaded.
     is_loaded: bool,
+    /// The run of the server from which it was loaded.
+    server_run: String,
     baseline: Option<Baseline>,
     baseline_changed: bool,
     /// The log says already that the baseline has missed an inventory.
@@ -66,6 +71,7 @@ impl MarkTracker {
             tables_marked,
             is_leader: true,
             is_loaded: false,
+            server_run: String::new(),
             baseline: None,
             baseline_changed: false,
             is_gap_reported: false,
@@ -147,11 +153,24 @@ impl MarkTracker {
 
     /// Writes what is queued, and notices marks that were cleared. Cancel-safe.
     pub async fn save(&mut self, sql: &Sql) -> Result<(), Failure> {
+        let interval = match self.reported.iter().any(|mark| mark.until.is_some()) {
+            true => RESOLVE_INTERVAL,
+            false => LIST_INTERVAL,
+        };
+        let is_list_due = self.listed_at.elapsed() >= interval;
+        let may_save_baseline =
+            !self.is_loaded || self.baseline_changed || !self.inventories.is_empty() || is_list_due;
+        if self.is_leader && may_save_baseline {
+            let server_run = identify_server_run(sql).await?;
+            self.is_loaded &= server_run == self.server_run;
+            self.server_run = server_run;
+        }
         if !self.is_loaded {
             let marks = marks::select(sql, &self.stream).await?;
-            if self.is_leader {
-                let baseline = Baseline::load(sql, &self.stream).await?;
-                self.baseline = baseline.or(self.baseline.take());
+            if self.is_leader
+                && let Some(stored) = Baseline::load(sql, &self.stream).await?
+            {
+                self.adopt_baseline(stored);
             }
             if let Some(baseline) = &mut self.baseline {
                 self.baseline_changed |= baseline.find_excluded(&self.options);
@@ -174,11 +193,6 @@ impl MarkTracker {
             }
             self.is_loaded = true;
         }
-        let interval = match self.reported.iter().any(|mark| mark.until.is_some()) {
-            true => RESOLVE_INTERVAL,
-            false => LIST_INTERVAL,
-        };
-        let is_list_due = self.listed_at.elapsed() >= interval;
         if self.is_leader && (!self.inventories.is_empty() || is_list_due) {
             let is_whole = |one: &InventoryUpdate| matches!(one, InventoryUpdate::Whole(_));
             let stored = marks::select(sql, &self.stream);
@@ -208,6 +222,18 @@ impl MarkTracker {
         }
         self.needs_save = false;
         Ok(())
+    }
+
+    /// Continues from the stored baseline. If the known one was later, the marks between the two
+    /// may be lost, so its inventory is compared again.
+    fn adopt_baseline(&mut self, stored: Baseline) {
+        let taken = stored.inventory.taken;
+        if let Some(known) = self.baseline.replace(stored)
+            && known.inventory.taken > taken
+        {
+            let update = InventoryUpdate::Whole(Box::new(known.inventory));
+            self.inventories.push_front(update);
+        }
     }
 
     /// The subscriber's tables that the received deltas and `marks` concern.
@@ -424,10 +450,11 @@ impl MarkTracker {
 
 #[cfg(test)]
 mod tests {
+    use walbraid_schemas::inventory::Entry;
+
     use super::*;
 
-    #[test]
-    fn a_table_that_is_published_again_does_not_repeat_its_stored_mark() {
+    fn build_tracker(options: Options) -> MarkTracker {
         let stream = Stream {
             name: "shop".to_owned(),
             incarnation: Incarnation([0; 16]),
@@ -437,6 +464,11 @@ mod tests {
             topic: "shop".to_owned(),
             start_lsn: Lsn(1),
         };
+        MarkTracker::new(&stream, options, Gauge::default())
+    }
+
+    #[test]
+    fn a_table_that_is_published_again_does_not_repeat_its_stored_mark() {
         let marks = ["stored", "queued", "unpublished"].map(|name| {
             let table = TableName::new("public", name);
             Mark::with_cause(table, MarkCause::Removed, "it left").until_removed(20_000)
@@ -448,7 +480,7 @@ mod tests {
             member.routes.push((1, 1));
             next.members.push(member);
         }
-        let mut tracker = MarkTracker::new(&stream, Options::default(), Gauge::default());
+        let mut tracker = build_tracker(Options::default());
         tracker.mark(marks[1].clone());
         tracker.keep_reused(&marks, &next);
         assert_eq!(tracker.to_keep, [marks[0].clone()]);
@@ -457,5 +489,30 @@ mod tests {
             ..marks[1].clone()
         };
         assert_eq!(tracker.to_add, [unconditional]);
+    }
+
+    #[test]
+    fn marks_are_repeated_only_if_the_stored_baseline_is_behind() {
+        // In two-way replication, the table that joins at LSN 2 needs a mark.
+        let build_baseline = |lsn: u64| {
+            let (mut baseline, mut member) = (Baseline::default(), Member::default());
+            (member.oid, member.file, member.entry) = (20_000, 20_001, Entry::Empty);
+            member.routes.push((1, 1));
+            baseline.inventory.last_oid = 20_000;
+            baseline.inventory.taken = (1, lsn, 0);
+            let members = &mut baseline.inventory.members;
+            members.extend((lsn >= 2).then_some(member));
+            baseline
+        };
+        for (stored_lsn, mark_count, final_lsn) in [(1, 1, 2), (2, 0, 2), (3, 0, 3)] {
+            let mut options = Options::default();
+            options.conflicts.feedback_slots.push("back".to_owned());
+            let mut tracker = build_tracker(options);
+            tracker.baseline = Some(build_baseline(2));
+            tracker.adopt_baseline(build_baseline(stored_lsn));
+            tracker.compare(Vec::new(), &LocalTables::default());
+            assert_eq!(tracker.to_add.len(), mark_count, "{stored_lsn}");
+            assert_eq!(tracker.baseline.unwrap().inventory.taken.1, final_lsn);
+        }
     }
 }
