@@ -63,6 +63,7 @@ impl BundleState {
         let tables_marked = lane.metrics.tables_out_of_sync.clone();
         let mut marks = MarkTracker::new(&lane.stream, (*lane.options).clone(), tables_marked);
         marks.is_leader = lane.bundle.is_leader();
+        marks.inventory_gap.clone_from(&lane.inventory_gap);
         let tables = Tables::with_options(
             &config.registry,
             &lane.options.registry,

@@ -78,6 +78,8 @@ pub(crate) struct LaneContext {
     pub(crate) owner: Uuid,
     /// Wakes the loader of table copies, which runs beside lane 0.
     pub(crate) wake_loader: Arc<Notify>,
+    /// Makes the loader request a whole inventory.
+    pub(crate) inventory_gap: Arc<Notify>,
     /// Wakes the process's index builder.
     pub(crate) wake_index_builder: Arc<Notify>,
     /// The errors that the rows show until an attempt gets past them.
@@ -141,6 +143,7 @@ impl LaneContext {
             member: member_name(),
             owner: Uuid::new_v4(),
             wake_loader: Arc::default(),
+            inventory_gap: Arc::default(),
             wake_index_builder: Arc::default(),
             held: HeldStates::default(),
             born: Instant::now(),
@@ -176,6 +179,7 @@ impl LaneContext {
             database_oid: self.database_oid,
             owner: self.owner,
             metrics: self.metrics.clone(),
+            inventory_gap: Arc::clone(&self.inventory_gap),
         }
     }
 

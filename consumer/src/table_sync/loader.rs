@@ -59,6 +59,13 @@ const BLOCKED_PAUSE: Duration = Duration::from_secs(10);
 /// Works whenever `wake` is notified. It may be dropped at any point.
 pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible {
     let context = Arc::new(context);
+    tokio::select! {
+        never = load_copies(&context, &wake) => never,
+        never = feed::request_inventories(&context) => never,
+    }
+}
+
+async fn load_copies(context: &Arc<LoaderContext>, wake: &Notify) -> Infallible {
     let mut retry = Retry::new("copying tables");
     let mut is_first = true;
     let mut failed_ddl = FailedDdlRetry::default();
@@ -68,7 +75,7 @@ pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible
             () = failed_ddl.wait() => {}
         }
         let attempt = async {
-            let coordinator = LoadCoordinator::open(&context, is_first).await?;
+            let coordinator = LoadCoordinator::open(context, is_first).await?;
             is_first = false;
             coordinator.run(&mut retry, &mut failed_ddl).await
         };
@@ -85,7 +92,7 @@ pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible
                     "cannot copy tables: {}",
                     stop.message
                 );
-                let stored = store::fail_all(&context, &stop);
+                let stored = store::fail_all(context, &stop);
                 // The error is in the log even if it cannot be stored.
                 let _ = in_time(context.answer_limit(), stored).await;
                 tokio::time::sleep(BLOCKED_PAUSE).await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use uuid::Uuid;
 use walbraid_reader::config::{Config, Options, application_name};
 use walbraid_reader::error::Failure;
@@ -21,6 +22,8 @@ pub(crate) struct LoaderContext {
     pub(crate) owner: Uuid,
     /// The metrics of lane 0.
     pub(crate) metrics: LaneMetrics,
+    /// Notified when lane 0 needs a whole inventory.
+    pub(crate) inventory_gap: Arc<Notify>,
 }
 
 impl LoaderContext {

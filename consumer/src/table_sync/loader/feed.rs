@@ -1,6 +1,8 @@
 //! The loader's side of the control and snapshot topics: requests go out, chunks come in.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use walbraid_kafka::snapshot::{ChunkReader, Control, Fetched, SideTopics};
@@ -19,6 +21,33 @@ const LARGE_CHUNK_BYTES: usize = 4 << 20;
 
 /// The tables whose column queries share one time limit.
 const BATCH_TABLES_MAX: usize = 256;
+
+/// The pause after a request for an inventory that could not be sent.
+const INVENTORY_RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Asks the producer for a whole inventory each time that lane 0 has missed a part of one.
+pub(super) async fn request_inventories(context: &LoaderContext) -> Infallible {
+    loop {
+        context.inventory_gap.notified().await;
+        while let Err(failure) = Box::pin(request_inventory(context)).await {
+            let error = failure.into_stop().message;
+            tracing::warn!(
+                event = "inventory_not_requested",
+                error,
+                hint = "Restart the producer to have it list all tables now.",
+                "cannot ask the producer for a table inventory; retrying"
+            );
+            tokio::time::sleep(INVENTORY_RETRY_PAUSE).await;
+        }
+    }
+}
+
+async fn request_inventory(context: &LoaderContext) -> Result<(), Failure> {
+    let mut feed = ChunkFeed::open(context).await?;
+    let subscriber = feed.subscriber.clone();
+    feed.control.send(&[Message::List { subscriber }]).await?;
+    Ok(())
+}
 
 /// The Kafka clients of a loader.
 pub(super) struct ChunkFeed {

@@ -10,10 +10,12 @@
 //! An inventory delta is compared and stored without the tables that it does not name.
 
 use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join;
 use prometheus_client::metrics::gauge::Gauge;
+use tokio::sync::Notify;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{
@@ -42,6 +44,8 @@ pub struct MarkTracker {
     tables_marked: Gauge,
     /// Inventories are in lane 0, so only its marker maintains the baseline and reports marks.
     pub is_leader: bool,
+    /// Notified when the baseline needs a whole inventory.
+    pub inventory_gap: Arc<Notify>,
     /// Whether the stored baseline has been loaded.
     is_loaded: bool,
     /// The run of the server from which it was loaded.
@@ -70,6 +74,7 @@ impl MarkTracker {
             options,
             tables_marked,
             is_leader: true,
+            inventory_gap: Arc::default(),
             is_loaded: false,
             server_run: String::new(),
             baseline: None,
@@ -298,8 +303,8 @@ impl MarkTracker {
         (self.baseline_changed, self.is_gap_reported) = (true, false);
     }
 
-    /// A delta that cannot be applied still sets its own marks. The next whole inventory sets those
-    /// for whatever was missed.
+    /// A delta that cannot be applied still sets its own marks. A whole inventory is requested,
+    /// which sets those for whatever was missed.
     fn follow_delta(&mut self, delta: &InventoryDelta, marks: &mut Vec<Mark>, local: &LocalTables) {
         let mut known = self.baseline.take();
         let is_complete = match &mut known {
@@ -318,12 +323,11 @@ impl MarkTracker {
         };
         self.baseline = known;
         if !is_complete && !self.is_gap_reported {
+            self.inventory_gap.notify_one();
             tracing::warn!(
                 event = "inventory_incomplete",
-                hint = "Restart the producer to have it list all tables now. Otherwise it does so \
-                        within a day.",
                 "the consumer has missed a part of the table inventory, so some out-of-sync marks \
-                 may be set late"
+                 may be set late; asking the producer for a whole one"
             );
         }
         self.is_gap_reported = !is_complete;
@@ -450,6 +454,7 @@ impl MarkTracker {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use walbraid_schemas::inventory::Entry;
 
     use super::*;
@@ -514,5 +519,32 @@ mod tests {
             assert_eq!(tracker.to_add.len(), mark_count, "{stored_lsn}");
             assert_eq!(tracker.baseline.unwrap().inventory.taken.1, final_lsn);
         }
+    }
+
+    #[test]
+    fn a_delta_without_its_base_requests_one_whole_inventory() {
+        let mut old = Inventory::default();
+        for oid in 1..=20 {
+            let mut member = Member::default();
+            member.oid = oid;
+            old.members.push(member);
+        }
+        let mut next = old.clone();
+        next.taken = (1, 2, 0);
+        let delta = InventoryDelta::between(&old, &next).unwrap();
+        let follow = |tracker: &mut MarkTracker| {
+            tracker.follow_delta(&delta, &mut Vec::new(), &LocalTables::default());
+            tracker.inventory_gap.notified().now_or_never().is_some()
+        };
+        let mut tracker = build_tracker(Options::default());
+        assert!(follow(&mut tracker));
+        assert!(!follow(&mut tracker));
+
+        let mut tracker = build_tracker(Options::default());
+        tracker.baseline = Some(Baseline {
+            inventory: old,
+            ..Baseline::default()
+        });
+        assert!(!follow(&mut tracker));
     }
 }
