@@ -1,7 +1,7 @@
 //! Shows the tables that are marked out of sync.
 
 use serde_json::{Value, json};
-use walbraid_subscriber::out_of_sync::{Mark, REPAIR_HINT};
+use walbraid_subscriber::out_of_sync::Mark;
 
 use crate::copies::copy_progress::CopyProgress;
 use crate::text::time::rfc3339;
@@ -26,9 +26,7 @@ pub(super) fn json(marks: &[Mark]) -> Value {
 pub fn advise(marks: &[Mark], copies: &CopyProgress) -> &'static str {
     let unfinished = copies.unfinished();
     let is_copied = |mark: &Mark| unfinished.iter().any(|copy| copy.table == mark.table);
-    if marks.iter().all(is_copied) {
-        "Each marked table has a copy under way. `walbraid wait` returns when they have finished."
-    } else {
-        REPAIR_HINT
-    }
+    Mark::choose_hint(marks.iter().filter(|mark| !is_copied(mark))).unwrap_or(
+        "Each marked table has a copy under way. `walbraid wait` returns when they have finished.",
+    )
 }

@@ -12,7 +12,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::out_of_sync::{self, Mark, REPAIR_HINT};
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::schema::UPGRADE_HINT;
 
 use crate::config::Config;
@@ -49,7 +49,7 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
     });
     let finding = |mark: &Mark| {
         let summary = format!("tables are out of sync ({})", mark.cause);
-        Finding::warning(SUBJECT, mark.to_string(), REPAIR_HINT).grouped(
+        Finding::warning(SUBJECT, mark.to_string(), mark.hint()).grouped(
             SUBJECT,
             &summary,
             mark.table.to_string(),
@@ -97,7 +97,7 @@ pub async fn warn(config: &Config, ask_publisher: bool) -> usize {
     match tokio::time::timeout(LIMIT, found).await {
         Ok(Ok(Some(marks))) => {
             for mark in &marks {
-                tracing::warn!(event = "table_out_of_sync", hint = REPAIR_HINT, "{mark}");
+                tracing::warn!(event = "table_out_of_sync", hint = mark.hint(), "{mark}");
             }
             return BTreeSet::from_iter(marks.iter().map(|mark| &mark.table)).len();
         }

@@ -27,7 +27,7 @@ use walbraid_wire::Sql;
 
 use super::local::{LocalTables, identify_server_run};
 use crate::store::inventories::Baseline;
-use crate::store::marks::{self, Mark, REPAIR_HINT};
+use crate::store::marks::{self, Mark};
 use crate::store::streams::Stream;
 
 /// How often the subscriber's tables are listed.
@@ -434,7 +434,7 @@ impl MarkTracker {
             tracing::warn!(
                 event = "table_out_of_sync",
                 cause = mark.cause,
-                hint = REPAIR_HINT,
+                hint = mark.hint(),
                 "{mark}"
             );
         }

@@ -144,7 +144,7 @@ mod long {
         publisher.run(&remove).await;
         let marked = "Not healthy: 1 table out of sync";
         browser
-            .wait_for(&[marked, "&lt;img src=x", "walbraid resync"])
+            .wait_for(&[marked, "&lt;img src=x", "walbraid mark-synced"])
             .await;
         wait_for_verdict(&pipeline.config, "is not healthy: 1 table out of sync; lag").await;
 

@@ -12,6 +12,15 @@ pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the ta
     repair it yourself (see `walbraid help out-of-sync`) and run \
     `walbraid mark-synced SCHEMA.TABLE`.";
 
+/// The hint for a table that is no longer published under its name.
+const UNPUBLISHED_HINT: &str = "A table that is no longer published cannot be copied. Repeat the \
+    publisher's DROP or RENAME on the subscriber, or keep the table and run \
+    `walbraid mark-synced SCHEMA.TABLE`.";
+
+/// The hint for tables that may or may not be published.
+const MIXED_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy a published table again. To \
+    keep one that is no longer published, run `walbraid mark-synced SCHEMA.TABLE`.";
+
 /// The cause of a mark for a column that changed a value. Its subject is the column.
 pub const NARROWED: &str = "narrowed";
 
@@ -102,6 +111,26 @@ impl Mark {
         self.until.is_some()
     }
 
+    /// The advice for this mark.
+    #[doc(hidden)]
+    pub fn hint(&self) -> &'static str {
+        if self.kind() != MarkCause::Removed || !self.subject.is_empty() {
+            REPAIR_HINT
+        } else if self.awaits_ddl() {
+            UNPUBLISHED_HINT
+        } else {
+            // The mark loses its condition when the name is published again, but may have had none.
+            MIXED_HINT
+        }
+    }
+
+    /// The advice that suits all `marks`; `None` if there are none.
+    #[doc(hidden)]
+    pub fn choose_hint<'a>(marks: impl IntoIterator<Item = &'a Self>) -> Option<&'static str> {
+        let hints = marks.into_iter().map(Self::hint);
+        hints.reduce(|one, other| if one == other { one } else { MIXED_HINT })
+    }
+
     /// A stream has at most one mark for each key.
     #[doc(hidden)]
     pub fn key(&self) -> (&TableName, &str, &str) {
@@ -119,6 +148,28 @@ impl fmt::Display for Mark {
         match &self.withheld {
             Some(why) => write!(formatter, "; it is not copied automatically, because {why}"),
             None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_advised_only_for_a_table_that_may_be_published() {
+        let mark = |cause| Mark::with_cause(TableName::new("public", "t"), cause, "");
+        let (added, removed) = (mark(MarkCause::Added), mark(MarkCause::Removed));
+        let unpublished = removed.clone().until_removed(20_000);
+        let partition = unpublished.clone().about("public.part");
+        for (marks, hint) in [
+            (vec![], None),
+            (vec![&added, &partition], Some(REPAIR_HINT)),
+            (vec![&unpublished, &unpublished], Some(UNPUBLISHED_HINT)),
+            (vec![&removed], Some(MIXED_HINT)),
+            (vec![&unpublished, &added, &added], Some(MIXED_HINT)),
+        ] {
+            assert_eq!(Mark::choose_hint(marks), hint);
         }
     }
 }
