@@ -29,6 +29,9 @@ pub(crate) enum ProducerFailure {
     Transient(RetryCause, Stop),
     /// The walsender cannot send a logical message. The next claim reads that WAL without them.
     UnsendableMessage(Stop),
+    /// The logical messages of a streamed transaction are uncertain. The next claim reads the
+    /// existing WAL without streaming.
+    UncertainMessages,
     /// A person must act.
     Definite(Stop),
     /// Kafka or the registry refused the login. That is definite only before the first one.
@@ -46,7 +49,10 @@ impl ProducerFailure {
             Self::Definite(stop) if !stop.kind.is_loss_of_stream() => Some((stop, Remedy::Other)),
             Self::RefusedLogin(stop) => Some((stop, Remedy::Other)),
             Self::Definite(stop) | Self::StreamLost(stop) => Some((stop, Remedy::RecreateStream)),
-            Self::Transient(..) | Self::UnsendableMessage(_) | Self::Shutdown => None,
+            Self::Transient(..)
+            | Self::UnsendableMessage(_)
+            | Self::UncertainMessages
+            | Self::Shutdown => None,
         }
     }
 }
@@ -66,7 +72,9 @@ impl From<ProducerFailure> for Stop {
             | ProducerFailure::Definite(stop)
             | ProducerFailure::RefusedLogin(stop)
             | ProducerFailure::StreamLost(stop) => stop,
-            ProducerFailure::Shutdown => Stop::new(StopKind::Internal, "interrupted"),
+            ProducerFailure::UncertainMessages | ProducerFailure::Shutdown => {
+                Stop::new(StopKind::Internal, "interrupted")
+            }
         }
     }
 }

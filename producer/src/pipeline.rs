@@ -80,6 +80,7 @@ pub fn run_with_options(
         has_logged_in: false,
         settled: None,
         omits_messages: false,
+        forbids_streaming: false,
         told_of_two_phase: false,
         told_of_commits: false,
         failover_request: Arc::default(),
@@ -135,6 +136,8 @@ struct Producer {
     settled: Option<SettledClaim>,
     /// The next claim reads the existing WAL without logical messages, to get past one of them.
     omits_messages: bool,
+    /// The next claim reads the existing WAL without streaming, to learn which messages committed.
+    forbids_streaming: bool,
     told_of_two_phase: bool,
     told_of_commits: bool,
     /// Has the protection against a failover assessed at once.
@@ -159,7 +162,8 @@ impl Producer {
                 ended => ended,
             };
             let (cause, stop) = match ended {
-                Ok(ClaimEnd::Settled(_)) => continue,
+                Ok(ClaimEnd::Settled(_) | ClaimEnd::Reread)
+                | Err(ProducerFailure::UncertainMessages) => continue,
                 Ok(ClaimEnd::Shutdown) | Err(ProducerFailure::Shutdown) => return Ok(()),
                 Err(
                     ProducerFailure::Definite(stop)
@@ -213,6 +217,8 @@ impl Producer {
             Err(failure) if message::is_unsendable(failure) => true,
             _ => self.omits_messages && self.settled.is_none(),
         };
+        self.forbids_streaming = matches!(ended, Ok(ClaimEnd::Reread))
+            || self.forbids_streaming && self.settled.is_none();
         if let Some(error) = ended.as_ref().err().and_then(ProducerFailure::as_definite) {
             self.steps().leave_notice(&preflight, claimed, error).await;
         }
@@ -413,6 +419,7 @@ impl Producer {
         TopicFacts {
             is_draining,
             omits_messages: self.omits_messages,
+            forbids_streaming: self.forbids_streaming,
             reader,
             claim_offset: before.claim_offset,
             timeline: before.timeline,
@@ -422,7 +429,7 @@ impl Producer {
     }
 
     fn log_temporary_options(&self, session: &WalsenderSession) {
-        if session.is_behind {
+        if session.is_whole_for_now && !self.forbids_streaming {
             tracing::info!(
                 event = "streaming_suspended",
                 "slot \"{}\" is far behind: streaming of large transactions is off up to {}",
@@ -546,12 +553,13 @@ impl Producer {
         };
         let silence_ms = 2 * session.facts.wal_sender_timeout_ms;
         let is_temporary = session.decoding == TwoPhaseDecoding::NotYet
-            || session.is_behind
+            || session.is_whole_for_now
             || self.omits_messages;
         let loop_config = LoopConfig {
             record_bytes_max: preflight.topic.record_bytes_max(limits),
             confirmed: lane.confirmed(),
             until: is_temporary.then_some(session.timelines.wal_end),
+            forbids_streaming: self.forbids_streaming,
             local_origin_only: publisher.local_origin_only,
             replicates_sequences: self.options.replicates_sequences,
             serves_export: self.options.serves_export,

@@ -66,7 +66,7 @@ pub(crate) struct WalsenderSession {
     /// How large transactions come.
     pub streaming: Streaming,
     /// They come whole until the slot has reached the end that the WAL has now.
-    pub is_behind: bool,
+    pub is_whole_for_now: bool,
     /// How prepared ones come.
     pub decoding: TwoPhaseDecoding,
     /// From where on the slot decodes at PREPARE.
@@ -90,6 +90,8 @@ pub(crate) struct TopicFacts<'a> {
     pub is_draining: bool,
     /// The claim does not ask for logical messages.
     pub omits_messages: bool,
+    /// The claim reads the existing WAL without streaming.
+    pub forbids_streaming: bool,
 }
 
 /// Takes the slot.
@@ -126,7 +128,7 @@ impl SessionOpening<'_> {
     async fn run(&self) -> Result<WalsenderSession, ProducerFailure> {
         let (facts, server) = tokio::join!(self.fit(), ServerInstance::read(self.sql));
         let (facts, server) = (facts?, server?);
-        if self.log.settled.is_some() {
+        if self.log.settled.is_some() || self.log.forbids_streaming {
             self.own_end().await?;
         }
         let publisher = &self.config.publisher;
@@ -145,6 +147,7 @@ impl SessionOpening<'_> {
             streaming: facts.streaming(publisher),
             confirmed: slot.confirmed_flush_lsn,
             may_come_whole: publisher.streaming.is_none() && self.log.settled.is_none(),
+            must_come_whole: self.log.forbids_streaming,
         };
         let (started, identity, mut timelines) = self.start(&facts, &asked, decoding).await?;
         let (walsender, options, feedback) = started;
@@ -161,7 +164,7 @@ impl SessionOpening<'_> {
             feedback,
             metrics: self.metrics.clone(),
         };
-        let (streaming, is_behind) = asked.streaming_at(timelines.wal_end);
+        let (streaming, is_whole_for_now) = asked.streaming_at(timelines.wal_end);
         // Whoever had the slot before may have written more since the walsender was asked.
         timelines.wal_end = timelines.wal_end.max(wal_end);
         let system_identifier = identity.system_identifier;
@@ -174,7 +177,7 @@ impl SessionOpening<'_> {
             timelines,
             confirmed,
             streaming,
-            is_behind,
+            is_whole_for_now,
             decoding,
             two_phase_lsn: decoding.since(&slot, self.log.claim, confirmed),
         })
@@ -432,14 +435,18 @@ struct PgoutputRequest {
     confirmed: Option<Lsn>,
     /// Large transactions may come whole while it is far behind.
     may_come_whole: bool,
+    /// They must come whole, however far behind it is.
+    must_come_whole: bool,
 }
 
 impl PgoutputRequest {
     /// How large transactions are asked for while the WAL ends at `wal_end`, and whether they come
-    /// whole because the slot is far behind.
+    /// whole only up to there.
     fn streaming_at(&self, wal_end: Lsn) -> (Streaming, bool) {
         let may_come_whole = self.streaming != Streaming::Off && self.may_come_whole;
-        match may_come_whole && self.measure_backlog(wal_end) > BACKLOG_BYTES {
+        match self.must_come_whole
+            || may_come_whole && self.measure_backlog(wal_end) > BACKLOG_BYTES
+        {
             true => (Streaming::Off, true),
             false => (self.streaming, false),
         }

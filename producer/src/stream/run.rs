@@ -71,6 +71,8 @@ pub(crate) struct LoopConfig {
     pub confirmed: Lsn,
     /// End the claim once everything in the log up to here is confirmed.
     pub until: Option<Lsn>,
+    /// No source of this claim may stream transactions.
+    pub forbids_streaming: bool,
     /// Leave out what the publisher received from elsewhere (where the server cannot).
     pub local_origin_only: bool,
     /// Poll the sequences, and write their values.
@@ -94,6 +96,8 @@ pub(crate) enum ClaimEnd {
     Shutdown,
     /// What the claim was to carry is in the log, of which everything is confirmed.
     Settled(Lsn),
+    /// The next transaction must be read again without streaming.
+    Reread,
 }
 
 /// What the loop begins with.
@@ -237,6 +241,9 @@ impl<'a> ReplicationLoop<'a> {
             Ok(()) => self.wind_down(false).await.map(|()| self.settled()),
             Err(ProducerFailure::Shutdown) => {
                 self.wind_down(false).await.map(|()| ClaimEnd::Shutdown)
+            }
+            Err(ProducerFailure::UncertainMessages) => {
+                self.wind_down(false).await.map(|()| ClaimEnd::Reread)
             }
             Err(failure) => {
                 // The next claim uses other options, so it must start after all that was written.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use walbraid_schemas::{LinkKind, Lsn, Origin};
 
 use crate::assembler::kept::Kept;
+use crate::assembler::streams::MessageDoubts;
 use crate::decoder::relation::Relation;
 use crate::decoder::relations::CurrentRelations;
 use crate::pgoutput::message::Framing;
@@ -122,6 +123,24 @@ pub struct Sealed {
     pub(crate) relations: CurrentRelations,
     pub(crate) framing: Framing,
     pub(crate) begun: bool,
+    pub(crate) doubts: MessageDoubts,
+}
+
+impl Sealed {
+    /// Whether a block had a logical message whose outcome is unknown. pgoutput does not name a
+    /// message's subtransaction, and does not report every rollback.
+    #[doc(hidden)]
+    pub fn has_uncertain_message(&self) -> bool {
+        self.doubts.has_message
+    }
+
+    /// Whether the publisher may have withheld a committed logical message. A message has the LSN
+    /// of the next WAL record, so it can be sorted after the first row of the next savepoint. If
+    /// the publisher notices at that row that the savepoint was rolled back, it discards both.
+    #[doc(hidden)]
+    pub fn may_lack_message(&self) -> bool {
+        self.doubts.has_rollback
+    }
 }
 
 /// One change of a transaction.

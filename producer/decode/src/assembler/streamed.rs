@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use walbraid_schemas::{LinkKind, Lsn};
+use walbraid_schemas::{LinkKind, Lsn, ddl};
 
 use super::{Assembler, AssemblerState, two_phase};
 use crate::assembler::event::{Begin, Commit, Event, Events, Keep, Sealed};
@@ -81,6 +81,14 @@ impl Assembler {
         message: &Message<'_>,
         bytes: &'a [u8],
     ) -> Result<Events<'a>, Undecodable> {
+        // The capture's messages name their subtransaction (see `assign_message`).
+        if let (Message::Logical { prefix, .. }, &AssemblerState::Block(xid)) =
+            (message, &self.state)
+            && *prefix != ddl::PREFIX
+        {
+            let stream = self.streams.get(lsn, message.kind(), xid)?;
+            stream.doubts.has_message = true;
+        }
         self.keep(
             lsn,
             message.kind(),
@@ -146,6 +154,7 @@ impl Assembler {
         if begin.commit_lsn < self.confirmed {
             self.state = AssemblerState::Prepared(two_phase::LatePrepare {
                 subtransactions: stream.subtransactions(begin.xid),
+                doubts: stream.doubts,
                 begin: Begin {
                     origin: stream.origin,
                     ..begin
@@ -165,6 +174,7 @@ fn sealed<'a>(stream: StreamedTransaction, begin: Begin, end_lsn: Lsn) -> Event<
         xid: begin.xid,
         subtransactions: stream.subtransactions(begin.xid),
         rolled_back: HashSet::new(),
+        doubts: stream.doubts,
         begin: Begin {
             origin: stream.origin,
             ..begin

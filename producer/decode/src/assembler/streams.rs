@@ -9,8 +9,8 @@
 //! is cut there, and nothing that was rolled back takes any room. The server names each
 //! subtransaction of the savepoint, the inner ones first. (PostgreSQL's own apply worker cuts its
 //! files likewise.) One whose changes did not come yet has no place here, and there is nothing to
-//! cut. A logical message carries the top-level xid wherever it was made; it goes with the rows
-//! before it.
+//! cut. A logical message carries the top-level xid wherever it was made, so a cut can keep or
+//! remove it wrongly (see `MessageDoubts`).
 //!
 //! A rollback may be told of a transaction of which no block came (seen on 18, for one that had
 //! ended before it was decoded): there is nothing to take back.
@@ -34,11 +34,21 @@ pub(crate) struct StreamedTransactions {
     open: HashMap<u32, StreamedTransaction>,
 }
 
-/// One of them.
+/// The reasons why the blocks of a transaction may not hold exactly its committed logical messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct MessageDoubts {
+    /// A block had a message that does not name its subtransaction.
+    pub(crate) has_message: bool,
+    /// The publisher reported the rollback of a subtransaction.
+    pub(crate) has_rollback: bool,
+}
+
+/// One streamed transaction.
 #[derive(Debug, Default)]
 pub(crate) struct StreamedTransaction {
     /// Where it was replicated from.
     pub(crate) origin: Option<Origin>,
+    pub(crate) doubts: MessageDoubts,
     length: u64,
     first_of: HashMap<u32, u64>,
     /// The same, in the order of their places.
@@ -120,6 +130,7 @@ impl StreamedTransaction {
     }
 
     fn cut(&mut self, subxid: u32) -> Option<u64> {
+        self.doubts.has_rollback = true;
         let length = *self.first_of.get(&subxid)?;
         while let Some((_, gone)) = self.order.pop_if(|(first, _)| *first >= length) {
             self.first_of.remove(&gone);

@@ -25,6 +25,7 @@ use walbraid_schemas::{LinkKind, Lsn};
 
 use super::{Assembler, AssemblerState, matches_begin};
 use crate::assembler::event::{Begin, Commit, Event, Events, Sealed, Settled};
+use crate::assembler::streams::MessageDoubts;
 use crate::decoder::relations::CurrentRelations;
 use crate::error::Undecodable;
 use crate::pgoutput::message::{Framing, Message, Prepare};
@@ -34,6 +35,7 @@ use crate::pgoutput::message::{Framing, Message, Prepare};
 pub(super) struct LatePrepare {
     pub(super) begin: Begin,
     pub(super) subtransactions: Vec<u32>,
+    pub(super) doubts: MessageDoubts,
     /// The relations as they stood at its begin.
     pub(super) relations: CurrentRelations,
     pub(super) framing: Framing,
@@ -104,6 +106,7 @@ impl Assembler {
             true => AssemblerState::Late(LatePrepare {
                 begin,
                 subtransactions: Vec::new(),
+                doubts: MessageDoubts::default(),
                 relations: self.decoder.relations().clone(),
                 framing: Framing::default(),
             }),
@@ -197,6 +200,7 @@ impl Assembler {
             end: Commit { end_lsn },
             subtransactions: late.subtransactions,
             rolled_back: HashSet::new(),
+            doubts: late.doubts,
             relations: late.relations,
             framing: late.framing,
             begun: false,

@@ -82,7 +82,7 @@ impl Talk {
                 xid: xid.flatten(),
                 transactional: true,
                 lsn: Lsn(0x90),
-                prefix: "p",
+                prefix: words.get(3).copied().unwrap_or("p"),
                 content: words[2].as_bytes(),
             }),
             "from" => self.say(&Message::Origin {
@@ -158,6 +158,28 @@ fn check_at(confirmed: Lsn, conversation: &str, expected: &[&str]) {
 
 fn check(conversation: &str, expected: &[&str]) {
     check_at(Lsn(0), conversation, expected);
+}
+
+#[test]
+fn a_sealed_transaction_says_whether_its_messages_are_certain() {
+    let commit = "commit 7 100";
+    let late = "stream-prepare 7 40 g; commit-prepared 7 100 g";
+    for (blocks, expected) in [
+        ("row 8 1; stop", (false, false)),
+        ("note 8 n walbraid.ddl; stop", (false, false)),
+        ("stop; start 9; note 9 n; stop", (false, false)),
+        ("note 7 n; stop", (true, false)),
+        ("stop; abort 7 8", (false, true)),
+        ("row 8 1; note 7 n; stop; abort 7 8", (true, true)),
+    ] {
+        for end in [commit, "stream-prepare 7 100 g", late] {
+            let mut talk = Talk::new(Lsn(50));
+            for words in format!("start 7; table 7; {blocks}; {end}").split(';') {
+                talk.word(words).unwrap();
+            }
+            assert_eq!(talk.stream.doubts, expected, "{blocks}; {end}");
+        }
+    }
 }
 
 #[test]

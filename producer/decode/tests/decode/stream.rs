@@ -19,6 +19,8 @@ pub(crate) struct Stream {
     kept: HashMap<u32, Vec<u8>>,
     /// Subtransactions of whose rollback the server said nothing.
     pub(crate) rolled_back: HashSet<u32>,
+    /// Of the last sealed transaction: whether it has an uncertain message, and may lack one.
+    pub(crate) doubts: (bool, bool),
     pub(crate) parts: Vec<LinkPart>,
     /// The message that came last.
     pub(crate) last: Bytes,
@@ -53,6 +55,7 @@ impl Stream {
             relations: Vec::new(),
             kept: HashMap::new(),
             rolled_back: HashSet::new(),
+            doubts: (false, false),
             parts: Vec::new(),
             last: Bytes::new(),
             is_in_a_block: false,
@@ -82,6 +85,7 @@ impl Stream {
     }
 
     fn sealed(&mut self, mut sealed: Sealed) -> Result<(), Undecodable> {
+        self.doubts = (sealed.has_uncertain_message(), sealed.may_lack_message());
         let asked = sealed.subtransactions.iter().copied();
         sealed.rolled_back = asked.filter(|xid| self.rolled_back.contains(xid)).collect();
         let block = self.kept.remove(&sealed.xid).unwrap_or_default();

@@ -64,8 +64,10 @@ DECLARE
     place tid;
 BEGIN
     INSERT INTO walbraid_ddl.probe DEFAULT VALUES RETURNING xmin, ctid INTO subtransaction, place;
-    DELETE FROM walbraid_ddl.probe WHERE ctid = place;
     PERFORM walbraid_ddl.emit_signed(document, subtransaction);
+    -- A message has the LSN of the next WAL record. If that record were the first of a savepoint,
+    -- the message could be streamed after it, and be discarded with the savepoint.
+    DELETE FROM walbraid_ddl.probe WHERE ctid = place;
     IF document -> 'subjects' <> 'null' THEN
         PERFORM setval('walbraid_ddl.last_change', (pg_current_wal_insert_lsn() - '0/0')::int8);
     END IF;

@@ -17,7 +17,8 @@ impl ReplicationLoop<'_> {
         reader: &mut SlotReader,
     ) -> Result<(), ProducerFailure> {
         let directory = reader.context.config.limits.spool_directory.clone();
-        let can_spool = async { spool::probe(&directory).await.is_ok() };
+        let may_stream = !self.loop_config.forbids_streaming;
+        let can_spool = async { may_stream && spool::probe(&directory).await.is_ok() };
         let preparing = self
             .shutdown
             .run_until_cancelled(reader.prepare_switch(self.received, can_spool));

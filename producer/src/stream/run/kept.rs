@@ -41,6 +41,7 @@ impl ReplicationLoop<'_> {
             self.lane.quiet(end_lsn);
             return Ok(());
         }
+        self.require_certain_messages(&sealed)?;
         self.pass_over_rolled_back(&mut sealed).await?;
         if let Some(routing) = &mut self.routing {
             routing.described();
@@ -63,6 +64,24 @@ impl ReplicationLoop<'_> {
             self.event(event).await?;
         }
         Ok(())
+    }
+
+    /// Ends the claim if only the whole transaction can show which of its messages were committed.
+    /// An exporter can select any prefix, whatever the producer's configuration says.
+    fn require_certain_messages(&self, sealed: &Sealed) -> Result<(), ProducerFailure> {
+        let cause = if sealed.has_uncertain_message() {
+            "has a logical message"
+        } else if sealed.may_lack_message() && self.loop_config.serves_export {
+            "was rolled back to a savepoint"
+        } else {
+            return Ok(());
+        };
+        tracing::info!(
+            event = "streamed_transaction_reread",
+            "reading transaction {} again without streaming, because it {cause}",
+            sealed.xid
+        );
+        Err(ProducerFailure::UncertainMessages)
     }
 
     /// Has the subtransactions passed over of whose rollback the publisher did not tell.
