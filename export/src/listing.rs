@@ -56,15 +56,6 @@ pub(crate) fn is_skipped_work_table(config: &ExportConfig, table: &TableName) ->
     is_work && !config.include_tables.iter().any(names_it)
 }
 
-/// The names under which an inventory's tables are published.
-pub(crate) fn list_targets(inventory: &Inventory) -> BTreeSet<&TableName> {
-    let published = inventory
-        .members
-        .iter()
-        .filter(|one| !one.routes.is_empty());
-    published.map(|member| member.target()).collect()
-}
-
 /// Brings the tables in line with the filters, and with `new` if that is later than the last one.
 pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, new: Inventory) {
     let old = state.inventory().cloned();
@@ -72,9 +63,11 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
         Some(old) if old.taken >= new.taken => old.clone(),
         _ => new,
     };
-    let mut targets = list_targets(&new);
+    let mut targets = BTreeSet::from_iter(new.list_targets());
     targets.retain(|table| config.includes(table));
-    let before = old.as_ref().map(list_targets);
+    let before = old
+        .as_ref()
+        .map(|old| BTreeSet::from_iter(old.list_targets()));
     let members = old.as_ref().map(|old| compare_members(state, old, &new));
     let (mut members, lsn) = (members.unwrap_or_default(), Lsn(new.taken.1));
     compare_unlisted_sources(state, &new, &mut members);
@@ -132,8 +125,9 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
     {
         tracing::warn!(
             event = "export_messages_unsafe",
-            hint = "Restart the producer with \"export.message_prefixes\".",
-            "the producer streams transactions, so a message can appear after its ROLLBACK TO"
+            hint = "Upgrade the producer, or restart it with \"export.message_prefixes\".",
+            "a producer of release 0.3.0 streams transactions, so a message can appear after its \
+             ROLLBACK TO"
         );
     }
     state.set_inventory(new);

@@ -103,7 +103,12 @@ pub struct Inventory {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub database: String,
-    /// Whether the producer streams transactions, so that a message can survive its savepoint.
+    /// The partitioned tables that are published under their own name, but are no member's target
+    /// because they have no logged partition. Earlier releases leave them out.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bare_roots: Vec<TableName>,
+    /// Set by a streaming producer of release 0.3.0, whose messages can survive their savepoint.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_streaming: bool,
@@ -115,6 +120,13 @@ impl Inventory {
     pub fn find_member(&self, oid: u32) -> Option<&Member> {
         let index = self.members.binary_search_by_key(&oid, |one| one.oid);
         self.members.get(index.ok()?)
+    }
+
+    /// The names under which tables are published. A name can repeat.
+    #[doc(hidden)]
+    pub fn list_targets(&self) -> impl Iterator<Item = &TableName> {
+        let published = self.members.iter().filter(|one| !one.routes.is_empty());
+        published.map(Member::target).chain(&self.bare_roots)
     }
 
     /// Whether the topic has a schema change for every command that fired the event triggers

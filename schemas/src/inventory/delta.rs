@@ -116,6 +116,7 @@ impl Inventory {
             trails: Vec::from_iter(tables().filter_map(|oid| self.find_trail(oid))),
             labels: Vec::from_iter(labels.filter(|one| scope.types.contains(&one.0))),
             database: self.database.clone(),
+            bare_roots: self.bare_roots.clone(),
             is_streaming: self.is_streaming,
         }
     }

@@ -37,14 +37,8 @@ pub async fn published_tables(
     if !marks::is_available(client).await? {
         return Ok(None);
     }
-    Ok(Baseline::load(client, stream).await?.map(|baseline| {
-        let published = baseline
-            .inventory
-            .members
-            .iter()
-            .filter(|member| !member.routes.is_empty());
-        published.map(|member| member.target().clone()).collect()
-    }))
+    let baseline = Baseline::load(client, stream).await?;
+    Ok(baseline.map(|one| one.inventory.list_targets().cloned().collect()))
 }
 
 /// The marks that the consumer will set when it receives `inventory`.

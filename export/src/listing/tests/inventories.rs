@@ -252,6 +252,34 @@ fn a_table_that_has_gone_is_marked_only_in_a_shared_topic() {
 }
 
 #[test]
+fn a_root_without_partitions_stays_listed_and_is_repaired_like_any_other() {
+    let build = |lsn, has_partition: bool| {
+        let (mut inventory, mut partition) =
+            (build_inventory(lsn, Vec::new()), build_member(OID, "part"));
+        (partition.root, partition.entry) = (Some(name_table("t")), Entry::WithRows);
+        match has_partition {
+            true => inventory.members.push(partition),
+            false => inventory.bare_roots.push(name_table("t")),
+        }
+        inventory
+    };
+    for (had_partition, has_partition, exports_again, expected) in [
+        (true, false, true, Mark),
+        (false, false, true, Nothing),
+        (false, true, true, Rows),
+        (false, true, false, Mark),
+    ] {
+        let mut export = TestExport::with_table();
+        export.config.exports_again_on_rewrite = exports_again;
+        export.state.set_inventory(build(100, had_partition));
+        follow_inventory(&mut export.state, &export.config, build(200, has_partition));
+        let found = (export.read_decision("t"), export.change_table().listing);
+        let case = format!("{had_partition} {has_partition} {exports_again}");
+        assert_eq!(found, (expected, TableListing::Listed), "{case}");
+    }
+}
+
+#[test]
 fn an_older_inventory_changes_nothing() {
     let mut export = TestExport::with_table();
     follow_inventory(

@@ -95,6 +95,7 @@ fn is_news(previous: &Inventory, latest: &Inventory) -> bool {
     previous.taken != latest.taken
         && (previous.publications != latest.publications
             || previous.capture != latest.capture
+            || previous.bare_roots != latest.bare_roots
             || previous.labels != latest.labels
             || previous.has_restarted_trail(latest)
             || !latest.displaced.is_empty()

@@ -35,6 +35,11 @@ pub(crate) async fn selections(
     Ok(catalog.tables.values().filter_map(named).collect())
 }
 
+/// Whether changes are published under this table's name.
+pub(super) fn is_target(catalog: &CatalogSnapshot, table: &CatalogTable) -> bool {
+    selection(catalog, table).is_some()
+}
+
 fn selection(catalog: &CatalogSnapshot, table: &CatalogTable) -> Option<TableSelection> {
     let lineage: Vec<&CatalogTable> =
         successors(Some(table), |child| catalog.tables.get(&child.parent?)).collect();

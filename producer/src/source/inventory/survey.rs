@@ -2,11 +2,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use walbraid_schemas::inventory::{Entry, Inventory, Member, Storage};
+use walbraid_schemas::inventory::{Entry, Inventory, Member, Storage, TableName};
 use walbraid_wire::{Error, Sql, SqlState};
 
 use super::catalog::{CatalogSnapshot, CatalogTable, CommandStamp};
-use super::{membership, probe};
+use super::{membership, probe, selection};
 use crate::config::Publisher;
 use crate::source::connect;
 
@@ -52,7 +52,6 @@ pub(super) async fn take(
         .query_one("select current_database()::text", &[])
         .await?
         .try_get(0)?;
-    inventory.is_streaming = settings.streaming != Some(crate::config::Streaming::Off);
     inventory.capture = catalog.capture;
     inventory.trails.clone_from(&catalog.trails);
     inventory.last_oid = catalog.tables.last_key_value().map_or(0, |(oid, _)| *oid);
@@ -103,6 +102,7 @@ pub(super) async fn take(
         member.entry = known.map_or(member.entry, |known| known.entry);
         inventory.members.push(member);
     }
+    inventory.bare_roots = list_bare_roots(&catalog, &inventory);
     let columns = inventory.members.iter().flat_map(|member| &member.columns);
     let enums: HashSet<&u32> = columns.flat_map(|column| &column.enums).collect();
     inventory.labels = catalog.labels;
@@ -112,6 +112,16 @@ pub(super) async fn take(
         was_disturbed,
         table_count: catalog.tables.len() as u32,
     })
+}
+
+/// The published partitioned tables that no member of `inventory` stands for.
+fn list_bare_roots(catalog: &CatalogSnapshot, inventory: &Inventory) -> Vec<TableName> {
+    let targets: HashSet<&TableName> = inventory.list_targets().collect();
+    let is_bare = |table: &&CatalogTable| {
+        !table.is_leaf && !targets.contains(&table.name) && selection::is_target(catalog, table)
+    };
+    let bare = catalog.tables.values().filter(is_bare);
+    bare.map(|table| table.name.clone()).collect()
 }
 
 /// What the catalog does not tell about a table.

@@ -43,6 +43,8 @@ values key_renamed ALTER TABLE @ REPLICA IDENTITY FULL; UPDATE @ SET v = -v; ALT
 values brief ALTER TABLE @ ADD c int; UPDATE @ SET c = 1; ALTER TABLE @ DROP c; ALTER TABLE @ ADD c int
 deletes part_truncated TRUNCATE @_a, @_b
 deletes part_refilled TRUNCATE @_a; INSERT INTO @ VALUES (1); ANALYZE @
+deletes part_last_dropped DROP TABLE @_a, @_b
+deletes part_last_detached DROP TABLE @_b; ALTER TABLE @ DETACH PARTITION @_a; CREATE TABLE @_c PARTITION OF @ DEFAULT PARTITION BY LIST (id)
 values part_cents ALTER TABLE @ ALTER v TYPE bigint USING v * 100
 values part_attached CREATE TABLE hidden_part (LIKE @); INSERT INTO hidden_part VALUES (4), (5); ALTER TABLE @ ATTACH PARTITION hidden_part DEFAULT
 deletes key_moved ALTER TABLE @ ALTER id TYPE bigint USING id + 10; ALTER TABLE @ RENAME id TO k
