@@ -68,6 +68,12 @@ impl ConnectorConfig {
         }))
     }
 
+    /// Reads lines of the form `key=value`.
+    pub fn parse(properties: &str) -> Self {
+        let pairs = properties.lines().map(|line| line.split_once('=').unwrap());
+        Self(pairs.collect())
+    }
+
     /// Sets one property.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Self {

@@ -94,6 +94,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "guides/promotion": "recipes/restore delay",
         "guides/schema-changes": "recipes/by_hand",
         "guides/sequences": "recipes/node",
+        "guides/sinks": "tutorials/sinks",
         "guides/two-way": "recipes/node",
         "operations/backups": "recipes/by_hand recipes/node backups",
         "operations/upgrading": "capture.rs",
@@ -110,6 +111,8 @@ TABLE: dict[str, tuple[str, ...]] = {
     "compose/monitoring/alerts.yaml": _faults("site"),
     **{f"tests/stack/{name}.py": _faults("site")
        for name in ("haproxy", "patroni", "prometheus", "site")},
+    **{f"tests/stack/{name}": _scenarios("tutorials/sinks")
+       for name in ("FlinkSql.java", "clickhouse.py", "flink-pom.xml", "flink.py")},
     "tests/src/site": _faults("site"),
     "tests/interop": _scenarios("log"),
     **dict.fromkeys((

@@ -22,6 +22,8 @@ LOG4J = "2.25.2"
 REGISTRY = "2.6.13.Final"
 # Debezium 3.6 does not run on Kafka Connect 4.4.
 CONNECT = {"worker": "4.3.0", "source": "3.6.1.Final", "sink": "3.5.0.Final", "avro": REGISTRY}
+FLINK = "2.2.0"
+FLINK_KAFKA = "5.0.0-2.2"
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64v8"}
 
 
@@ -40,6 +42,11 @@ def registry():
 def connect():
     """Kafka Connect in `libs`, and Debezium's connectors and an Avro converter in `plugins`."""
     return _once(f"connect-{'-'.join(CONNECT.values())}", _fetch_connect)
+
+
+def flink() -> Path:
+    """Flink SQL, its Kafka connector and Debezium's formats in `libs`."""
+    return _once(f"flink-{FLINK}-{FLINK_KAFKA}", _fetch_flink)
 
 
 def everything():
@@ -117,6 +124,15 @@ def _fetch_connect(folder):
     for prefix in ("connect", "kafka", "slf4j", "jackson"):
         for jar in folder.glob(f"plugins/*/{prefix}-*.jar"):
             jar.unlink()
+
+
+def _fetch_flink(folder: Path) -> None:
+    pom = Path(__file__).with_name("flink-pom.xml")
+    _maven(
+        "-f", str(pom), "dependency:copy-dependencies", f"-Dflink.version={FLINK}",
+        f"-Dconnector.version={FLINK_KAFKA}", "-DincludeScope=runtime",
+        f"-DoutputDirectory={folder}/libs",
+    )
 
 
 def _fetch_registry(folder):

@@ -23,6 +23,9 @@ FETCHING = (
     Package("default-jre-headless", "Maven runs on it", "java"),
     Package("maven", "it fetches the servers' binaries", "mvn"),
 )
+JAVA_COMPILER = (
+    Package("default-jdk-headless", "it compiles the program that runs Flink SQL", "javac"),
+)
 BUILDING = (
     Package("gcc", "it compiles the C parts", "cc"),
     Package("g++", "librdkafka is built with it", "c++"),

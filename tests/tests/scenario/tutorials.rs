@@ -6,6 +6,7 @@ mod bystanders;
 mod reader;
 mod remedies;
 mod reversal;
+mod sinks;
 
 use serde_json::Value;
 use walbraid_tests::log::event;

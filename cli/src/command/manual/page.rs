@@ -45,6 +45,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Guides", "guides", "conflicts"),
     page!("Guides", "guides", "two-way"),
     page!("Guides", "guides", "export"),
+    page!("Guides", "guides", "sinks"),
     page!("Guides", "guides", "outbox"),
     page!("Guides", "guides", "coming-from-debezium"),
     page!("Operations", "operations", "monitoring"),

@@ -98,11 +98,10 @@ impl TutorialReader {
         self.commands[0] = self.commands[0].replace(from, to);
     }
 
-    /// Runs a command line with the names of the tutorials.
-    pub(super) async fn type_command(&self, command: &str) -> Outcome {
+    /// Replaces the manual's names of servers and of the database with the test's.
+    pub(super) fn localize(&self, text: &str) -> String {
         let host = |url: &str| url.split(['@', '/']).nth(3).unwrap().to_owned();
-        let command = command
-            .replace("admin@", "admin:secret@")
+        text.replace("admin@", "admin:secret@")
             .replace("shop", &self.bed.name)
             .replace("db1.example", &host(&self.bed.publisher_url))
             .replace("db2.example", &host(&self.bed.subscriber_url))
@@ -110,7 +109,12 @@ impl TutorialReader {
             .replace(
                 "http://registry.example:8081",
                 &self.bed.stack.addresses.registry_url,
-            );
+            )
+    }
+
+    /// Runs a command line with the names of the tutorials.
+    pub(super) async fn type_command(&self, command: &str) -> Outcome {
+        let command = self.localize(command);
         let variables = [
             ("COMMAND", command.as_str()),
             ("DIRECTORY", self.directory.path().to_str().unwrap()),

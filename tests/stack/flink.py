@@ -1,0 +1,25 @@
+"""Flink SQL in one JVM, for one test. `FlinkSql.java` has its commands.
+
+    python3 -m stack.flink DIRECTORY
+"""
+
+import os
+import sys
+from pathlib import Path
+
+from . import binaries, layout, packages, processes
+
+
+def main() -> None:
+    folder = binaries.flink()
+    with layout.held(layout.cache() / "lock"):
+        packages.require(packages.JAVA_COMPILER)
+    os.execvp("java", [
+        "java", "-Xmx768m", *processes.SHORT_LIVED_JVM, "-Duser.timezone=UTC",
+        "-Dfile.encoding=UTF-8", f"-Djava.io.tmpdir={sys.argv[1]}", "-cp", f"{folder}/libs/*",
+        str(Path(__file__).with_name("FlinkSql.java")),
+    ])
+
+
+if __name__ == "__main__":
+    main()
