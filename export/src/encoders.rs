@@ -2,6 +2,7 @@
 
 mod masks;
 mod registration;
+mod routed_keys;
 mod subject;
 mod topic_keys;
 
@@ -9,7 +10,7 @@ use std::collections::HashMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use walbraid_debezium::{
-    MessageEncoder, OutboxEncoder, TableEncoder, TransactionEncoder, topic_name,
+    KeyForm, MessageEncoder, OutboxEncoder, TableEncoder, TransactionEncoder, topic_name,
 };
 use walbraid_kafka::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
@@ -20,6 +21,7 @@ use walbraid_schemas::{Stop, StopKind, Table, names};
 
 use self::masks::follow_masks;
 use self::registration::TableRegistration;
+use self::routed_keys::follow_outbox_key;
 use self::topic_keys::TopicKeyReader;
 use crate::config::ExportConfig;
 use crate::listing::{mark_new_key, mark_table};
@@ -118,6 +120,7 @@ impl<'a> EncoderFactory<'a> {
         (table, facts): (&'t Table, &'t TableFacts),
     ) -> Result<TableRegistration<'t>, Failure> {
         let (config, name) = (self.config, TableName::new(&table.schema, &table.name));
+        (config.check_pattern_case((table, facts))).map_err(Failure::Definite)?;
         let encoder = TableEncoder::new(table, facts, &config.events).map_err(Failure::Definite)?;
         follow_masks(state, config, (table, facts)).map_err(Failure::Definite)?;
         self.topics.prepare_topic(state, &name).await?;
@@ -143,7 +146,9 @@ impl<'a> EncoderFactory<'a> {
             // A topic with the events of an earlier export has marked its table.
             None if has_other_writer || entry.mark.is_some() => {
                 let topic = registration.encoder.topic();
-                let found = self.key_reader.read_keys(config, &self.registry, topic);
+                let found =
+                    self.key_reader
+                        .read_keys(config, &self.registry, topic, KeyForm::of_json);
                 let found = found.await?;
                 if found.has_records {
                     registration.adopt_keys(found);
@@ -228,11 +233,12 @@ impl<'a> EncoderFactory<'a> {
         state: &mut ExportState,
         (table, facts): (&Table, &TableFacts),
     ) -> Result<OutboxEncoder, Stop> {
+        self.config.check_pattern_case((table, facts))?;
         let encoder = OutboxEncoder::new(table, facts, &self.config.events)?;
         follow_masks(state, self.config, (table, facts))?;
-        state
-            .change_table(&TableName::new(&table.schema, &table.name))
-            .has_events = true;
+        let name = TableName::new(&table.schema, &table.name);
+        state.change_table(&name).has_events = true;
+        follow_outbox_key(state, &name, &encoder);
         Ok(encoder)
     }
 
@@ -254,6 +260,12 @@ impl<'a> EncoderFactory<'a> {
             .create_event_topic(self.config, topic)
             .await?;
         Ok(ids)
+    }
+
+    /// The texts of a subject's versions, oldest first.
+    pub(crate) async fn read_schemas(&self, subject: &str) -> Result<Vec<String>, Failure> {
+        let versions = subject::read_versions(&self.registry, subject).await?;
+        Ok(versions.into_iter().map(|(_, text)| text).collect())
     }
 
     /// Registers a schema that is not a table's, and so cannot be adapted to earlier versions.

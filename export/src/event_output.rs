@@ -1,6 +1,7 @@
 //! Encodes one change, and sends its records in the open Kafka transaction.
 
 mod outbox;
+mod placeholders;
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 
+use self::placeholders::PlaceholderTally;
 use crate::config::ExportConfig;
 use crate::encoders::EncoderFactory;
 use crate::metrics::ExportMetrics;
@@ -65,6 +67,7 @@ pub(crate) struct EventOutput<'a> {
     buffer: EventBuffer,
     metadata: Option<TransactionEncoder>,
     pub(crate) uncommitted_events: u64,
+    pub(crate) placeholders: PlaceholderTally,
 }
 
 impl<'a> EventOutput<'a> {
@@ -84,6 +87,7 @@ impl<'a> EventOutput<'a> {
             messages: None,
             buffer: EventBuffer::default(),
             uncommitted_events: 0,
+            placeholders: PlaceholderTally::default(),
         })
     }
 
@@ -252,6 +256,9 @@ impl<'a> EventOutput<'a> {
         }
         if is_new {
             self.uncommitted_events += self.buffer.len() as u64;
+            let placeholders = self.buffer.count_placeholders();
+            self.placeholders
+                .add(self.config, &output.table, placeholders);
             self.producer.send(encoder.topic(), &self.buffer).await?;
         }
         Ok(())

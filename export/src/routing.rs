@@ -1,11 +1,14 @@
-//! Gives each outbox record its topic and the ids of its schemas.
+//! Gives each outbox record its topic, its key's bytes and the ids of its schemas.
 //!
 //! A routing value is users' text. It never reaches an error, never names a topic that has another
 //! purpose, and the topics that it may create are counted in the export's state.
 
 use std::collections::{HashMap, HashSet};
 
-use walbraid_debezium::{OutboxRecord, ROUTE_VARIABLE, is_legal_topic, topic_name};
+use walbraid_debezium::{
+    OutboxRecord, ROUTE_VARIABLE, RecordPart, RoutedKeyEncoder, RoutedKeyHistory, is_legal_topic,
+    topic_name,
+};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -37,8 +40,11 @@ pub(crate) struct OutboxRouter<'a> {
     ready: HashSet<String>,
     /// The names that Kafka has refused.
     collisions: HashSet<String>,
-    /// The id of each subject's schemas.
-    schema_ids: HashMap<(String, String), u32>,
+    /// The id of each subject's schemas, and whether it is that of the schema's union with null.
+    schema_ids: HashMap<(String, String), (u32, bool)>,
+    /// The versions of the subjects for which a schema has been registered.
+    versions: HashMap<String, Vec<String>>,
+    keys: RoutedKeyEncoder,
     /// Whether the topics that have been deleted are no longer counted.
     has_recounted: bool,
     has_warned: bool,
@@ -51,6 +57,8 @@ impl<'a> OutboxRouter<'a> {
             ready: HashSet::new(),
             collisions: HashSet::new(),
             schema_ids: HashMap::new(),
+            versions: HashMap::new(),
+            keys: RoutedKeyEncoder::new(&config.events),
             has_recounted: false,
             has_warned: false,
         }
@@ -77,8 +85,8 @@ impl<'a> OutboxRouter<'a> {
             (Err(problem), Some(topic)) => {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     let admin = &factory.topics.admin;
-                    Box::pin(admin.create_event_topic(self.config, topic)).await?;
-                    state.add_routed_topic(topic);
+                    let is_new = Box::pin(admin.create_event_topic(self.config, topic)).await?;
+                    self.note_topic(state, topic, is_new);
                     tracing::warn!(
                         event = "export_fallback_used",
                         "{}; such records go to topic \"{topic}\"",
@@ -91,23 +99,62 @@ impl<'a> OutboxRouter<'a> {
                 topic.clone()
             }
         };
+        if !self.keys.write_key(&topic, record) {
+            Box::pin(factory.write_routed_key(state, &mut self.keys, &topic, record)).await?;
+        }
         for (part, role) in [(&mut record.key, "key"), (&mut record.value, "value")] {
             let Some(schema) = part.schema.clone() else {
                 continue;
             };
             let entry = (format!("{topic}-{role}"), schema);
-            if let Some(id) = self.schema_ids.get(&entry) {
-                part.set_schema_id(*id);
-                continue;
+            match self.schema_ids.get(&entry) {
+                Some(&(id, is_wrapped)) => {
+                    if is_wrapped {
+                        part.wrap_in_union();
+                    }
+                    part.set_schema_id(id);
+                }
+                None => Box::pin(self.register_part(factory, part, entry)).await?,
             }
-            let id = Box::pin(factory.register_schema(&entry.0, &entry.1)).await?;
-            part.set_schema_id(id);
-            if self.schema_ids.len() >= CACHE_ENTRIES_MAX {
-                self.schema_ids.clear();
-            }
-            self.schema_ids.insert(entry, id);
         }
         Ok((topic, is_fallback))
+    }
+
+    /// Registers a schema that this session has not used for the subject, and completes the part.
+    async fn register_part(
+        &mut self,
+        factory: &mut EncoderFactory<'_>,
+        part: &mut RecordPart,
+        (subject, schema): (String, String),
+    ) -> Result<(), Failure> {
+        if self.schema_ids.len() >= CACHE_ENTRIES_MAX {
+            self.schema_ids.clear();
+            self.versions.clear();
+        }
+        let mut versions = match self.versions.remove(&subject) {
+            Some(versions) => versions,
+            None => factory.read_schemas(&subject).await?,
+        };
+        let is_wrapped = part.needs_union(&Vec::from_iter(versions.iter().map(String::as_str)));
+        if is_wrapped {
+            part.wrap_in_union();
+        }
+        let registered = part.schema.clone().unwrap_or_default();
+        let id = factory.register_schema(&subject, &registered).await?;
+        part.set_schema_id(id);
+        versions.push(registered);
+        self.versions.insert(subject.clone(), versions);
+        self.schema_ids.insert((subject, schema), (id, is_wrapped));
+        Ok(())
+    }
+
+    /// Records a topic that exists. One that has just been created has no earlier keys.
+    fn note_topic(&mut self, state: &mut ExportState, topic: &str, is_new: bool) {
+        if is_new {
+            self.keys.forget_topic(topic);
+            state.set_routed_keys(topic, RoutedKeyHistory::default());
+        }
+        state.add_routed_topic(topic);
     }
 
     fn name_topic(&self, route: Option<&[u8]>) -> Result<String, RouteProblem> {
@@ -172,7 +219,7 @@ impl<'a> OutboxRouter<'a> {
         if is_full(state) {
             return Ok(Err(RouteProblem::TooMany));
         }
-        match admin.create_event_topic(config, &topic).await {
+        let is_new = match admin.create_event_topic(config, &topic).await {
             Err(error) if error.stop.kind == StopKind::TopicMismatch => {
                 if self.collisions.len() >= CACHE_ENTRIES_MAX {
                     self.collisions.clear();
@@ -182,7 +229,7 @@ impl<'a> OutboxRouter<'a> {
             }
             created => created?,
         };
-        state.add_routed_topic(&topic);
+        self.note_topic(state, &topic, is_new);
         self.ready.insert(topic.clone());
         Ok(Ok(topic))
     }

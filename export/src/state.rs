@@ -14,8 +14,9 @@ mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use walbraid_debezium::RoutedKeyHistory;
 use walbraid_schemas::inventory::{
     self, Inventory, InventoryDelta, InventoryUpdate, Reassembler, TableName,
 };
@@ -52,6 +53,14 @@ const ANY_INCARNATION: Incarnation = Incarnation([0; 16]);
 /// A key, and its value or a tombstone.
 pub(crate) type StateRecord = (String, Option<Vec<u8>>);
 
+/// The record of a routed topic.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+struct StoredRoute {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_history: Option<RoutedKeyHistory>,
+}
+
 /// The content of the state topic, and the changes that are not written yet.
 #[derive(Debug, Default)]
 pub(crate) struct ExportState {
@@ -65,6 +74,8 @@ pub(crate) struct ExportState {
     tables: BTreeMap<TableName, TableState>,
     /// The topics that have outbox records or message events.
     routed_topics: BTreeSet<String>,
+    /// The forms of their keys. An earlier release stored none.
+    routed_keys: BTreeMap<String, RoutedKeyHistory>,
     /// The inventory that `tables` was last compared with.
     inventory: Option<Inventory>,
     /// The deltas that were written since the last whole inventory.
@@ -95,6 +106,10 @@ impl ExportState {
             match value {
                 Some(_) => self.routed_topics.insert(topic.to_owned()),
                 None => self.routed_topics.remove(topic),
+            };
+            match parse::<StoredRoute>(key, value)?.and_then(|one| one.key_history) {
+                Some(history) => self.routed_keys.insert(topic.to_owned(), history),
+                None => self.routed_keys.remove(topic),
             };
         } else if key.starts_with(INVENTORY_PREFIX) || key.starts_with(DELTA_PREFIX) {
             self.apply_inventory(value.unwrap_or_default());
@@ -185,7 +200,23 @@ impl ExportState {
         }
     }
 
+    pub(crate) fn find_routed_keys(&self, topic: &str) -> Option<&RoutedKeyHistory> {
+        self.routed_keys.get(topic)
+    }
+
+    pub(crate) fn set_routed_keys(&mut self, topic: &str, history: RoutedKeyHistory) {
+        if self.routed_keys.get(topic) != Some(&history) {
+            let key_history = Some(history.clone());
+            let value = encode(&StoredRoute { key_history });
+            self.changed_records
+                .push((format!("{ROUTE_PREFIX}{topic}"), Some(value)));
+            self.routed_topics.insert(topic.to_owned());
+            self.routed_keys.insert(topic.to_owned(), history);
+        }
+    }
+
     pub(crate) fn remove_routed_topic(&mut self, topic: &str) {
+        self.routed_keys.remove(topic);
         if self.routed_topics.remove(topic) {
             self.changed_records
                 .push((format!("{ROUTE_PREFIX}{topic}"), None));
@@ -203,7 +234,7 @@ impl ExportState {
                 == (&new.members, &new.publications, new.last_oid)
                 && (old.capture, &old.trails, &old.labels)
                     == (new.capture, &new.trails, &new.labels)
-                && old.database == new.database
+                && (&old.database, &old.bare_roots) == (&new.database, &new.bare_roots)
         };
         if !self.inventory.as_ref().is_some_and(is_same) {
             if let Some(chunk) = self.encode_delta(&new) {

@@ -66,7 +66,8 @@ pub struct ColumnMask {
 pub enum MaskKind {
     /// This many asterisks, also for NULL.
     Fixed(usize),
-    /// The salted hash, in hexadecimal digits.
+    /// The salted hash, in hexadecimal digits. It is never cut to a column's declared length, so
+    /// that equal values of different columns have equal hashes.
     Hash,
     /// At most this many UTF-16 units, or bytes of a `bytea`.
     Truncated(usize),
@@ -92,9 +93,13 @@ impl MaskSettings {
         found.map(|mask| mask.kind)
     }
 
-    /// A text that differs between settings that give different hashes.
-    pub(crate) fn identify_hash(&self) -> String {
-        self.hash_text("walbraid")[..16].to_owned()
+    /// A text that differs between settings that give different masked values.
+    pub(crate) fn identify_mask(&self, kind: MaskKind) -> String {
+        match kind {
+            MaskKind::Hash => self.hash_text("walbraid")[..16].to_owned(),
+            MaskKind::Fixed(length) => format!("fixed {length}"),
+            MaskKind::Truncated(length) => format!("truncated {length}"),
+        }
     }
 
     fn hash_text(&self, text: &str) -> String {
@@ -149,8 +154,8 @@ pub(crate) fn find_length(column: &Column, facts: &TableFacts) -> Option<usize> 
 #[derive(Debug)]
 pub(crate) struct RowMasker {
     settings: MaskSettings,
-    /// Each column's index and mask, and the length to which its hash is cut.
-    columns: Vec<(usize, MaskKind, usize)>,
+    /// Each column's index and mask.
+    columns: Vec<(usize, MaskKind)>,
 }
 
 impl RowMasker {
@@ -195,8 +200,7 @@ impl RowMasker {
                 }
                 _ => {}
             }
-            let length = find_length(column, facts).filter(|_| !is_key);
-            columns.push((index, kind, length.unwrap_or(usize::MAX)));
+            columns.push((index, kind));
         }
         let settings = masks.clone();
         Ok(Self { settings, columns })
@@ -208,7 +212,7 @@ impl RowMasker {
         mut row: Vec<Value<'r>>,
         texts: &'r mut Vec<Option<String>>,
     ) -> Vec<Value<'r>> {
-        for &(index, kind, hash_length) in &self.columns {
+        for &(index, kind) in &self.columns {
             texts.push(match (kind, &mut row[index]) {
                 (MaskKind::Fixed(length), _) => Some("*".repeat(length)),
                 (_, Value::Null | Value::NotSent | Value::Unchanged) => None,
@@ -217,13 +221,10 @@ impl RowMasker {
                     None
                 }
                 (MaskKind::Truncated(length), value) => Some(cut_text(read_text(*value), length)),
-                (MaskKind::Hash, value) => Some(cut_text(
-                    self.settings.hash_text(&read_text(*value)),
-                    hash_length,
-                )),
+                (MaskKind::Hash, value) => Some(self.settings.hash_text(&read_text(*value))),
             });
         }
-        for ((index, ..), text) in self.columns.iter().zip(&*texts) {
+        for ((index, _), text) in self.columns.iter().zip(&*texts) {
             row[*index] = text.as_deref().map_or(row[*index], Value::Text);
         }
         row

@@ -8,6 +8,7 @@ mod events;
 mod keys;
 mod masks;
 mod outbox;
+mod outbox_keys;
 mod random;
 mod schemas;
 mod values;

@@ -15,6 +15,37 @@ use super::subject::{TableSubject, read_versions};
 use super::topic_keys::TopicKeys;
 use crate::state::TableSchemas;
 
+pub(super) const LOST_SCHEMAS: &str = "the schema registry lost the schemas of its events";
+
+/// The reason of a mark for keys that cannot keep their bytes.
+pub(super) fn describe_loss(loss: &KeyLoss) -> String {
+    match loss {
+        KeyLoss::Columns => "its keys got other fields".to_owned(),
+        KeyLoss::Format => "its keys changed with export.format".to_owned(),
+        KeyLoss::Type(column) => {
+            format!("its keys changed with the type or the settings of column \"{column}\"")
+        }
+        KeyLoss::Replaced(column) => {
+            format!("its key's column \"{column}\" was replaced by another")
+        }
+        KeyLoss::Label(column) => {
+            format!("an enum label of its key's column \"{column}\" was renamed or removed")
+        }
+    }
+}
+
+/// Whether the registry has the schema of an Avro form under the form's id.
+pub(super) async fn is_registered(
+    registry: &RegistryClient,
+    form: &KeyForm,
+) -> Result<bool, Failure> {
+    let known = registry.schema(form.id.unwrap_or(0).cast_signed()).await;
+    let known = known.map_err(walbraid_kafka::Error::retrying_login)?;
+    // A registry may return a schema in other words than it was given.
+    let parse = |text: &str| serde_json::from_str::<Json>(text).ok();
+    Ok(known.is_some_and(|text| parse(&text) == parse(&form.schema)))
+}
+
 /// The preparation of one definition of a table.
 pub(super) struct TableRegistration<'t> {
     pub(super) name: TableName,
@@ -104,24 +135,12 @@ impl TableRegistration<'_> {
             .loss
             .or(has_other_columns.then_some(KeyLoss::Columns));
         let reason = loss.map(|loss| match loss {
-            KeyLoss::Columns if before.as_ref() == Some(&now) => {
-                "its keys got other fields".to_owned()
-            }
-            KeyLoss::Columns => {
+            KeyLoss::Columns if before.as_ref() != Some(&now) => {
                 self.has_new_key = true;
                 let (before, now) = (before.unwrap_or_default().join(", "), now.join(", "));
                 format!("its key changed from ({before}) to ({now})")
             }
-            KeyLoss::Format => "its keys changed with export.format".to_owned(),
-            KeyLoss::Type(column) => {
-                format!("its keys changed with the type or the settings of column \"{column}\"")
-            }
-            KeyLoss::Replaced(column) => {
-                format!("its key's column \"{column}\" was replaced by another")
-            }
-            KeyLoss::Label(column) => {
-                format!("an enum label of its key's column \"{column}\" was renamed or removed")
-            }
+            other => describe_loss(&other),
         });
         self.loss = reason.or(self.loss.take());
         comparison.needs_form
@@ -129,19 +148,14 @@ impl TableRegistration<'_> {
 
     /// Makes sure that the registry still has each form under its id.
     async fn confirm_forms(&mut self, registry: &RegistryClient) -> Result<(), Failure> {
-        let parse = |text: &str| serde_json::from_str::<Json>(text).ok();
         let mut confirmed = Vec::new();
         for mut form in std::mem::take(&mut self.forms) {
-            let known = registry.schema(form.id.unwrap_or(0).cast_signed()).await;
-            let known = known.map_err(walbraid_kafka::Error::retrying_login)?;
-            // A registry may return a schema in other words than it was given.
-            if known.is_none_or(|text| parse(&text) != parse(&form.schema)) {
+            if !is_registered(registry, &form).await? {
                 let subject = self.name_subject(registry, "key");
                 let render = |_: &FieldChanges| Ok(form.schema.clone());
                 let id = Some(subject.register_schema(render).await?.id);
                 if std::mem::replace(&mut form.id, id) != id {
-                    let reason = "the schema registry lost the schemas of its events";
-                    self.loss.get_or_insert_with(|| reason.to_owned());
+                    self.loss.get_or_insert_with(|| LOST_SCHEMAS.to_owned());
                 }
             }
             confirmed.push(form);

@@ -33,9 +33,11 @@ pub(super) struct TopicKeys {
     pub(super) has_records: bool,
     /// Whether a key has neither format, or a schema that the registry does not know.
     pub(super) has_foreign_key: bool,
+    /// The length of the last key.
+    pub(super) key_bytes: Option<usize>,
 }
 
-/// A reader of table topics. It connects for the first topic.
+/// A reader of event topics. It connects for the first topic.
 #[derive(Default)]
 pub(super) struct TopicKeyReader {
     client: Option<Client<Probe>>,
@@ -45,11 +47,13 @@ pub(super) struct TopicKeyReader {
 type TimedKey = (i64, Option<Vec<u8>>);
 
 impl TopicKeyReader {
+    /// `read_json` finds the form of a key that is not Avro.
     pub(super) async fn read_keys(
         &mut self,
         config: &ExportConfig,
         registry: &RegistryClient,
         topic: &str,
+        read_json: fn(&[u8]) -> Option<KeyForm>,
     ) -> Result<TopicKeys, Failure> {
         let mut records = self.sample_topic(config, topic).await?;
         records.sort_by_key(|(time, _)| *time);
@@ -57,7 +61,9 @@ impl TopicKeyReader {
             has_records: !records.is_empty(),
             ..TopicKeys::default()
         };
-        for key in records.into_iter().filter_map(|(_, key)| key) {
+        let written = records.into_iter().filter_map(|(_, key)| key);
+        // In JSON without schemas, a NULL in an outbox's key shows no type.
+        for key in written.filter(|key| key != b"null") {
             let form = if let Ok((id, _)) = frame::split(&key) {
                 let mut known = keys.forms.iter();
                 match known.find(|form| form.id == Some(id.cast_unsigned())) {
@@ -66,8 +72,9 @@ impl TopicKeyReader {
                         .map(|schema| KeyForm::of_avro(id.cast_unsigned(), schema)),
                 }
             } else {
-                KeyForm::of_json(&key)
+                read_json(&key)
             };
+            keys.key_bytes = Some(key.len());
             keys.has_foreign_key |= form.is_none();
             keys.forms.retain(|other| Some(other) != form.as_ref());
             keys.forms.extend(form);

@@ -17,6 +17,8 @@ pub(crate) struct TableSchemas {
     pub(crate) key: Option<Vec<String>>,
     /// `None` until the table's first event, and in the state of an earlier release.
     pub(crate) key_history: Option<KeyHistory>,
+    /// The forms that the key's column of an outbox table has had. Its topics have their own.
+    pub(crate) outbox_key: Vec<KeyForm>,
     /// The request of a copy for which the readers have been told to empty the table.
     pub(crate) repair_request: Option<String>,
     /// The subjects whose next schema may be incompatible.
@@ -51,6 +53,8 @@ struct StoredSchemas {
     key: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_history: Option<KeyHistory>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outbox_key: Vec<KeyForm>,
     #[serde(skip_serializing_if = "Option::is_none")]
     repair_request: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -69,6 +73,7 @@ impl From<TableSchemas> for StoredSchemas {
         Self {
             key: schemas.key,
             key_history: schemas.key_history,
+            outbox_key: schemas.outbox_key,
             repair_request: schemas.repair_request,
             accepted_subjects: schemas.accepted,
         }
@@ -83,6 +88,7 @@ impl From<StoredSchemas> for TableSchemas {
         Self {
             key: stored.key,
             key_history: stored.key_history,
+            outbox_key: stored.outbox_key,
             repair_request: stored.repair_request,
             accepted: stored.accepted_subjects,
         }

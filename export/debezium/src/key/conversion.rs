@@ -152,6 +152,19 @@ impl KeyConversion {
         })
     }
 
+    /// Writes integers and UUIDs as the text that a plain string field had. A text that was not in
+    /// PostgreSQL's form, such as `007`, does not keep its bytes.
+    pub(crate) fn choose_text(
+        (old, was): (&ParsedType, Option<&ColumnType>),
+        is: &ColumnType,
+    ) -> Option<Self> {
+        let had_text = old.base == "string"
+            && old.logical_name.is_none()
+            && was.is_none_or(|was| was.find_family() == TypeFamily::Text);
+        (had_text && matches!(is.find_family(), TypeFamily::Integer(_) | TypeFamily::Uuid))
+            .then(|| Self::unchanged(&FieldType::Text))
+    }
+
     fn choose_for_string(was: Option<&ColumnType>, is: &ColumnType) -> Option<Self> {
         use TypeFamily::{Integer, Numeric, Text};
         let is_same = was.is_some_and(|was| (&was.name, was.modifier) == (&is.name, is.modifier));

@@ -4,6 +4,9 @@
 //! So each key is written in the oldest form of its topic that can hold it, and a new form is added
 //! only for values that no earlier one holds.
 
+pub(crate) mod routed;
+pub(crate) mod scalar;
+
 use std::ops::Range;
 
 use serde::de::IgnoredAny;
@@ -16,7 +19,7 @@ use crate::convert::ScratchBuffers;
 use crate::field_type::{FieldType, find_modifier};
 use crate::parse::json::{JsonKind, JsonNode};
 use crate::row::{RowEncoder, is_text_column};
-use crate::schema::parsed::{ParsedField, parse_fields};
+use crate::schema::parsed::{ParsedField, parse_fields, parse_scalar};
 use crate::schema::{ConnectSchema, ConnectType, FrameKind, JSON_HEAD, JSON_MIDDLE, RecordFrame};
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
 use crate::{EncodeError, EventSettings, FieldChanges};
@@ -33,6 +36,34 @@ pub struct KeyForm {
     /// Whether the keys are JSON without their schema.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_bare: bool,
+    #[serde(default, skip_serializing_if = "KeyLayout::is_struct")]
+    layout: KeyLayout,
+}
+
+/// The way in which a key holds its columns.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum KeyLayout {
+    /// A table's key has one field for each column.
+    #[default]
+    Struct,
+    /// An outbox record's key is the value of one column.
+    Scalar,
+    /// The same, as plain text or bytes.
+    Raw,
+}
+
+impl KeyLayout {
+    fn is_struct(&self) -> bool {
+        *self == Self::Struct
+    }
+
+    fn parse_fields(self, schema: &str, kind: FrameKind) -> Vec<ParsedField> {
+        match self {
+            Self::Struct => parse_fields(schema).unwrap_or_default(),
+            _ => Vec::from_iter(parse_scalar(schema, kind == FrameKind::Avro)),
+        }
+    }
 }
 
 /// A column of a key when it was last seen.
@@ -46,6 +77,9 @@ struct KeyColumn {
     labels: Option<String>,
     /// The type for which the field was made, if that is known.
     first_type: Option<ColumnType>,
+    /// The length to which Debezium or an earlier release cut the hash in an outbox record's key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hash_digits: Option<usize>,
 }
 
 impl KeyForm {
@@ -56,6 +90,7 @@ impl KeyForm {
             id: Some(id),
             columns: Vec::new(),
             is_bare: false,
+            layout: KeyLayout::Struct,
         }
     }
 
@@ -74,6 +109,7 @@ impl KeyForm {
             id: None,
             columns: Vec::new(),
             is_bare: false,
+            layout: KeyLayout::Struct,
         })
     }
 
@@ -82,22 +118,25 @@ impl KeyForm {
         let JsonKind::Object(members) = JsonNode::parse(str::from_utf8(key).ok()?)?.kind else {
             return None;
         };
-        let fields = members.iter().map(|(name, value)| {
-            let base = match value.kind {
-                JsonKind::Number => "double",
-                JsonKind::Bool(_) => "boolean",
-                JsonKind::String(_) | JsonKind::Null => "string",
-                JsonKind::Array(_) => "array",
-                JsonKind::Object(_) => "struct",
-            };
-            serde_json::json!({"type": base, "field": name})
-        });
-        Some(Self {
-            schema: serde_json::json!({"fields": Vec::from_iter(fields)}).to_string(),
+        let fields = members
+            .iter()
+            .map(|(name, value)| serde_json::json!({"type": name_json_type(value), "field": name}));
+        let schema = serde_json::json!({"fields": Vec::from_iter(fields)});
+        Some(Self::of_bare(schema.to_string()))
+    }
+
+    fn of_bare(schema: String) -> Self {
+        Self {
+            schema,
             id: None,
             columns: Vec::new(),
             is_bare: true,
-        })
+            layout: KeyLayout::Struct,
+        }
+    }
+
+    fn parse_fields(&self) -> Vec<ParsedField> {
+        self.layout.parse_fields(&self.schema, self.find_kind())
     }
 
     fn find_kind(&self) -> FrameKind {
@@ -117,7 +156,7 @@ impl KeyForm {
 
     /// The names of its fields.
     pub fn list_fields(&self) -> Vec<String> {
-        let fields = parse_fields(&self.schema).into_iter().flatten();
+        let fields = self.parse_fields().into_iter();
         fields.map(|field| field.name).collect()
     }
 }
@@ -153,6 +192,7 @@ pub(crate) struct TableKey {
     pub(crate) frame: RecordFrame,
     schema: ConnectSchema,
     kind: FrameKind,
+    layout: KeyLayout,
     fields: Vec<TableKeyField>,
     route_field: Option<RouteField>,
 }
@@ -174,17 +214,24 @@ fn end_key(route_field: Option<&RouteField>, writer: &mut ValueWriter<'_>) {
     writer.end_struct();
 }
 
-/// The JSON types of a schema's fields, with their names.
-fn list_json_types(schema: &str) -> Vec<(String, String)> {
-    let describe = |field: ParsedField| {
-        let base = match field.field_type.base.as_str() {
-            "int16" | "int32" | "int64" | "float" => "double",
-            "bytes" => "string",
-            other => other,
-        };
-        (field.name, base.to_owned())
+fn name_json_type(value: &JsonNode<'_>) -> &'static str {
+    match value.kind {
+        JsonKind::Number => "double",
+        JsonKind::Bool(_) => "boolean",
+        JsonKind::String(_) | JsonKind::Null => "string",
+        JsonKind::Array(_) => "array",
+        JsonKind::Object(_) => "struct",
+    }
+}
+
+/// A field's name and JSON type.
+fn describe_json_field(field: &ParsedField) -> (&str, &str) {
+    let base = match field.field_type.base.as_str() {
+        "int16" | "int32" | "int64" | "float" => "double",
+        "bytes" => "string",
+        other => other,
     };
-    Vec::from_iter(parse_fields(schema).into_iter().flatten().map(describe))
+    (field.name.as_str(), base)
 }
 
 #[derive(Debug)]
@@ -220,12 +267,23 @@ struct FormField {
 
 impl TableKey {
     pub(crate) fn new(
+        definition: (&Table, &TableFacts),
+        settings: &EventSettings,
+        encoder: (RowEncoder, RecordFrame),
+        schema: (ConnectSchema, Option<RouteField>),
+    ) -> Self {
+        let layout = (KeyLayout::Struct, settings.into());
+        Self::with_layout(definition, settings, encoder, schema, layout)
+    }
+
+    fn with_layout(
         (table, facts): (&Table, &TableFacts),
         settings: &EventSettings,
         (row, frame): (RowEncoder, RecordFrame),
         (schema, route_field): (ConnectSchema, Option<RouteField>),
+        (layout, kind): (KeyLayout, FrameKind),
     ) -> Self {
-        let parsed = parse_fields(frame.schema_text()).unwrap_or_default();
+        let parsed = layout.parse_fields(frame.schema_text(), kind);
         let describe = |((index, field_type), parsed): ((usize, &FieldType), ParsedField)| {
             let column = &table.columns[index];
             let found = facts.find_column(&column.name);
@@ -233,7 +291,7 @@ impl TableKey {
             let mask = settings
                 .masks
                 .find_mask(&table.schema, &table.name, &column.name);
-            let hash = mask.map(|_| settings.masks.identify_hash());
+            let hash = mask.map(|mask| settings.masks.identify_mask(mask));
             TableKeyField {
                 index,
                 name: column.name.clone(),
@@ -252,7 +310,8 @@ impl TableKey {
         };
         Self {
             fields: row.list_conversions().zip(parsed).map(describe).collect(),
-            kind: settings.into(),
+            kind,
+            layout,
             route_field,
             row,
             frame,
@@ -290,7 +349,7 @@ impl TableKey {
     /// The form for the keys that the `earlier` ones cannot hold. It has their fields' names.
     pub(crate) fn create_form(&self, earlier: &[KeyForm], changes: &FieldChanges) -> KeyForm {
         let mut schema = self.schema.clone();
-        if let ConnectType::Struct(fields) = &mut schema.base {
+        if let (KeyLayout::Struct, ConnectType::Struct(fields)) = (self.layout, &mut schema.base) {
             let last = earlier.last();
             let names = last.map(KeyForm::list_fields).unwrap_or_default();
             for ((name, field), own) in fields.iter_mut().zip(&self.fields) {
@@ -310,6 +369,7 @@ impl TableKey {
             }),
             labels: own.parsed.labels.clone(),
             first_type: Some(own.column_type.clone()),
+            hash_digits: None,
         };
         let frame = RecordFrame::new(&schema, self.kind);
         KeyForm {
@@ -317,6 +377,7 @@ impl TableKey {
             id: frame.avro_schema().map(|_| 0),
             columns: self.fields.iter().map(describe).collect(),
             is_bare: self.kind == FrameKind::Bare,
+            layout: self.layout,
         }
     }
 
@@ -329,19 +390,22 @@ impl TableKey {
         let mut report = |found| {
             loss.get_or_insert(found);
         };
-        if form.find_kind() != self.kind {
+        if (form.find_kind(), form.layout) != (self.kind, self.layout) {
             report(KeyLoss::Format);
             return None;
         }
         let (is_from_topic, own_schema) = (form.columns.is_empty(), self.frame.schema_text());
         if is_from_topic && form.is_bare {
-            if list_json_types(&form.schema) != list_json_types(own_schema) {
+            let found = form.parse_fields();
+            let own = self.layout.parse_fields(own_schema, self.kind);
+            let own = own.iter().map(describe_json_field);
+            if !found.iter().map(describe_json_field).eq(own) {
                 report(KeyLoss::Columns);
                 return None;
             }
             own_schema.clone_into(&mut form.schema);
         }
-        let mut parsed = parse_fields(&form.schema).unwrap_or_default();
+        let mut parsed = form.parse_fields();
         if let Some(own) = &self.route_field
             && parsed.pop_if(|last| last.name == own.name).is_none()
         {
@@ -364,18 +428,29 @@ impl TableKey {
             }
             let was = column.first_type.as_ref();
             let encoding = was.and_then(|was| was.encoding.as_ref());
+            // Debezium masks the key of an outbox record, but not that of a table.
+            let has_other_mask = match self.layout {
+                KeyLayout::Struct => own.is_hashed,
+                _ => old.is_masked != own.parsed.is_masked,
+            };
             let conversion = if encoding != own.column_type.encoding.as_ref()
-                || is_from_topic && own.is_hashed
+                || is_from_topic && has_other_mask
             {
                 None
             } else if is_same_field && was == Some(&own.column_type) {
                 Some(KeyConversion::unchanged(&own.field_type))
             } else {
                 let new = (&own.parsed.field_type, &own.column_type);
-                KeyConversion::choose((&old.field_type, was), new)
+                KeyConversion::choose((&old.field_type, was), new).or_else(|| {
+                    report(KeyLoss::Type(own.name.clone()));
+                    KeyConversion::choose_text((&old.field_type, was), &own.column_type)
+                        .filter(|_| !self.layout.is_struct())
+                })
             };
             // Without a schema, a number in a second unit or scale could equal an earlier key.
-            let is_ambiguous = form.is_bare && old.field_type.logical_name.is_some();
+            // That does no harm in an outbox, whose events do not replace each other.
+            let is_ambiguous =
+                form.is_bare && self.layout.is_struct() && old.field_type.logical_name.is_some();
             let Some(conversion) = conversion.filter(|one| one.is_total || !is_ambiguous) else {
                 report(KeyLoss::Type(own.name.clone()));
                 return None;
@@ -408,6 +483,9 @@ impl TableKey {
     }
 
     fn find_field(&self, old: &ParsedField, column: &KeyColumn) -> Option<&TableKeyField> {
+        if !self.layout.is_struct() {
+            return self.fields.first();
+        }
         let has_address = |own: &&TableKeyField| {
             own.address
                 .is_some_and(|address| column.address == Some(address))

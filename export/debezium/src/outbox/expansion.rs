@@ -48,7 +48,7 @@ pub(super) fn expand_json(
     let mut inferred = InferredType::Unknown;
     inferred.widen(node, settings)?;
     let mut schema = inferred.build_schema(&field_name(settings, name))?;
-    // In Avro, a struct at the top is a record, and not a union.
+    // In Avro, a struct at the top is a record, unless `RecordPart::needs_union` says otherwise.
     schema.is_optional =
         settings.format != EventFormat::Avro || !matches!(inferred, InferredType::Struct(_));
     let mut budget = VALUES_MAX;

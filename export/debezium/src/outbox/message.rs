@@ -3,6 +3,7 @@
 use super::expansion::{encode_text, expand_json};
 use super::{OutboxPayload, OutboxRecord, RecordPart};
 use crate::EventSettings;
+use crate::key::form::scalar::OutboxKey;
 use crate::parse::json::{JsonKind, JsonNode};
 
 /// A content that is no JSON object gives a record without a route, with the content as its value.
@@ -31,6 +32,9 @@ pub fn route_message(content: &[u8], settings: &EventSettings) -> OutboxRecord {
     OutboxRecord {
         route: read_text(&outbox.route_column),
         key: encode(&outbox.key_column, outbox.has_raw_key, false),
+        key_value: (object.find_member(&outbox.key_column))
+            .filter(|_| !outbox.has_raw_key)
+            .and_then(OutboxKey::of_member),
         value: encode(
             &outbox.payload_column,
             outbox.payload == OutboxPayload::Raw,

@@ -1,12 +1,15 @@
 //! The outbox record of a row.
 
+use std::sync::Arc;
+
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, Table, Value};
 
 use super::expansion::expand_json;
-use super::{OutboxPayload, OutboxRecord, RecordPart};
+use super::{OutboxPayload, OutboxRecord, RecordPart, remove_length, remove_quotes};
 use crate::convert::{ScratchBuffers, write_value};
 use crate::field_type::FieldType;
+use crate::key::form::scalar::{OutboxKey, ScalarKey};
 use crate::mask::RowMasker;
 use crate::parse::copy::convert_line;
 use crate::parse::json::{JsonKind, JsonNode};
@@ -14,7 +17,7 @@ use crate::row::{FieldEncoder, RowPart};
 use crate::schema::{ConnectType, RecordFrame};
 use crate::table::read_row;
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{BinaryMode, EncodeError, EventSettings, RowChange, refusal};
+use crate::{BinaryMode, EncodeError, EventSettings, KeyForm, KeyLoss, RowChange, refusal};
 
 /// Encodes the rows of one definition of an outbox table.
 #[derive(Debug)]
@@ -24,6 +27,7 @@ pub struct OutboxEncoder {
     masker: RowMasker,
     route: OutboxField,
     key: OutboxField,
+    key_column: Arc<ScalarKey>,
     payload: OutboxField,
     headers: Vec<(String, OutboxField)>,
     scratch: ScratchBuffers,
@@ -63,9 +67,13 @@ impl OutboxEncoder {
             };
             headers.push((name.to_owned(), build(column, key)?));
         }
+        let route = build(&outbox.route_column, "outbox_route_column")?;
+        let key = build(&outbox.key_column, "outbox_key_column")?;
+        let key_column = ScalarKey::new((table, facts), settings, key.encoder.column)?;
         Ok(Self {
-            route: build(&outbox.route_column, "outbox_route_column")?,
-            key: build(&outbox.key_column, "outbox_key_column")?,
+            route,
+            key,
+            key_column: Arc::new(key_column),
             payload: build(&outbox.payload_column, "outbox_payload_column")?,
             masker: RowMasker::new((table, facts), settings, &[])?,
             table: table.clone(),
@@ -73,6 +81,11 @@ impl OutboxEncoder {
             scratch: ScratchBuffers::default(),
             headers,
         })
+    }
+
+    /// Updates the forms that the key's column has had, and returns why keys may lose their bytes.
+    pub fn follow_key(&self, forms: &mut Vec<KeyForm>) -> Option<KeyLoss> {
+        self.key_column.follow_forms(forms)
     }
 
     /// The record of an inserted or copied row. Other changes give none.
@@ -99,9 +112,15 @@ impl OutboxEncoder {
                 .and_then(|node| expand_json(&node, &outbox.payload_column, &self.settings)),
             _ => None,
         };
+        let route = writer.format_header(&self.route)?;
+        let key = row[self.key.encoder.column];
+        // Only JSON has bytes for NULL, and those need a schema that allows it.
+        let has_key = key != Value::Null
+            || (writer.encode_part(&self.key, outbox.has_raw_key)?.bytes).is_some();
         let mut record = OutboxRecord {
-            route: writer.format_header(&self.route)?,
-            key: writer.encode_part(&self.key, outbox.has_raw_key)?,
+            route,
+            key: RecordPart::default(),
+            key_value: has_key.then(|| OutboxKey::of_column(&self.key_column, key)),
             value: match expanded {
                 Some(value) => value,
                 None => writer.encode_part(&self.payload, outbox.payload == OutboxPayload::Raw)?,
@@ -157,9 +176,7 @@ impl FieldWriter<'_> {
                 out: &mut out,
             },
         )?;
-        Ok(Some(
-            serde_json::from_slice::<String>(&out).map_or(out, String::into_bytes),
-        ))
+        Ok(Some(remove_quotes(out)))
     }
 
     fn encode_part(
@@ -181,15 +198,18 @@ impl FieldWriter<'_> {
                 writer.write_null(encoder.presence);
                 Ok(())
             }),
-            _ => RecordPart::encode(&field.frame, |writer| {
-                let start = writer.out.len();
-                self.write_value(encoder, writer.mark_present(encoder.presence))?;
-                if is_avro && field.is_bytes {
-                    let length = writer.out[start..].iter().take_while(|byte| **byte >= 0x80);
-                    writer.out.drain(start..=start + length.count());
+            _ => {
+                let mut part = RecordPart::encode(&field.frame, |writer| {
+                    self.write_value(encoder, writer.mark_present(encoder.presence))
+                })?;
+                part.lacks_length = is_avro && field.is_bytes;
+                if let Some(bytes) = &mut part.bytes
+                    && part.lacks_length
+                {
+                    remove_length(bytes);
                 }
-                Ok(())
-            }),
+                Ok(part)
+            }
         }
     }
 }

@@ -16,6 +16,8 @@ pub(crate) struct ParsedField {
     pub(crate) default: Option<Json>,
     /// An enum's labels, separated by commas.
     pub(crate) labels: Option<String>,
+    /// Whether its values are hashes or asterisks.
+    pub(crate) is_masked: bool,
 }
 
 /// A field's type. Equal types give equal bytes for a value of Kafka Connect.
@@ -45,14 +47,10 @@ pub(crate) fn parse_fields(text: &str) -> Option<Vec<ParsedField>> {
         } else {
             (&field["field"], field)
         };
-        let (schema, presence) = split_presence(schema)?;
-        let labels = read_parameter(schema, "allowed");
         Some(ParsedField {
             name: name.as_str()?.to_owned(),
-            field_type: parse_type(schema, is_avro)?,
-            presence,
             default: field.get("default").filter(|one| !one.is_null()).cloned(),
-            labels: labels.map(str::to_owned),
+            ..parse_unnamed(schema, is_avro)?
         })
     };
     record["fields"]
@@ -60,6 +58,23 @@ pub(crate) fn parse_fields(text: &str) -> Option<Vec<ParsedField>> {
         .iter()
         .map(parse_field)
         .collect()
+}
+
+/// The schema of a key or value that is one column, as a field without a name.
+pub(crate) fn parse_scalar(text: &str, is_avro: bool) -> Option<ParsedField> {
+    parse_unnamed(&serde_json::from_str(text).ok()?, is_avro)
+}
+
+fn parse_unnamed(schema: &Json, is_avro: bool) -> Option<ParsedField> {
+    let (schema, presence) = split_presence(schema)?;
+    Some(ParsedField {
+        name: String::new(),
+        field_type: parse_type(schema, is_avro)?,
+        presence,
+        default: None,
+        labels: read_parameter(schema, "allowed").map(str::to_owned),
+        is_masked: read_parameter(schema, "masked").is_some(),
+    })
 }
 
 fn split_presence(schema: &Json) -> Option<(&Json, ValuePresence)> {

@@ -14,12 +14,13 @@ fn masked(case: TableCase, pattern: &str, kind: MaskKind) -> TableCase {
 
 #[test]
 fn a_column_of_any_type_is_masked_as_text() {
-    // The start of `printf salt7 | sha256sum`.
-    let hash = "2ab204d7";
+    // The output of `printf salt7 | sha256sum`.
+    let hash = "2ab204d76cdcec4609d290441fed2eec4186d288ca47c40cc7dd661a0de1b0d0";
     for (type_name, modifier, kind, text, expected) in [
         ("text", -1, MaskKind::Fixed(3), NULL, json!("***")),
         ("date", -1, MaskKind::Fixed(2), "infinity", json!("**")),
         ("varchar", 4 + 8, MaskKind::Hash, "7", json!(hash)),
+        ("int8", -1, MaskKind::Hash, "7", json!(hash)),
         ("text", -1, MaskKind::Hash, NULL, json!(null)),
         ("text", -1, MaskKind::Truncated(3), "ab😀", json!("ab")),
         ("int8", -1, MaskKind::Truncated(2), "1234", json!("12")),

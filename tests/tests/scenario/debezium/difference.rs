@@ -111,6 +111,10 @@ fn adjust_row(row: &mut Value, schema: &Value) {
         // The keys are in another order.
         row["c_hstore_wide"] = serde_json::from_str(text).unwrap();
     }
+    if let Some(Value::String(hash)) = row.get_mut("phone") {
+        // Debezium cuts a hash to the column's declared length.
+        hash.truncate(12);
+    }
     for field in schema["fields"].as_array().into_iter().flatten() {
         let name = field
             .get("field")

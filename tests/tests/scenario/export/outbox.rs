@@ -104,11 +104,84 @@ async fn each_insert_since_setup_is_an_event_and_existing_rows_only_on_request()
 }
 
 mod long {
+    use std::collections::BTreeSet;
+
+    use rdkafka::producer::{FutureProducer, FutureRecord};
+    use serde_json::{Value, json};
     use walbraid_tests::log::event;
     use walbraid_tests::process::run;
+    use walbraid_tests::wait::PATIENCE;
 
     use super::*;
+    use crate::debezium::topics::EventTopics;
     use crate::export::{TABLE, events, start_marking, with_subscriber};
+
+    /// Writes the key 7 and the payload `{"n": 1}` as Confluent's converter does.
+    async fn write_as_confluent(bed: &Bed, topic: &str) {
+        let field = json!({"name": "n", "type": ["null", "int"], "default": null});
+        let payload = json!({"type": "record", "name": "payload", "fields": [field]});
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let mut parts = Vec::new();
+        for (role, schema, datum) in [
+            ("key", json!(["null", "int"]), &[2_u8, 14][..]),
+            ("value", json!(["null", payload]), &[2, 2, 2][..]),
+        ] {
+            let url = &bed.stack.addresses.registry_url;
+            let request = client.post(format!("{url}/subjects/{topic}-{role}/versions"));
+            let request = request.json(&json!({"schema": schema.to_string()}));
+            let response: Value = request.send().await.unwrap().json().await.unwrap();
+            let id = u32::try_from(response["id"].as_u64().unwrap()).unwrap();
+            parts.push([&[0][..], &id.to_be_bytes(), datum].concat());
+        }
+        let (kafka, name) = (bed.topic.kafka.clone(), topic.to_owned());
+        let mut settings = rdkafka::ClientConfig::new();
+        let settings = settings.set("bootstrap.servers", &kafka);
+        walbraid_tests::topic::Topic { kafka, name }.create(1).await;
+        let producer: FutureProducer = settings.create().unwrap();
+        let record = FutureRecord::to(topic).key(&parts[0]).payload(&parts[1]);
+        producer.send(record, PATIENCE).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn keys_keep_their_bytes_across_migrations_restarts_and_writers() {
+        let bed = Bed::new().await;
+        let (publisher, prefix) = (bed.publisher().await, format!("{}.outbox", bed.name));
+        let topics = EventTopics::new(&bed, &prefix);
+        publisher
+            .run(&OUTBOX.replace("aggregateid text", "aggregateid int NOT NULL"))
+            .await;
+        write_as_confluent(&bed, &format!("{prefix}.old")).await;
+        let mut config = with_outbox(alone(&bed), &bed);
+        config
+            .text("export", "format", "avro")
+            .text("export", "outbox_payload", "expanded")
+            .text("export", "outbox_key", "field");
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        for migration in [
+            "aggregatetype SET NOT NULL",
+            "aggregateid DROP NOT NULL, ALTER aggregateid SET DEFAULT 1",
+            "aggregateid TYPE bigint",
+        ] {
+            let exporter = start(&pipeline, "export");
+            let change = format!(
+                r#"ALTER TABLE outbox ALTER {migration}; DELETE FROM outbox;
+                INSERT INTO outbox VALUES (1, 'old', 7, '{{"n": 1}}'), (2, 'new', 7, '{{"n": 1}}')"#
+            );
+            publisher.run(&change).await;
+            wait(&pipeline).await;
+            assert_eq!(read_marks(&pipeline).await, BTreeMap::new());
+            exporter.terminate().await;
+        }
+        let events = topics.read().await;
+        for event in &events {
+            assert_eq!(event.value, json!({"n": 1}));
+            assert_eq!(event.schema.starts_with('['), event.topic == "old");
+        }
+        let keys = BTreeSet::from_iter(events.iter().map(|one| (&one.topic, &one.key)));
+        assert_eq!((events.len(), keys.len()), (7, 2));
+        pipeline.terminate().await;
+    }
 
     #[tokio::test]
     async fn a_routing_value_cannot_name_an_illegal_or_own_topic_or_too_many() {
