@@ -12,6 +12,8 @@ pub struct Pattern {
     schema: GlobPattern,
     table: GlobPattern,
     column: GlobPattern,
+    /// Whether every name is given, and in double quotes.
+    is_quoted: bool,
 }
 
 /// Why a text is not a valid [`Pattern`].
@@ -52,8 +54,9 @@ impl Pattern {
 
     fn parse(text: &str, names_max: usize) -> Result<Self, PatternError> {
         let (mut names, mut name, mut quoted) = (Vec::new(), Vec::new(), false);
-        let mut characters = text.chars().peekable();
+        let (mut characters, mut is_quoted) = (text.chars().peekable(), true);
         while let Some(character) = characters.next() {
+            is_quoted &= quoted || matches!(character, '"' | '.');
             match (character, quoted) {
                 ('"', true) if characters.next_if_eq(&'"').is_some() => {
                     name.push(GlobToken::Literal('"'));
@@ -75,6 +78,7 @@ impl Pattern {
         if names.len() > names_max {
             return Err(PatternError::TooManyNames);
         }
+        is_quoted &= names.len() == names_max;
         if names.len() == 1 {
             names.insert(0, vec![GlobToken::Any]);
         }
@@ -85,6 +89,7 @@ impl Pattern {
             schema: next(),
             table: next(),
             column: next(),
+            is_quoted,
         })
     }
 
@@ -101,6 +106,17 @@ impl Pattern {
     /// Whether all three parts match.
     pub fn matches_column(&self, schema: &str, table: &str, column: &str) -> bool {
         self.matches_table(schema, table) && self.column.matches(column)
+    }
+
+    /// Whether the pattern would match a table, or one of its columns, if case were ignored. One
+    /// with all of its names in double quotes means their case, and matches only that.
+    #[doc(hidden)]
+    pub fn matches_any_case(&self, schema: &str, table: &str, column: Option<&str>) -> bool {
+        let is_same =
+            |a: char, b: char| a == b || !self.is_quoted && a.to_lowercase().eq(b.to_lowercase());
+        self.schema.matches_by(schema, is_same)
+            && self.table.matches_by(table, is_same)
+            && column.is_none_or(|name| self.column.matches_by(name, is_same))
     }
 
     /// Whether the table and column parts are given, and have no wildcard.
@@ -155,6 +171,10 @@ impl GlobPattern {
     }
 
     fn matches(&self, name: &str) -> bool {
+        self.matches_by(name, |a, b| a == b)
+    }
+
+    fn matches_by(&self, name: &str, is_same: impl Fn(char, char) -> bool) -> bool {
         // matched[n]: the first n tokens match the characters read so far.
         let mut matched = vec![true; self.0.len() + 1];
         for (place, token) in self.0.iter().enumerate() {
@@ -164,7 +184,7 @@ impl GlobPattern {
             let mut before = std::mem::replace(&mut matched[0], false);
             for (place, token) in self.0.iter().enumerate() {
                 let now = match token {
-                    GlobToken::Literal(literal) => before && *literal == character,
+                    GlobToken::Literal(literal) => before && is_same(*literal, character),
                     GlobToken::One => before,
                     GlobToken::Any => matched[place] || matched[place + 1],
                 };

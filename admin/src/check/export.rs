@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod keys;
+mod whole_rows;
 
 use walbraid_debezium::{EventFormat, MaskKind, OutboxEncoder, TableEncoder};
 use walbraid_export::{
@@ -16,6 +17,7 @@ use walbraid_schemas::{Stop, StopKind, Table};
 
 use self::compatibility::{COMPATIBILITY, check_levels};
 use self::keys::check_key;
+use self::whole_rows::check_whole_rows;
 use super::{has_passed, unchecked};
 use crate::config::Config;
 use crate::copies::copy_targets;
@@ -34,7 +36,10 @@ pub(super) async fn check(config: &Config, has_kafka: bool, findings: &mut Vec<F
     let mut tables = Vec::new();
     if config.sides.publisher {
         match check_tables(config, export, has_kafka, findings).await {
-            Ok(found) => tables = found,
+            Ok(found) => {
+                tables = found;
+                findings.extend(check_whole_rows(config, export).await);
+            }
             Err(stop) if stop.kind == StopKind::TopicMismatch => {
                 findings.push(Finding::error(TABLES, stop));
             }
@@ -70,7 +75,9 @@ async fn check_tables(
     findings.extend(find_unused_patterns(export, &tables, &described));
     for (table, facts) in described {
         let (events, definition) = (&export.events, (&table, &facts));
-        let checked = if events.outbox.includes_table(&table.schema, &table.name) {
+        let checked = if let Err(stop) = export.check_pattern_case(definition) {
+            Err(stop)
+        } else if events.outbox.includes_table(&table.schema, &table.name) {
             OutboxEncoder::new(&table, &facts, events).map(|_| None)
         } else {
             let encoder = TableEncoder::new(&table, &facts, events);

@@ -32,6 +32,12 @@ pub(super) async fn check_tables(config: &Config, publisher: &Session) -> Result
     if export.exports_existing_rows {
         copy_targets::require_readable(publisher, &tables).await?;
     }
+    if export.hides_values() {
+        let described = walbraid_producer::describe_tables(&config.producer.publisher, &tables);
+        for (table, facts) in Box::pin(described).await? {
+            export.check_pattern_case((&table, &facts))?;
+        }
+    }
     // The later steps report a Kafka that is unavailable.
     let has_kafka = match check_topic_collisions(export, &tables).await {
         Err(stop) if stop.kind == StopKind::TopicMismatch => return Err(stop),
@@ -84,7 +90,10 @@ impl SourceSetup<'_> {
         };
         let (id, roster) = (roster_id(export), fan_out::roster(config).read().await?);
         let own = roster.into_iter().find(|one| one.id == id && !one.has_left);
-        let adopts = stream_slot::is_adoptable(config, self.publisher).await?;
+        let is_unknown = slot.is_some() && newest.is_none() && own.is_none();
+        if is_unknown && !stream_slot::is_adoptable(config, self.publisher).await? {
+            return Err(foreign_slot(config));
+        }
         let mut made = SetupProgress::new(operator);
         match (slot, newest) {
             (None, Some(_)) if own.is_some() => {
@@ -102,7 +111,6 @@ impl SourceSetup<'_> {
                 self.prepare_publisher(&mut made).await?;
                 self.join_stream(export, &slot, own, &mut made).await?;
             }
-            (Some(_), None) if own.is_none() && !adopts => return Err(foreign_slot(config)),
             (_, None) => {
                 self.prepare_publisher(&mut made).await?;
                 let created = self.create_stream(export, own, &mut made).await;
@@ -125,9 +133,7 @@ impl SourceSetup<'_> {
         let mut entry = self.describe_export(export, &config.stream);
         entry.created_topic = has_created || own.is_some_and(|own| own.created_topic);
         fan_out::register_founder(config, entry).await?;
-        let found = self.settled_slot(&settings.slot).await?;
-        let adopts = found.is_some() && stream_slot::is_adoptable(config, self.publisher).await?;
-        let found = found.filter(|_| !adopts);
+        let (found, adopts) = self.find_own_slot(&settings.slot).await?;
         let start = match found {
             Some(start) => start,
             None => self.create_slot(adopts).await?,

@@ -1,6 +1,7 @@
-//! Tests that a renamed table keeps its masks, and stays an outbox.
+//! Tests that a table escapes neither its masks nor the outbox by a new name or by its case.
 
 use walbraid_debezium::{ColumnMask, MaskKind};
+use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 
 use super::{Edit, OID, TestExport, build_member, define_table, parse_pattern};
@@ -51,5 +52,64 @@ fn a_renamed_table_is_refused_if_it_leaves_a_mask_or_the_outbox() {
         assert_eq!(before, after, "{case}");
         let message = after.err().map(|stop| stop.message);
         assert_eq!(message.as_deref(), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_pattern_that_misses_only_by_case_is_refused() {
+    let cases: &[(&[(&str, &str)], _)] = &[
+        (&[("hash", "public.*.émail")], Some("hash_columns")),
+        (&[("hash", "public.users.Émail")], Some("hash_columns")),
+        (&[("hash", "PUBLIC.\"Users\".É*")], Some("hash_columns")),
+        (&[("hash", "public.parent.émail")], Some("hash_columns")),
+        (&[("cut", "*.*.émail")], Some("truncate_columns")),
+        (
+            &[("hash", "*.*.émail"), ("cut", "*.*.Émail")],
+            Some("hash_columns"),
+        ),
+        (&[("hash", "*.*.émail"), ("hash", "*.*.Émail")], None),
+        (&[("hash", "*.*.émail"), ("exclude", "*.*.Émail")], None),
+        (
+            &[("hash", "*.*.ID"), ("exclude", "*.*.id")],
+            Some("hash_columns"),
+        ),
+        (&[("hash", "\"public\".\"Users\".\"émail\"")], None),
+        (&[("exclude", "*.*.émail")], Some("exclude_columns")),
+        (&[("exclude", "*.*.émail"), ("exclude", "*.*.Émail")], None),
+        (&[("include", "public.users.id")], Some("include_columns")),
+        (&[("include", "public.Users.id")], None),
+        (&[("table", "public.user*")], Some("exclude_tables")),
+        (&[("table", "\"public\".\"users\"")], None),
+    ];
+    let (table, mut facts) = (
+        define_table("Users", &["id", "Émail"]),
+        TableFacts::default(),
+    );
+    facts.ancestors = vec![("public".to_owned(), "Parent".to_owned())];
+    for &(settings, expected) in cases {
+        let mut config = TestExport::new().config;
+        for &(setting, text) in settings {
+            let (columns, events) = (Pattern::of_columns(text).unwrap(), &mut config.events);
+            match setting {
+                "table" => config
+                    .exclude_tables
+                    .push(Pattern::of_tables(text).unwrap()),
+                "exclude" => events.exclude_columns.push(columns),
+                "include" => events.include_columns.push(columns),
+                _ => {
+                    let kind = match setting {
+                        "hash" => MaskKind::Hash,
+                        _ => MaskKind::Truncated(1),
+                    };
+                    events.masks.columns.push(ColumnMask { columns, kind });
+                }
+            }
+        }
+        let refusal = config.check_pattern_case((&table, &facts)).err();
+        let is_expected = match (&refusal, expected) {
+            (Some(stop), Some(key)) => stop.message.contains(key),
+            (refusal, key) => refusal.is_none() && key.is_none(),
+        };
+        assert!(is_expected, "{settings:?}: {refusal:?}");
     }
 }

@@ -173,6 +173,56 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_mask_that_misses_only_by_case_is_refused_and_a_foreign_key_gets_the_same_hash() {
+        let bed = Bed::new().await;
+        let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
+        let create = r#"CREATE TABLE t (email varchar(9) PRIMARY KEY);
+            CREATE TABLE u (id int PRIMARY KEY, "Email" varchar(20) REFERENCES t);
+            INSERT INTO t VALUES ('secret'); INSERT INTO u VALUES (1, 'secret')"#;
+        publisher.run(create).await;
+        let mut config = alone(&bed);
+        config
+            .text("export", "hash_columns", "public.*.email")
+            .text("export", "hash_salt", "salt");
+        let refused = bed.not_set_up(&config);
+        let check = refused.run(&["check"]).await;
+        assert!(
+            check.code != 0 && check.stdout.contains("only by case"),
+            "{}",
+            check.stdout
+        );
+        assert!(
+            refused
+                .run(&["setup"])
+                .await
+                .stops(26)
+                .contains("only by case")
+        );
+
+        config.set(
+            "export",
+            "hash_columns",
+            r#"["public.*.email", "public.*.Email"]"#,
+        );
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        let mut exporter = start_marking(&pipeline, "export");
+        wait(&pipeline).await;
+        let later = r#"ALTER TABLE u ADD "EMAIL" text; UPDATE u SET "EMAIL" = 'secret'"#;
+        publisher.run(later).await;
+        assert!(exporter.stops(26).await.contains("\"EMAIL\""));
+        let events = topics.read().await;
+        let hashes = events.iter().map(|one| {
+            let row = &one.value["after"];
+            assert!(!row.to_string().contains("secret"));
+            row["email"].as_str().or(row["Email"].as_str()).unwrap()
+        });
+        let hashes = Vec::from_iter(hashes);
+        assert_eq!(hashes, [hashes[0]; 2]);
+        pipeline.producer.take().unwrap().kill().await;
+    }
+
+    #[tokio::test]
     async fn a_hashed_key_that_values_leave_out_does_not_escape_its_mask() {
         for rename in ["RENAME email TO address", "RENAME TO u"] {
             let bed = Bed::new().await;
