@@ -1,6 +1,8 @@
 //! The publisher's objects that several commands read or change.
 
 pub mod capture;
+pub(crate) mod identity_changes;
 pub(crate) mod keyless;
 pub mod partitions;
 pub(crate) mod scope;
+pub(crate) mod whole_rows;

@@ -31,6 +31,9 @@ pub struct ExportConfig {
     pub include_tables: Vec<Pattern>,
     /// Tables that are not exported.
     pub exclude_tables: Vec<Pattern>,
+    /// Whether the publisher is to keep REPLICA IDENTITY FULL on the exported tables. `None` leaves
+    /// the publisher as it is.
+    pub wants_whole_rows: Option<bool>,
     /// Whether a table's existing rows are exported before its changes.
     pub exports_existing_rows: bool,
     /// Without existing rows, a new export starts with the first transaction that ends above this
@@ -70,6 +73,7 @@ impl ExportConfig {
             events,
             include_tables: Vec::new(),
             exclude_tables: Vec::new(),
+            wants_whole_rows: None,
             exports_existing_rows: true,
             start_lsn: None,
             group_id: None,

@@ -19,6 +19,8 @@ metric_set! {
         pub(crate) events: Counter => "events", "Committed records in the table topics";
         pub(crate) transactions: Counter => "transactions", "Exported publisher transactions";
         pub(crate) existing_rows: Counter => "existing_rows", "Exported rows of table copies";
+        pub(crate) placeholders: Counter => "placeholders",
+            "Unchanged TOAST values that committed events have a placeholder for";
         pub(crate) commits: Counter => "commits", "Committed Kafka transactions";
         pub(crate) splits: Counter => "splits", "Commits inside a publisher transaction";
         pub(crate) retries: Counter => "retries", "Restarts after a temporary failure";

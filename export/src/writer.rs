@@ -392,6 +392,9 @@ impl<'a> ExportWriter<'a> {
             .events
             .inc_by(std::mem::take(&mut self.output.uncommitted_events));
         metrics
+            .placeholders
+            .inc_by(std::mem::take(&mut self.output.placeholders.uncommitted));
+        metrics
             .transactions
             .inc_by(std::mem::take(&mut self.uncommitted_transactions));
         if let Some(progress) = &self.state.progress {
@@ -415,6 +418,7 @@ impl<'a> ExportWriter<'a> {
     /// Discards the events since the last commit, which must all be of the open transaction.
     pub(crate) async fn abort(&mut self) -> Result<(), Failure> {
         self.output.uncommitted_events = 0;
+        self.output.placeholders.uncommitted = 0;
         self.output.producer.abort().await
     }
 }

@@ -51,6 +51,10 @@ impl ConfigDraft {
         self.set_value(key, RawValue::Text(text.into()));
     }
 
+    pub(crate) fn set_flag(&mut self, key: &str, is_on: bool) {
+        self.set_value(key, RawValue::Flag(is_on));
+    }
+
     pub(crate) fn set_list(&mut self, key: &str, items: &[String]) {
         self.set_value(key, RawValue::List(items.to_vec()));
     }

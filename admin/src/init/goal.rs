@@ -82,11 +82,18 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
     }
     keys.into_iter()
         .for_each(|(key, text)| draft.set(key, text));
+    if options.whole_rows && options.goals.contains(&StreamGoal::Export) {
+        draft.set_flag("export.whole_rows", true);
+    }
     draft
 }
 
 fn refuse_contradictions(options: &InitArgs, config: &Config) -> Result<(), Stop> {
     let refuse = |message: &str, hint: &str| Err(Stop::new(StopKind::Usage, message).hint(hint));
+    if options.whole_rows && !options.goals.contains(&StreamGoal::Export) {
+        let hint = "Add export to --goal, or omit --whole-rows.";
+        return refuse("--whole-rows needs the goal \"export\"", hint);
+    }
     if !options.has_subscriber() {
         if config.sides.subscriber || options.subscriber != EXAMPLE_SUBSCRIBER {
             let hint = "Omit the subscriber, or use --goal replica,export.";

@@ -6,12 +6,18 @@ use walbraid_schemas::quote::literal;
 use super::request::SqlRequest;
 use crate::config::{Config, KeylessTables};
 use crate::publisher::capture;
-use crate::publisher::keyless::{self, SCHEMA_CHANGES};
+use crate::publisher::identity_changes::SCHEMA_CHANGES;
+use crate::publisher::keyless;
+use crate::publisher::whole_rows::WholeRowRule;
 use crate::script::{PIN_SEARCH_PATH, do_block, locks, text_array};
 
 const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a table that is created \
     later without a key'\n        USING HINT = 'Give such a table REPLICA IDENTITY FULL. walbraid \
     does so with publisher.keyless_tables = \"full\" and ddl.mode = \"replicate\".';";
+
+const LATER_WHOLE_ROWS: &str = "RAISE WARNING 'without replicated DDL, a table that is created \
+    later gets no whole rows'\n    USING HINT = 'Run this script again after such a migration. \
+    From PostgreSQL 18, publish a generated column before you add it, or UPDATE fails.';";
 
 const NO_EVENT_TRIGGERS: &str = "RAISE insufficient_privilege USING\n        \
     MESSAGE = 'this role may not create event triggers, which replicated DDL needs',\n        \
@@ -25,7 +31,10 @@ pub(crate) fn statements(config: &Config, request: &SqlRequest, name: Option<&St
     };
     let sets_full = config.keyless_tables == Some(KeylessTables::Full);
     let handles_later_tables = sets_full && config.producer_options.replicates_ddl;
-    create_publication(name, request, sets_full, handles_later_tables)
+    let rule = WholeRowRule::find(config).filter(WholeRowRule::is_on);
+    let check = rule.map_or(String::new(), |rule| rule.publish_generated_columns(name))
+        + &keyless::check_new_publication(name, sets_full);
+    create_publication(name, request, &check, handles_later_tables)
 }
 
 /// Creates the publication and rolls that back, so that a refusal leaves the server unchanged.
@@ -46,24 +55,24 @@ pub(super) fn rehearse(config: &Config, request: &SqlRequest) -> String {
 pub(super) fn publish(config: &Config, request: &SqlRequest, role: &str) -> String {
     let creation = statements(config, request, request.publication.as_ref());
     let capture = install_capture(config, role);
-    let sets_full = config.keyless_tables == Some(KeylessTables::Full);
+    let changes_identities = keyless::changes_identities(config);
     let mut sql = String::new();
-    if sets_full && request.publication.is_some() {
-        let publications = &config.producer.publisher.publications;
+    if changes_identities && request.publication.is_some() {
         sql += "-- Gives one table after the other an identity, and then publishes them.\n";
         sql += &locks::procedure(&keyless::publish_after_identities(
-            publications,
-            &creation,
-            &capture,
+            config, &creation, &capture,
         ));
     } else if !(creation.is_empty() && capture.is_empty()) {
         // The rehearsal has shown the warnings.
         let quiet = "SET LOCAL client_min_messages = error;\n".to_owned();
         sql += &locks::run_giving_way(&(quiet + &creation + &capture), SCHEMA_CHANGES);
     }
-    if sets_full {
+    if changes_identities {
         sql += "-- For the tables that were published already, or were created just now.\n";
-        sql += &locks::procedure(&keyless::set_identities(config));
+        sql += &keyless::write_identity_script(config);
+    }
+    if capture.is_empty() && WholeRowRule::find(config).is_some_and(|rule| rule.is_on()) {
+        sql += &do_block(LATER_WHOLE_ROWS);
     }
     sql
 }
@@ -90,10 +99,9 @@ pub(crate) fn install_capture(config: &Config, role: &str) -> String {
 fn create_publication(
     name: &str,
     request: &SqlRequest,
-    sets_full: bool,
+    check: &str,
     handles_later_tables: bool,
 ) -> String {
-    let check = keyless::check_new_publication(name, sets_full);
     let later_tables = if handles_later_tables {
         "NULL;"
     } else {

@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::options::SqlServer;
 use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::publisher::keyless;
+use crate::publisher::whole_rows::WholeRowRule;
 use crate::script::locks::{self, TableLock};
 use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 
@@ -90,6 +91,10 @@ impl ScriptScopes {
                 first += &if_capture_is_unused(DROP_CAPTURE_TRIGGERS);
                 let removal = if_capture_is_unused(&capture::drop_schema());
                 last = do_block(&format!("{PIN_SEARCH_PATH}{removal}"));
+                if let Some(rule) = config.export.as_ref().map(WholeRowRule::select_nothing) {
+                    last += &rule.configure_capture();
+                    last += &locks::procedure(&rule.set_identities());
+                }
                 last += &keyless::restore_identities();
             }
         }

@@ -23,6 +23,10 @@ pub struct InitArgs {
     /// For a migration, omits the privileges that cutover --reverse needs
     #[arg(long, requires = "goals")]
     pub no_reverse: bool,
+    /// For an export, sets REPLICA IDENTITY FULL on the exported tables, so that each event has
+    /// the whole old and new row
+    #[arg(long, requires = "goals", conflicts_with = "print_sql")]
+    pub whole_rows: bool,
     /// The stream's name, from which the slot's and the topic's names are derived
     #[arg(long, value_name = "NAME", default_value = "main")]
     pub stream: String,

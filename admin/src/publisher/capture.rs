@@ -12,7 +12,9 @@ use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
 use crate::config::{Config, KeylessTables};
 use crate::operator::Operator;
-use crate::publisher::keyless::{self, SCHEMA_CHANGES};
+use crate::publisher::identity_changes::SCHEMA_CHANGES;
+use crate::publisher::keyless;
+use crate::publisher::whole_rows::WholeRowRule;
 use crate::script::{do_block, locks, run_script};
 use crate::session::{OrStop, Session};
 
@@ -54,6 +56,7 @@ pub enum CaptureDefect {
     BreaksRestores,
     Outdated,
     OtherKeylessSetting,
+    OtherWholeRowRule,
 }
 
 impl CaptureDefect {
@@ -67,12 +70,15 @@ impl CaptureDefect {
             let is_full = wanted == KeylessTables::Full;
             publications.any(|name| status.keyless_publications.contains(name) != is_full)
         });
+        let has_other_rule = WholeRowRule::find(config)
+            .is_some_and(|rule| !rule.is_among(status.whole_row_rules.as_deref()));
         let defects = [
             (!status.has_key, Self::NoKey),
             (!status.is_enabled, Self::Disabled),
             (!status.is_granted, Self::NotGranted),
             (status.breaks_restores, Self::BreaksRestores),
             (has_other_setting, Self::OtherKeylessSetting),
+            (has_other_rule, Self::OtherWholeRowRule),
             (!status.is_current, Self::Outdated),
         ];
         let mut defects = defects.into_iter();
@@ -99,6 +105,9 @@ impl CaptureDefect {
             }
             Self::Outdated => "is from another release of walbraid",
             Self::OtherKeylessSetting => "does not follow \"publisher.keyless_tables\"",
+            Self::OtherWholeRowRule => {
+                "does not follow \"export.whole_rows\" for the export's present table filters"
+            }
         }
     }
 }
@@ -151,6 +160,7 @@ pub(crate) fn build_script(config: &Config, role: &str) -> String {
         let publications = &config.producer.publisher.publications;
         script += &keyless::configure_capture(publications, keyless_tables == KeylessTables::Full);
     }
+    script.extend(WholeRowRule::find(config).map(|rule| rule.configure_capture()));
     script
 }
 
@@ -165,9 +175,7 @@ pub async fn write_administrator_script(
          database.\nBEGIN READ WRITE;\n{}COMMIT;\n",
         locks::run_giving_way(&installation, SCHEMA_CHANGES)
     );
-    if config.keyless_tables == Some(KeylessTables::Full) {
-        script += &locks::procedure(&keyless::set_identities(config));
-    }
+    script += &keyless::write_identity_script(config);
     Ok(script.trim_end().to_owned())
 }
 

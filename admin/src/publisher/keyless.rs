@@ -7,13 +7,12 @@ use walbraid_producer::REPLICA_IDENTITIES;
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::literal;
 
-use crate::config::Config;
+use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, select_published};
+use super::whole_rows::WholeRowRule;
+use crate::config::{Config, KeylessTables};
 use crate::script::locks::{self, TableLock};
 use crate::script::{attempt, do_block, text_array};
 use crate::session::Session;
-
-/// The subject of a lock wait while a block creates a publication or installs the capture.
-pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
 
 /// How often the tables are listed before a publication is given up.
 const ROUNDS_MAX: u32 = 10;
@@ -38,17 +37,8 @@ const IS_CREATING: &str = "EXISTS (
 /// Describes the tables whose updates or deletes these publications publish.
 fn describe_published(publications: &[String]) -> String {
     format!(
-        "WITH published (id, root, publication) AS (
-    SELECT leaf, nullif(c.oid, leaf), to_jsonb(p) || jsonb_build_object('columns', (
-        SELECT to_jsonb(r) -> 'prattrs' FROM pg_publication_rel r
-        WHERE (prrelid, prpubid) = (c.oid, p.oid)))
-    FROM pg_publication p JOIN pg_publication_tables USING (pubname)
-    JOIN pg_namespace n ON nspname = schemaname
-    JOIN pg_class c ON (relnamespace, relname) = (n.oid, tablename), LATERAL (
-        SELECT c.oid UNION SELECT relid FROM pg_partition_tree(c.oid) WHERE isleaf) tree (leaf)
-    WHERE pubname = ANY ({}) AND (pubupdate OR pubdelete))
-{}",
-        text_array(publications),
+        "WITH published (id, root, publication) AS ({})\n{}",
+        select_published(publications),
         REPLICA_IDENTITIES.trim_end()
     )
 }
@@ -125,30 +115,35 @@ END;",
 /// A statement that stores the tables that need an identity in the variable `pending`.
 fn list_pending(publications: &[String]) -> String {
     format!(
-        "SELECT jsonb_agg(jsonb_build_array(name::oid, name::text, set_identity))
+        "SELECT jsonb_agg(jsonb_build_array(name::oid, name::text, set_identity,
+    format('set a replica identity on table %s, which has no key', name)))
 INTO pending FROM ({}) t WHERE {IS_PENDING};",
         describe_published(publications)
     )
 }
 
-/// A block that gives the tables in `pending` their identities.
-fn change_pending() -> String {
-    locks::change_tables(
-        "SELECT (one ->> 0)::oid, one ->> 1, one ->> 2 FROM jsonb_array_elements(pending) one",
-        TableLock::Exclusive,
-        "EXECUTE next_table.change;
-        RAISE NOTICE 'set a replica identity on table %, which has no key', next_table.name;",
+/// Statements that store all changes that the configuration asks for in the variable `pending`.
+fn list_all_pending(config: &Config) -> String {
+    let keyless = match config.keyless_tables {
+        Some(KeylessTables::Full) => list_pending(&config.producer.publisher.publications),
+        _ => "pending := NULL;".to_owned(),
+    };
+    let rule = WholeRowRule::find(config);
+    format!(
+        "{keyless}\n{}",
+        rule.map(|rule| rule.add_pending()).unwrap_or_default()
     )
+}
+
+/// Whether walbraid gives tables an identity before it publishes them.
+pub(crate) fn changes_identities(config: &Config) -> bool {
+    config.keyless_tables == Some(KeylessTables::Full) || WholeRowRule::find(config).is_some()
 }
 
 /// The body of a procedure that runs `creation`, which creates publications, and `rest` in one
 /// transaction. If that would publish tables without an identity, it is rolled back, and the tables
 /// get theirs first. So no other session sees such a table published.
-pub(crate) fn publish_after_identities(
-    publications: &[String],
-    creation: &str,
-    rest: &str,
-) -> String {
+pub(crate) fn publish_after_identities(config: &Config, creation: &str, rest: &str) -> String {
     let trial = format!(
         "BEGIN
 -- The script has shown these warnings already.
@@ -182,7 +177,7 @@ EXCEPTION WHEN SQLSTATE 'WB001' THEN
 END;",
         locks::execute(creation),
         locks::execute(rest),
-        list_pending(publications)
+        list_all_pending(config)
     );
     format!(
         "DECLARE table_sum numeric; pending jsonb; late_change text;
@@ -191,7 +186,7 @@ FOR round IN 1..{ROUNDS_MAX} LOOP
 {}
 {}
 END LOOP;
-RAISE EXCEPTION 'published nothing, because new tables without a key keep appearing'
+RAISE EXCEPTION 'published nothing, because new tables that need an identity keep appearing'
     USING HINT = 'Run the script again while the application creates no tables.';
 END;",
         locks::give_way(&trial, SCHEMA_CHANGES),
@@ -199,17 +194,17 @@ END;",
     )
 }
 
-/// Gives an identity to each table without a key that `statements` would publish. The statements
-/// themselves are rolled back. If the role may not, the result is the server's message.
+/// Gives an identity to each table that `statements` would publish, if it needs one. The
+/// statements themselves are rolled back. If the role may not, the result is the server's message.
 pub(crate) async fn prepare_publishing(
     publisher: &Session,
-    publications: &[String],
+    config: &Config,
     statements: &str,
 ) -> Result<Option<String>, Stop> {
     let trial = format!(
         "{}\n{}",
         locks::execute(statements),
-        list_pending(publications)
+        list_all_pending(config)
     );
     let body = format!(
         "DECLARE pending jsonb;\nBEGIN\n{}\n{}\nEND;",
@@ -219,8 +214,17 @@ pub(crate) async fn prepare_publishing(
     locks::run_procedure(publisher, &body).await
 }
 
+/// The statements that give the tables of existing publications the configured identities.
+pub(crate) fn write_identity_script(config: &Config) -> String {
+    let mut bodies = Vec::from_iter(WholeRowRule::find(config).map(|rule| rule.set_identities()));
+    if config.keyless_tables == Some(KeylessTables::Full) {
+        bodies.push(set_identities(config));
+    }
+    bodies.iter().map(|body| locks::procedure(body)).collect()
+}
+
 /// The body of a procedure that gives the keyless tables of existing publications an identity.
-pub(crate) fn set_identities(config: &Config) -> String {
+fn set_identities(config: &Config) -> String {
     let settings = &config.producer.publisher;
     // Another consumer of the publication may not accept more columns.
     let is_private = format!(
@@ -266,9 +270,7 @@ pub(crate) async fn set_full(config: &Config, publisher: &Session) -> Result<usi
 fn describe_replaced() -> String {
     format!(
         "SELECT * FROM (
-WITH published (id, root, publication) AS (
-    SELECT typrelid, NULL::oid, NULL::jsonb FROM pg_type t
-    JOIN pg_description ON (classoid, objoid) = (t.tableoid, t.oid) WHERE typrelid <> 0)
+WITH published (id, root, publication) AS ({COMMENTED_TABLES})
 {}) t WHERE is_replaced",
         REPLICA_IDENTITIES.trim_end()
     )

@@ -1,4 +1,4 @@
-//! Prepares the publisher's database: the DDL capture, and the tables that have no key.
+//! Prepares the publisher's database: the DDL capture, and the tables' replica identities.
 //!
 //! These are setup's first changes. The capture therefore precedes the slot and the baseline
 //! inventory, and if the role may not install it, standard output holds nothing but the SQL.
@@ -9,6 +9,7 @@ use super::{SetupProgress, SourceSetup};
 use crate::config::KeylessTables;
 use crate::publisher::capture::{self, CAPTURE_NAME};
 use crate::publisher::keyless;
+use crate::publisher::whole_rows::WholeRowRule;
 use crate::text::count_of;
 
 impl SourceSetup<'_> {
@@ -24,8 +25,17 @@ impl SourceSetup<'_> {
             None if config.producer_options.replicates_ddl => made.say(false, CAPTURE_NAME),
             None => {}
         }
+        let exported = match WholeRowRule::find(config) {
+            Some(rule) => rule.apply(publisher).await?,
+            None => 0,
+        };
+        if exported > 0 {
+            let tables = count_of(exported, "table");
+            let what = format!("the replica identity of {tables}, for \"export.whole_rows\"");
+            made.say(true, &what);
+        }
         if config.keyless_tables != Some(KeylessTables::Full) {
-            return Ok(false);
+            return Ok(exported > 0);
         }
         let changed = keyless::set_full(config, publisher).await?;
         if changed > 0 {
@@ -33,6 +43,6 @@ impl SourceSetup<'_> {
             let what = format!("a replica identity for {tables} without a key");
             made.say(true, &what);
         }
-        Ok(changed > 0)
+        Ok(exported + changed > 0)
     }
 }

@@ -7,6 +7,7 @@ use walbraid_schemas::Stop;
 use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::publisher::keyless;
+use crate::publisher::whole_rows::WholeRowRule;
 use crate::session::{OrStop, Session};
 
 /// The outcome of a teardown. Each entry completes "removed ..." or "kept ...".
@@ -39,7 +40,11 @@ impl TeardownReport {
                 consequence = format!("{consequence}, such as {}", list(&refusing));
             }
             for (is_full, identity) in [(true, "FULL"), (false, "USING INDEX")] {
-                let replaced = keyless::list_replaced(publisher, is_full).await?;
+                let mut replaced = keyless::list_replaced(publisher, is_full).await?;
+                if let Some(export) = config.export.as_ref().filter(|_| is_full) {
+                    let rule = WholeRowRule::select_nothing(export);
+                    replaced.extend(rule.list_recorded(publisher).await?);
+                }
                 if !replaced.is_empty() {
                     let tables = list(&replaced);
                     self.kept

@@ -57,7 +57,9 @@ impl EventBuffer {
             converted,
             element,
             hstore,
+            placeholders,
         } = &mut self.scratch;
+        *placeholders = 0;
         for buffer in [
             &mut self.bytes,
             &mut self.copied_row,
@@ -74,6 +76,11 @@ impl EventBuffer {
     /// The number of events.
     pub fn len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// The number of unchanged TOAST values that the events have a placeholder for.
+    pub fn count_placeholders(&self) -> u64 {
+        self.scratch.placeholders
     }
 
     /// Whether there is no event.

@@ -21,6 +21,8 @@ pub(crate) struct ScratchBuffers {
     pub(crate) element: Vec<u8>,
     /// An unescaped key or value of an `hstore`, which can itself be an element.
     pub(crate) hstore: Vec<u8>,
+    /// The number of placeholders written since the buffer was cleared.
+    pub(crate) placeholders: u64,
 }
 
 /// Writes a value that was sent, and is not NULL.

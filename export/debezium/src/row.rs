@@ -144,6 +144,7 @@ impl RowEncoder {
                 }
                 (Value::Null, presence) => writer.write_null(presence),
                 (Value::Unchanged, presence) => {
+                    scratch.placeholders += 1;
                     let writer = writer.mark_present(presence);
                     write_placeholder(&self.placeholder, &field.field_type, writer)
                         .map_err(refuse)?;

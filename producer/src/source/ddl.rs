@@ -33,6 +33,7 @@ const SCRIPT: &str = concat!(
     include_str!("ddl/regranted.sql"),
     include_str!("ddl/roles.sql"),
     include_str!("ddl/keyless.sql"),
+    include_str!("ddl/whole_rows.sql"),
     include_str!("ddl/capture.sql"),
     include_str!("ddl/trail.sql"),
     include_str!("ddl/drift.sql"),
@@ -57,6 +58,24 @@ const SCRIPT: &str = concat!(
 /// with the table, survives a crash and the capture, and appears in no dump.
 #[doc(hidden)]
 pub const REPLICA_IDENTITIES: &str = include_str!("ddl/identities.sql");
+
+/// The end of a query that applies the CTE `rules (export, rule)` of `export.whole_rows` to the
+/// tables in `published`, which is as for [`REPLICA_IDENTITIES`]. A rule has `publications`,
+/// `tracks_conflicts`, and LIKE `patterns` with the effect `include`, `name` (which also selects a
+/// work table) or `exclude`.
+///
+/// | Column | Meaning |
+/// |---|---|
+/// | `is_wanted`, `exported_name` | A rule selects it, under its own name or its root's. |
+/// | `obstacle` | `column list`, `virtual column`, `stored column` or `tracked index`. |
+/// | `is_kept` | An export wants FULL, and there is no obstacle. |
+/// | `is_recorded`, `forget_record` | It has a record; the statement that removes that. |
+/// | `change`, `is_owned` | The statements that it needs; whether the role may run them. |
+///
+/// The record is a line of the comment on the table's row type, after that of a table without a
+/// key. It has the former identity and the exports. The table's facts read it too, to keep the key.
+#[doc(hidden)]
+pub const WHOLE_ROW_TABLES: &str = include_str!("ddl/whole_row_tables.sql");
 
 /// A macro, because `concat!` takes no constant.
 macro_rules! drop_triggers {
@@ -123,6 +142,10 @@ pub struct CaptureStatus {
     pub breaks_restores: bool,
     /// The publications whose tables it gives REPLICA IDENTITY FULL while they have no key.
     pub keyless_publications: Vec<String>,
+    /// A JSON object with the rule of each export for which it keeps whole rows. `None` if the
+    /// capture is too old, or the session's role may not ask.
+    #[doc(hidden)]
+    pub whole_row_rules: Option<String>,
 }
 
 fn script() -> String {
@@ -138,7 +161,9 @@ fn script() -> String {
     for (class, query) in walbraid_catalog::listed_parts() {
         script = script.replace(&format!("{{listed {class}}}"), &with_result_types(query));
     }
-    script.replace("{identities}", REPLICA_IDENTITIES.trim_end())
+    script
+        .replace("{identities}", REPLICA_IDENTITIES.trim_end())
+        .replace("{whole row tables}", WHOLE_ROW_TABLES.trim_end())
 }
 
 fn version() -> String {
@@ -162,6 +187,11 @@ pub async fn capture_status(sql: &Sql) -> Result<Option<CaptureStatus>, Error> {
         return Ok(None);
     };
     let installed: Option<&str> = row.try_get(0)?;
+    let mut whole_row_rules = None;
+    if may_call(sql, "read_whole_row_rules").await? {
+        let select = "SELECT walbraid_ddl.read_whole_row_rules()::text";
+        whole_row_rules = sql.query_one(select, &[]).await?.try_get(0)?;
+    }
     Ok(Some(CaptureStatus {
         is_current: installed == Some(&version()),
         is_enabled: row.try_get(1)?,
@@ -170,6 +200,7 @@ pub async fn capture_status(sql: &Sql) -> Result<Option<CaptureStatus>, Error> {
         has_key: row.try_get(4)?,
         breaks_restores: installed.is_some_and(|label| label.starts_with(LABEL_OF_0_2_0)),
         keyless_publications: row.try_get(5)?,
+        whole_row_rules,
     }))
 }
 

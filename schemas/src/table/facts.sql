@@ -60,7 +60,14 @@ WITH RECURSIVE columns AS (
             WHERE NOT (SELECT indimmediate FROM pg_index WHERE indexrelid = tree.oid)
         ) AS is_ambiguous,
         row_number() OVER (
-            PARTITION BY i.indrelid ORDER BY i.indisprimary DESC, i.indisreplident DESC, c.relname
+            PARTITION BY i.indrelid ORDER BY i.indisprimary DESC, i.indisreplident DESC,
+                -- The index that was the replica identity before export.whole_rows replaced it.
+                NOT i.indisprimary AND (
+                    SELECT obj_description(reltype, 'pg_type') ~ format(
+                        'walbraid set REPLICA IDENTITY FULL instead of INDEX [0-9]+ ON %s for ',
+                        array_to_string(i.indkey[0:i.indnkeyatts - 1], ','))
+                    FROM pg_class WHERE oid = i.indrelid AND relreplident = 'f') IS TRUE DESC,
+                c.relname
         ) AS place
     FROM pg_index i
     JOIN pg_class c ON c.oid = i.indexrelid

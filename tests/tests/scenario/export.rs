@@ -13,6 +13,7 @@ mod refusals;
 mod routes_and_masks;
 mod services;
 mod whole;
+mod whole_rows;
 
 use std::collections::BTreeMap;
 

@@ -19,6 +19,7 @@ const SCHEMAS: &str = "export.json_schemas";
 const PLACEHOLDER: &str = "export.toast_placeholder";
 const START: &str = "export.start_lsn";
 const TIMEOUT: &str = "export.transaction_timeout_ms";
+const WHOLE_ROWS: &str = "export.whole_rows";
 const TOPIC_BYTES_MAX: usize = 249;
 
 /// The export, if any of its keys is set. The other parts of `config` must be complete.
@@ -33,6 +34,7 @@ pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Opti
     export.replication_factor = config.producer.kafka.replication_factor;
     export.include_tables = check.patterns("export.include_tables", Pattern::of_tables);
     export.exclude_tables = check.patterns("export.exclude_tables", Pattern::of_tables);
+    export.wants_whole_rows = check.given(WHOLE_ROWS).then(|| check.flag(WHOLE_ROWS));
     export.exports_existing_rows = check.text("export.snapshot") == "initial";
     export.start_lsn = read_start(check, export.exports_existing_rows);
     export.group_id = check.optional("export.group_id");

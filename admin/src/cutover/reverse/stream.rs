@@ -14,14 +14,16 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::{schema, streams};
 
 use crate::check::ddl::MissingDdlPrivileges;
+use crate::config::Config;
 use crate::config::draft::ConfigDraft;
-use crate::config::{Config, KeylessTables};
 use crate::copies::copy_targets::{self, list};
 use crate::init::request::SqlRequest;
 use crate::init::{publication, reverse};
 use crate::operator::Operator;
 use crate::options::diagnosis::CutoverArgs;
 use crate::options::{SetupArgs, TeardownArgs};
+use crate::publisher::capture::CaptureDefect;
+use crate::publisher::identity_changes::SCHEMA_CHANGES;
 use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
 use crate::publisher::{capture, keyless};
 use crate::script::locks;
@@ -181,14 +183,16 @@ impl ReverseStream {
     async fn publish(&self, forward: &Config, old: &Session, new: &Session) -> Result<(), Stop> {
         let (config, scope) = (&self.config, PublishedScope::read(forward, old).await?);
         let statements = self.choose_statements(&scope, new).await?;
-        let statements = locks::run_giving_way(&statements, keyless::SCHEMA_CHANGES);
+        let statements = locks::run_giving_way(&statements, SCHEMA_CHANGES);
         let begun = new
             .batch_execute(&format!("BEGIN READ WRITE;\n{statements}"))
             .await;
         begun.or_stop("subscriber")?;
-        // An earlier release's function installs that release's capture, which works.
+        // An earlier release's function installs that release's capture, which works. So does
+        // one with the export's earlier filters, which `check` reports.
+        let harmless = [CaptureDefect::Outdated, CaptureDefect::OtherWholeRowRule];
         let defect = capture::find_defect(config, new).await?;
-        if let Some(defect) = defect.filter(|one| *one != capture::CaptureDefect::Outdated) {
+        if let Some(defect) = defect.filter(|one| !harmless.contains(one)) {
             let message = format!("its DDL capture {}", defect.describe());
             return Err(Stop::new(StopKind::MissingRight, message));
         }
@@ -214,20 +218,19 @@ impl ReverseStream {
         )))
     }
 
-    /// Gives the tables without a key that `publish` will publish an identity, one at a time.
+    /// Gives the tables that `publish` will publish the identities they need, one at a time.
     async fn set_identities(
         &self,
         forward: &Config,
         old: &Session,
         new: &Session,
     ) -> Result<(), Stop> {
-        if self.config.keyless_tables != Some(KeylessTables::Full) {
+        if !keyless::changes_identities(&self.config) {
             return Ok(());
         }
         let scope = PublishedScope::read(forward, old).await?;
         let statements = self.choose_statements(&scope, new).await?;
-        let publications = &self.config.producer.publisher.publications;
-        match keyless::prepare_publishing(new, publications, &statements).await? {
+        match keyless::prepare_publishing(new, &self.config, &statements).await? {
             Some(refusal) => {
                 Err(Stop::new(StopKind::MissingRight, refusal).hint(ASK_ADMINISTRATOR))
             }

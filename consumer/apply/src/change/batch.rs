@@ -32,7 +32,8 @@ mod rows;
 
 use std::sync::Arc;
 
-use walbraid_schemas::envelope::Change;
+use walbraid_schemas::envelope::{Change, OldKind};
+use walbraid_schemas::row::{Reader, Value};
 
 pub use self::gathering::{Gathering, Run};
 pub use self::rows::{Rows, copy_row};
@@ -95,6 +96,37 @@ impl Sharing {
 /// Whether the order between changes of these tables matters.
 pub(crate) fn interact(one: &Mapped, other: &Mapped) -> bool {
     one.relation().oid == other.relation().oid || one.reach().meets(other.reach())
+}
+
+/// An UPDATE under REPLICA IDENTITY FULL without its old row, if it keeps the row's key. That is
+/// how the publisher sends it under any other identity.
+fn omit_old_row(change: &Change, targets: &[Target], sharing: Sharing) -> Option<Change> {
+    let Change::Update {
+        table,
+        old: Some(old),
+        new,
+    } = change
+    else {
+        return None;
+    };
+    let mapped = target(targets, *table)?;
+    let may_join = sharing == Sharing::All && mapped.batch().allowed.allows(Form::Update);
+    if old.kind != OldKind::Full || !may_join {
+        return None;
+    }
+    let rows = Reader::new(mapped.table(), &old.row).zip(Reader::new(mapped.table(), new));
+    for ((old, new), column) in rows.zip(mapped.columns()) {
+        let (old, new) = (old.ok()?, new.ok()?);
+        let is_absent = matches!(new, Value::Null | Value::Unchanged | Value::NotSent);
+        if column.compared && (is_absent || old != new) {
+            return None;
+        }
+    }
+    Some(Change::Update {
+        table: *table,
+        old: None,
+        new: new.clone(),
+    })
 }
 
 /// The form that a change could have among others of its table, and that table; none if it has to

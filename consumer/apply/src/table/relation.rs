@@ -180,7 +180,8 @@ pub struct Relation {
     pub columns: Vec<Column>,
     /// The primary key, if it is immediate.
     pub primary_key: Option<UniqueIndex>,
-    /// The index with `indisreplident`, if there is one.
+    /// The index with `indisreplident`, if there is one. Under REPLICA IDENTITY FULL without a
+    /// primary key, it is the narrowest unique index on NOT NULL columns.
     pub replica_identity: Option<UniqueIndex>,
     /// The tables above a partition from which foreign keys lead, the topmost first.
     pub wholes: Vec<Whole>,

@@ -203,6 +203,17 @@ fn changes_of_two_shapes_of_a_table_keep_their_order() {
     assert_eq!(written, expected);
 }
 
+#[test]
+fn updates_with_whole_old_rows_share_a_statement_while_they_keep_their_keys() {
+    let table = table(Identity::Full, &COLUMNS);
+    let change = |old, new| update(&table, Some(&[Int(old), Text("a")]), &[Int(new), Unchanged]);
+    let mut changes = Vec::from_iter((0..9).map(|id| change(id, id)));
+    changes.push(change(9, 10));
+    let written = written(&changes, &[mapped(&table, shape())], Sharing::All);
+    let expected = [(Some(Form::Update), 0, 9, true), (None, 0, 1, false)];
+    assert_eq!(written, expected);
+}
+
 /// The rows of one may be the other's.
 #[test]
 fn a_partition_and_its_table_take_turns() {

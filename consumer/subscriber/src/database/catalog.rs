@@ -153,7 +153,7 @@ pub async fn read_for_rows(
         columns.push(column(row)?);
     }
     let mut primary_key = None;
-    let mut replica_identity = None;
+    let (mut replica_identity, mut spare_key) = (None, None);
     for row in indexes {
         let Some(index) = index(&row, &numbers)? else {
             continue;
@@ -163,8 +163,11 @@ pub async fn read_for_rows(
         }
         if row.try_get("indisreplident")? {
             replica_identity = Some(index);
+        } else {
+            spare_key.get_or_insert(index);
         }
     }
+    let replica_identity = replica_identity.or(spare_key.filter(|_| primary_key.is_none()));
     let calls = keys::calls(&calls, &columns)?;
     let trigger = class.try_get("fires")?;
     let mut acts_on: Vec<Oid> = Vec::new();
@@ -442,6 +445,8 @@ CROSS JOIN ",
 ORDER BY a.attnum"
 );
 
+/// The indexes that can find a row. REPLICA IDENTITY FULL takes the place of an identity's index,
+/// so any unique index then counts, unless conflict tracking knows the rows by all their columns.
 const INDEXES: &str = "
 SELECT x.indisprimary, x.indisreplident,
        array_agg(k.attnum ORDER BY k.place) AS keys,
@@ -467,9 +472,14 @@ LEFT JOIN pg_catalog.pg_amop s ON s.amopfamily = p.opcfamily
 LEFT JOIN pg_catalog.pg_operator o ON o.oid = s.amopopr
 LEFT JOIN pg_catalog.pg_namespace n ON n.oid = o.oprnamespace
 WHERE x.indrelid = $1 AND x.indisunique AND x.indisvalid AND x.indimmediate
-  AND (x.indisprimary OR x.indisreplident)
+  AND (x.indisprimary OR x.indisreplident OR (
+      (SELECT relreplident = 'f' FROM pg_catalog.pg_class WHERE oid = $1) AND NOT EXISTS (
+          SELECT FROM pg_catalog.pg_trigger
+          WHERE tgrelid = $1 AND pg_catalog.to_regnamespace('walbraid')::oid
+              = (SELECT pronamespace FROM pg_catalog.pg_proc WHERE oid = tgfoid))))
   AND x.indexprs IS NULL AND x.indpred IS NULL
   AND NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a
                   WHERE a.attrelid = x.indrelid AND NOT a.attnotnull
                     AND a.attnum = ANY (x.indkey[0:x.indnkeyatts - 1]))
-GROUP BY x.indexrelid, x.indisprimary, x.indisreplident";
+GROUP BY x.indexrelid, x.indisprimary, x.indisreplident
+ORDER BY count(*), x.indexrelid";

@@ -113,7 +113,8 @@ BEGIN
         SELECT grantee::regrole FROM pg_proc, aclexplode(proacl)
         WHERE oid = 'walbraid_ddl.read_state'::regproc
     LOOP
-        EXECUTE 'GRANT EXECUTE ON FUNCTION walbraid_ddl.read_trails, walbraid_ddl.audit TO ' || producer;
+        EXECUTE 'GRANT EXECUTE ON FUNCTION walbraid_ddl.read_trails, walbraid_ddl.audit, '
+            'walbraid_ddl.read_whole_row_rules TO ' || producer;
     END LOOP;
 END
 $$;

@@ -23,6 +23,29 @@ BEGIN
 END
 $$;
 
+CREATE OR REPLACE FUNCTION walbraid_ddl.refuse_locked(tables regclass[]) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE lock_not_available USING
+        MESSAGE = 'could not lock tables that need a replica identity: '
+            || array_to_string(tables[1:10], ', '),
+        HINT = 'Set REPLICA IDENTITY FULL on one table at a time, and repeat the command.';
+END
+$$;
+
+-- The publications of these tables' updates or deletes, as identities.sql reads them.
+CREATE OR REPLACE FUNCTION walbraid_ddl.list_published(tables oid[])
+RETURNS TABLE (id oid, root oid, publication jsonb) LANGUAGE sql STABLE AS $$
+    SELECT id, (covering ->> 'root')::oid, to_jsonb(p) || covering
+    FROM (SELECT DISTINCT unnest(tables)) t (id), LATERAL (
+        SELECT relkind FROM pg_class
+        WHERE oid = id AND oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence = 'p'
+        OFFSET 0) c,
+        jsonb_array_elements(walbraid_ddl.table_coverage(id, relkind = 'p')) covering
+    JOIN pg_publication p ON p.oid = (covering ->> 'publication')::oid
+    WHERE (pubupdate OR pubdelete) AND (relkind = 'r' OR covering -> 'level' = '1')
+$$;
+
 -- publisher.keyless_tables = "full": a published table has REPLICA IDENTITY FULL while it has no
 -- key. That applies to the publications that are labels of enum walbraid_ddl.keyless_publication,
 -- which every kind of dump keeps. PostgreSQL 18 refuses FULL with an unpublished generated column.
@@ -33,6 +56,7 @@ RETURNS void LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     publications name[];
+    has_exports boolean;
     installs text := current_setting('walbraid.installs', true);
     tables oid[];
     one record;
@@ -52,7 +76,8 @@ BEGIN
     publications := ARRAY(
         SELECT enumlabel FROM pg_enum
         WHERE enumtypid = (SELECT to_regtype('walbraid_ddl.keyless_publication')));
-    IF publications = '{}' THEN
+    has_exports := walbraid_ddl.read_whole_row_rules() <> '{}';
+    IF publications = '{}' AND NOT has_exports THEN
         RETURN;
     ELSIF event = 'sql_drop' THEN
         tables := walbraid_ddl.add_descendants(ARRAY(
@@ -65,6 +90,10 @@ BEGIN
         tables := scope;
     ELSIF tag IN ('CREATE PUBLICATION', 'ALTER PUBLICATION') THEN
         tables := ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'));
+    -- An export selects its tables by their names.
+    ELSIF tag = 'ALTER SCHEMA' AND has_exports THEN
+        tables := walbraid_ddl.add_descendants(walbraid_ddl.list_schema_tables(
+            ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands())));
     ELSE
         tables := walbraid_ddl.add_descendants(ARRAY(
             SELECT walbraid_ddl.top_of(classid, objid) FROM pg_event_trigger_ddl_commands()
@@ -76,27 +105,28 @@ BEGIN
     END IF;
     -- The capture must not report the comments.
     PERFORM set_config('walbraid.installs', 'on', true);
+    IF has_exports THEN
+        -- A failure must not keep the tables without a key from getting their identities.
+        BEGIN
+            PERFORM walbraid_ddl.keep_whole_rows(tag, tables);
+        EXCEPTION WHEN OTHERS THEN
+            IF SQLSTATE = '55P03' AND tag LIKE '% PUBLICATION' THEN
+                RAISE;
+            END IF;
+            RAISE WARNING 'walbraid could not adjust a replica identity: %', SQLERRM;
+        END;
+    END IF;
     FOR one IN
         WITH published (id, root, publication) AS (
-            SELECT id, (covering ->> 'root')::oid, to_jsonb(p) || covering
-            FROM (SELECT DISTINCT unnest(tables)) t (id), LATERAL (
-                SELECT relkind FROM pg_class
-                WHERE oid = id AND oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence = 'p'
-                OFFSET 0) c,
-                jsonb_array_elements(walbraid_ddl.table_coverage(id, relkind = 'p')) covering
-            JOIN pg_publication p ON p.oid = (covering ->> 'publication')::oid
-            WHERE pubname = ANY (publications) AND (pubupdate OR pubdelete)
-                AND (relkind = 'r' OR covering -> 'level' = '1'))
+            SELECT * FROM walbraid_ddl.list_published(tables)
+            WHERE publication ->> 'pubname' = ANY (publications::text[]))
         {identities}
     LOOP
         change := one.set_identity;
         IF change IS NOT NULL OR one.former IS NULL THEN
             NULL;
-        -- Asking for an identity that the table has changes no catalog, so only the text shows it.
-        ELSIF NOT one.is_replaced OR strpos(
-            regexp_replace(lower(current_query() COLLATE "C"), '[\s"]+', ' ', 'g'),
-            regexp_replace(lower(one.relname || ' replica identity '
-                || CASE WHEN one.is_full THEN 'full' ELSE 'using' END), '[\s"]+', ' ', 'g')) > 0
+        ELSIF NOT one.is_replaced OR walbraid_ddl.asks_for_identity(
+            one.relname, CASE WHEN one.is_full THEN 'full' ELSE 'using' END)
         THEN
             EXECUTE one.forget_former;
         ELSIF NOT one.needs_replacement THEN
@@ -121,10 +151,7 @@ BEGIN
         END IF;
     END LOOP;
     IF NOT walbraid_ddl.lock_tables(altered) THEN
-        RAISE lock_not_available USING
-            MESSAGE = 'could not lock tables that need a replica identity: '
-                || array_to_string(altered[1:10], ', '),
-            HINT = 'Set REPLICA IDENTITY FULL on one table at a time, and repeat the command.';
+        PERFORM walbraid_ddl.refuse_locked(altered);
     END IF;
     FOREACH change IN ARRAY changes LOOP
         EXECUTE change;

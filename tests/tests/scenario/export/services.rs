@@ -24,7 +24,7 @@ async fn fetch(process: &Process, path: &str) -> String {
     response.error_for_status().unwrap().text().await.unwrap()
 }
 
-async fn read_gauge(process: &Process, name: &str) -> i64 {
+pub(super) async fn read_gauge(process: &Process, name: &str) -> i64 {
     let (text, series) = (
         fetch(process, "metrics").await,
         format!("walbraid_export_{name}{{"),

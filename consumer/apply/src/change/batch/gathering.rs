@@ -11,7 +11,7 @@ use walbraid_schemas::envelope::Change;
 
 use super::{
     COPY_ROWS_MIN, Form, JOIN_ROWS_MAX, JOIN_ROWS_MIN, ROW_BYTES_MAX, Rows, Sharing, form_of,
-    interact,
+    interact, omit_old_row,
 };
 use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
@@ -167,6 +167,8 @@ impl Gathering {
         builder: &mut Builder,
         place: Place,
     ) -> Result<bool, BuildError> {
+        let shortened = omit_old_row(change, targets, sharing);
+        let change = shortened.as_ref().unwrap_or(change);
         let form = form_of(change, targets, sharing).filter(|_| !is_large(change));
         let Some((form, mapped)) = form else {
             self.make_way(change, targets);
