@@ -22,7 +22,7 @@ const CONSEQUENCE: &str = "The event of an UPDATE has a placeholder for each lar
 const HAS_TOASTED_VALUES: &str = "CASE WHEN reltoastrelid = 0 THEN false
     WHEN reltoastrelid IN (
         SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND locktype = 'relation')
-    THEN (SELECT relpages > 0 FROM pg_class WHERE oid = reltoastrelid)
+    THEN (SELECT relpages > 0 FROM pg_class WHERE oid = t.reltoastrelid)
     ELSE pg_relation_size(reltoastrelid) > 0 END IS TRUE";
 
 /// An exported table, or a partition of one, that lacks REPLICA IDENTITY FULL.
