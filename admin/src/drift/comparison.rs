@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::read_catalog_version;
@@ -25,7 +26,11 @@ use crate::subscriber::progress::request_heartbeat;
 /// The `application_name` of the sessions.
 pub(super) const APPLICATION: &str = "walbraid drift";
 
-const WAITER_POLL: Duration = Duration::from_millis(10);
+/// A look for waiters reads all locks of the server, so the pause is a multiple of its duration.
+const WAITER_PAUSE_FACTOR: u32 = 10;
+const WAITER_PAUSE_MIN: Duration = Duration::from_millis(10);
+const WAITER_PAUSE_MAX: Duration = Duration::from_millis(100);
+
 const PROGRESS_POLL: Duration = Duration::from_millis(250);
 
 /// The server ends the comparison if this process freezes or is cut off.
@@ -104,8 +109,7 @@ impl DriftComparison {
         let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
         let lanes = StreamState::read_lanes(subscriber, &config.stream).await?;
         let target = WalTarget::read(publisher, &lanes).await?;
-        let copies = CopyProgress::read(subscriber, &config.stream).await?;
-        let is_being_built = !copies.unfinished().is_empty() || copies.statements_left() > 0;
+        let is_being_built = is_being_built(config, subscriber).await?;
         let (suspects, mut notes) = rules.find_drift(&outcome, is_being_built);
         notes.extend(outcome.uncompared.iter().map(note_uncompared));
         notes.truncate(FINDINGS_MAX);
@@ -144,6 +148,12 @@ impl DriftComparison {
     }
 }
 
+/// Whether table copies, or the statements that wait for them, are unfinished.
+pub(super) async fn is_being_built(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
+    let copies = CopyProgress::read(subscriber, &config.stream).await?;
+    Ok(!copies.unfinished().is_empty() || copies.statements_left() > 0)
+}
+
 fn note_uncompared(object: &UncomparedObject) -> DdlReport {
     let reason = if object.is_missing {
         "is not compared, and the subscriber lacks it"
@@ -173,8 +183,12 @@ async fn limit_session(session: &Session) -> Result<i32, Stop> {
 /// Ends the session of process `pid` once another waits for it.
 async fn give_way(guard: Session, pid: i32) -> Result<(), tokio_postgres::Error> {
     let statement = guard.prepare(GIVE_WAY).await?;
-    while guard.query(&statement, &[&pid]).await?.is_empty() {
-        tokio::time::sleep(WAITER_POLL).await;
+    loop {
+        let began = Instant::now();
+        if !guard.query(&statement, &[&pid]).await?.is_empty() {
+            return Ok(());
+        }
+        let pause = began.elapsed() * WAITER_PAUSE_FACTOR;
+        tokio::time::sleep(pause.clamp(WAITER_PAUSE_MIN, WAITER_PAUSE_MAX)).await;
     }
-    Ok(())
 }

@@ -1,8 +1,9 @@
 //! Keeps the stored drift up to date, beside a running consumer.
 //!
-//! A round compares the schemas only if a catalog or the reports have changed. A difference is
-//! stored once the stream has passed the comparison without a schema change, or once it has
-//! outlasted several such passes. No session is held between rounds.
+//! A round compares the schemas only if a catalog or the reports have changed. While copies or a
+//! migration would soon outdate the result, only every second round does. A difference is stored
+//! once the stream has passed the comparison without a schema change, or once it has outlasted
+//! several such passes. No session is held between rounds.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,9 +14,10 @@ use walbraid_producer::read_catalog_version;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::reports::{find_absent, forget_absent};
 
-use super::comparison::{APPLICATION, DriftComparison, DriftSurvey};
+use super::comparison::{APPLICATION, DriftComparison, DriftSurvey, is_being_built};
 use super::{DRIFT_HINT, list_drifted};
 use crate::config::Config;
+use crate::ddl::catch_up::read_last_change;
 use crate::session::{self, OrStop, Session};
 use crate::stream_state::{StreamAnswer, StreamState, WalTarget};
 use crate::subscriber::progress::request_heartbeat;
@@ -52,6 +54,7 @@ pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
         absent: None,
         sightings: Vec::new(),
         failures: 0,
+        has_postponed: false,
         comparison_time: Duration::ZERO,
     };
     let pause_max = (interval.saturating_mul(LENGTHENING_MAX)).min(LENGTHENED_PAUSE_MAX);
@@ -72,6 +75,7 @@ pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
 struct ComparisonInput {
     catalog_versions: [String; 2],
     reports: Vec<DdlReport>,
+    is_being_built: bool,
 }
 
 /// Reports whose object neither server had. Until the stream has passed `target`, a rename of that
@@ -92,6 +96,8 @@ struct DriftMonitor<'a> {
     /// The suspects of the last comparison, and how many in a row have found each.
     sightings: Vec<(DdlReport, u32)>,
     failures: u32,
+    /// The last round left its comparison to the next.
+    has_postponed: bool,
     comparison_time: Duration,
 }
 
@@ -103,6 +109,7 @@ impl DriftMonitor<'_> {
         let outcome = self.update_drift(&subscriber).await;
         self.failures = outcome.as_ref().map_or(self.failures + 1, |()| 0);
         match outcome {
+            Ok(()) if self.has_postponed => {}
             Ok(()) => DdlReport::store_drift_failure(&subscriber, stream, None).await?,
             Err(stop) if self.failures >= FAILURES_MAX || !config.sides.publisher => {
                 if self.failures == FAILURES_MAX && config.sides.publisher {
@@ -122,6 +129,7 @@ impl DriftMonitor<'_> {
 
     async fn update_drift(&mut self, subscriber: &Session) -> Result<(), Stop> {
         let config = self.config;
+        let has_postponed = std::mem::take(&mut self.has_postponed);
         if let Some(absent) = &self.absent {
             let state = StreamState::read_lanes(subscriber, &config.stream).await?;
             if state.has_reached(&absent.target) == StreamAnswer::Yes {
@@ -130,10 +138,18 @@ impl DriftMonitor<'_> {
             }
         }
         if self.pending.is_none() {
+            let last_change = read_last_change(config, subscriber).await?;
             let (judged, absent) = (self.judged.as_ref(), &mut self.absent);
             let Some(input) = read_new_input(config, subscriber, judged, absent).await? else {
                 return Ok(());
             };
+            let is_confirming = self.judged.is_none() && !self.sightings.is_empty();
+            let is_urgent = has_postponed || is_confirming || self.failures > 0;
+            let is_migrating = read_last_change(config, subscriber).await? != last_change;
+            if !is_urgent && (input.is_being_built || is_migrating) {
+                (self.has_postponed, self.comparison_time) = (true, Duration::ZERO);
+                return Ok(());
+            }
             let began = Instant::now();
             let (reports, survey) = (&input.reports, &mut self.survey);
             let made = DriftComparison::make(config, reports, survey, COMPARISON_TIME_MAX).await;
@@ -174,7 +190,7 @@ impl DriftMonitor<'_> {
             self.sightings.push((suspect, count));
         }
         let stored = Vec::from_iter(input.reports.iter().filter(|one| one.is_found_drift()));
-        let (mut is_final, mut added) = (comparison.is_complete, 0);
+        let (mut is_final, mut added) = (comparison.is_complete || input.is_being_built, 0);
         for (suspect, count) in &self.sightings {
             if stored.iter().any(|one| is_same(one, suspect)) {
                 continue;
@@ -189,7 +205,7 @@ impl DriftMonitor<'_> {
             }
         }
         if !comparison.is_complete {
-            return Ok(false);
+            return Ok(is_final);
         }
         let is_gone = |one: &&DdlReport| {
             let mut suspects = self.sightings.iter().map(|(suspect, _)| suspect);
@@ -265,6 +281,7 @@ async fn read_new_input(
     let input = ComparisonInput {
         catalog_versions: [source.or_stop("publisher")?, target.or_stop("subscriber")?],
         reports,
+        is_being_built: is_being_built(config, subscriber).await?,
     };
     if judged == Some(&input) {
         return Ok(None);

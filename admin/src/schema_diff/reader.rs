@@ -15,6 +15,9 @@ use crate::session::Session;
 
 const RELEASE_LOCKS: &str = "ROLLBACK TO SAVEPOINT printing";
 
+/// A scan of a catalog for each piece would make the time of all pieces quadratic.
+const USE_INDEXES: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_mergejoin = off;";
+
 const VIEWS_PER_REQUEST: usize = 500;
 
 const COMMENTS: &str = "
@@ -83,9 +86,10 @@ pub(super) async fn describe_listed(
     lowest_major: i32,
     list: Option<&ObjectList>,
 ) -> Result<(CatalogSchema, Vec<(ObjectId, CatalogAddress)>), Error> {
-    session
-        .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SAVEPOINT printing")
-        .await?;
+    let settings = if list.is_some() { USE_INDEXES } else { "" };
+    let begin =
+        format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings} SAVEPOINT printing");
+    session.batch_execute(&begin).await?;
     let mut builder = SchemaBuilder::default();
     let select = list.map_or_else(objects_without_queries, |_| select_piece());
     let rows = match list {

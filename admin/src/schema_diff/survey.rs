@@ -11,6 +11,7 @@ mod outline;
 mod record;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::time::{Duration, Instant};
 
 use walbraid_catalog::{
     CatalogAddress, CatalogSchema, DifferenceKind, ObjectId, SchemaDifference, SchemaScope,
@@ -25,6 +26,11 @@ use super::uncompared::ComparisonRemarks;
 use super::{ReductionRules, SchemaComparer, SchemaComparison, UncomparedObject};
 use crate::config::Config;
 use crate::session::OrStop;
+
+/// After this time, a survey follows each piece with a pause of a multiple of the piece's duration.
+/// That limits its share of both servers.
+const FULL_SPEED_TIME: Duration = Duration::from_secs(30);
+const PAUSE_FACTOR: u32 = 3;
 
 /// A survey keeps a limited number of findings of each class, so no class can hide another.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -131,6 +137,7 @@ struct SurveyRun<'a> {
     /// The scope of the whole stream. The comparer's is that of the current piece.
     scope: SchemaScope,
     shared: SurveyFacts,
+    began: Instant,
 }
 
 impl<'a> SurveyRun<'a> {
@@ -139,6 +146,7 @@ impl<'a> SurveyRun<'a> {
         servers: &SchemaComparer,
         judge: &impl DifferenceJudge,
     ) -> Result<Self, Stop> {
+        let began = Instant::now();
         let (source, target) = tokio::try_join!(
             outline::read_rows(&servers.publisher),
             outline::read_rows(&servers.subscriber)
@@ -169,6 +177,7 @@ impl<'a> SurveyRun<'a> {
             rules,
             scope,
             shared,
+            began,
         })
     }
 
@@ -333,9 +342,13 @@ impl<T> SchemaSurvey<T> {
         let mut pending = &missing[..];
         while !pending.is_empty() {
             let (members, piece) = run.outline.take_piece(&mut pending);
+            let began = Instant::now();
             let compared = run.compare_piece(servers, &piece).await?;
             for (place, record) in compared.make_records(members, judge, &mut counts) {
                 self.records.insert(keys[place], record);
+            }
+            if began - run.began > FULL_SPEED_TIME && !pending.is_empty() {
+                tokio::time::sleep(began.elapsed() * PAUSE_FACTOR).await;
             }
         }
         Ok(missing.len())
