@@ -123,10 +123,13 @@ BEGIN
                 FROM matched WHERE now IS NOT NULL AND (was -> 'state', was -> 'is_clustered')
                     IS DISTINCT FROM (now -> 'state', now -> 'is_clustered')
                 UNION ALL
-                SELECT p.top, p.class, p.id, p.sub, NULL FROM pair p JOIN differing d USING (top)
-                WHERE p.now IS NOT NULL AND d.now ->> 'kind' = 'TABLE'
-                    AND (NOT d.was -> 'coverage' @> (d.now -> 'coverage')
-                        OR (d.was -> 'name', d.was -> 'space') <> (d.now -> 'name', d.now -> 'space'))
+                -- IS TRUE makes this a hashed subplan. A join would scan `pair` for each table.
+                SELECT p.top, p.class, p.id, p.sub, NULL FROM pair p
+                WHERE p.now IS NOT NULL AND (p.top IN (
+                    SELECT d.top FROM differing d WHERE d.now ->> 'kind' = 'TABLE'
+                        AND (NOT d.was -> 'coverage' @> (d.now -> 'coverage')
+                            OR (d.was -> 'name', d.was -> 'space')
+                                <> (d.now -> 'name', d.now -> 'space')))) IS TRUE
             ) u (top, class, id, sub, reason) ORDER BY class, id, sub, reason) u)
     INTO changes, wanted;
     IF changes IS NULL OR NOT describes THEN
