@@ -26,14 +26,16 @@ LEFT JOIN pg_namespace n ON n.nspname = t.schema::name
 LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name
 ORDER BY t.place";
 
+/// A join could match the table names first, which many schemas may share.
 const UNREADABLE: &str = "
 SELECT * FROM (
     SELECT t.schema, t.name, current_user::text AS role, row_security_active(c.oid) AS filtered,
-           has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT')
-               AS granted
-    FROM unnest($1::text[], $2::text[]) AS t (schema, name)
-    JOIN pg_namespace n ON n.nspname = t.schema::name
-    JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name
+           has_schema_privilege(c.relnamespace, 'USAGE')
+               AND has_any_column_privilege(c.oid, 'SELECT') AS granted
+    FROM unnest($1::text[], $2::text[]) AS t (schema, name), LATERAL (
+        SELECT oid, relnamespace FROM pg_class WHERE relname = t.name::name
+            AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = t.schema::name)
+        OFFSET 0) c
 ) t WHERE filtered OR NOT granted ORDER BY 1, 2";
 
 /// The stream's control and snapshot topics.
@@ -171,9 +173,7 @@ pub(crate) async fn require_existing(
 /// Fails if one of the tables has rows on the subscriber.
 pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) -> Result<(), Stop> {
     // A policy must not make a table look empty.
-    subscriber
-        .run("SET row_security = off; SET jit = off")
-        .await?;
+    subscriber.run("SET row_security = off").await?;
     let probe = |(place, (table, partitioned)): (usize, (&TableName, Option<bool>))| {
         let only = if partitioned? { "" } else { "ONLY" };
         let name = quote::qualified(&table.schema, &table.name);

@@ -148,10 +148,9 @@ having pg_catalog.count(distinct pg_catalog.to_jsonb(t) ->> 'attnames') > 1
 /// first row, and goes on refusing it when the publications are mended: it reads them as they were.
 pub async fn contradictory(client: &Client, names: &[String]) -> Result<Option<Stop>, Error> {
     let sql = LISTS.replace("%s", PUBLICATION_TABLES);
-    let Some(row) = client.query_opt(&sql, &[&names]).await? else {
+    let Some(table) = named(client, &sql, names).await?.pop() else {
         return Ok(None);
     };
-    let table: String = row.try_get(0)?;
     let message = format!("publications have different column lists for table {table}");
     Ok(Some(
         Stop::new(StopKind::Publication, message).hint(ONE_LIST),
@@ -164,80 +163,95 @@ pub async fn contradictory(client: &Client, names: &[String]) -> Result<Option<S
 ///
 /// `ddl/identities.sql` decides which tables need REPLICA IDENTITY FULL, so it also counts a root
 /// that has no key. The publisher accepts updates of such a table if its partitions have keys.
+///
+/// Each table `p` looks up its own rows `i`. The planner cannot estimate the number of published
+/// tables, so a join between two lists of them may take quadratic time.
 const IDENTITIES: &str = "\
 with published (oid, name, columns) as (
-    select distinct c.oid,
-           pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname),
+    select distinct t.relid,
+           pg_catalog.quote_ident(t.schemaname) || '.' || pg_catalog.quote_ident(t.tablename),
            pg_catalog.to_jsonb(t) -> 'attnames'
-      from pg_catalog.pg_publication p
-      join pg_catalog.pg_publication_tables t on t.pubname = p.pubname
-      join pg_catalog.pg_namespace n on n.nspname = t.schemaname
-      join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = t.tablename
-     where p.pubname = any ($1) and (p.pubupdate or p.pubdelete)
-), logged (top, oid) as (
-    select p.oid, p.oid from published p
-    union
-    select p.oid, f.relid from published p, pg_catalog.pg_partition_tree(p.oid) f where f.isleaf
-), identity (top, oid, kind, is_full, key) as (
-    select l.top, l.oid, c.relkind, c.relreplident = 'f',
-           array(select a.attname::pg_catalog.text
-                   from pg_catalog.pg_index i
-                   join pg_catalog.pg_attribute a on a.attrelid = i.indrelid
-                    and a.attnum = any (i.indkey[0:i.indnkeyatts - 1])
-                  where i.indrelid = l.oid
-                    and case c.relreplident when 'd' then i.indisprimary and i.indimmediate
-                                            when 'i' then i.indisreplident else false end
-                  order by 1)
-      from logged l join pg_catalog.pg_class c on c.oid = l.oid
+      from pg_catalog.pg_publication p join {tables} t on t.pubname = p.pubname
+     where p.pubupdate or p.pubdelete
 )
-select distinct p.name from published p where exists (%s) order by 1";
+select distinct p.name
+  from published p, pg_catalog.unnest(p.oid || array(
+       select f.relid::pg_catalog.oid from pg_catalog.pg_partition_tree(p.oid) f
+        where f.isleaf and f.level > 0)) logged (oid), lateral {identity} i
+ where {condition}
+ order by 1";
 
-const UNIDENTIFIED: &str = "\
-select 1 from identity i
- where i.top = p.oid and i.kind <> 'p' and not i.is_full and i.key = '{}'";
+/// A subquery: the replica identity of the table whose OID is `%s`.
+const IDENTITY: &str = "(
+select c.oid, c.relkind as kind, c.relreplident = 'f' as is_full,
+       array(select a.attname::pg_catalog.text
+               from pg_catalog.pg_index x
+               join pg_catalog.pg_attribute a on a.attrelid = c.oid
+                and a.attnum = any (x.indkey[0:x.indnkeyatts - 1])
+              where x.indrelid = c.oid
+                and case c.relreplident when 'd' then x.indisprimary and x.indimmediate
+                                        when 'i' then x.indisreplident else false end
+              order by 1) as key
+  from pg_catalog.pg_class c where c.oid = %s offset 0)";
+
+/// The published tables that have a row in [`IDENTITIES`] which meets `condition`.
+async fn list_by_identity(
+    client: &Client,
+    condition: &str,
+    names: &[String],
+) -> Result<Vec<String>, Error> {
+    let sql = IDENTITIES
+        .replace("{tables}", PUBLICATION_TABLES)
+        .replace("{identity}", &IDENTITY.replace("%s", "logged.oid"))
+        .replace("{condition}", condition);
+    named(client, &sql, names).await
+}
+
+const UNIDENTIFIED: &str = "i.kind <> 'p' and not i.is_full and i.key = '{}'";
 
 /// Published tables whose updates and deletes the publisher refuses, for want of an identity.
 pub async fn unidentified(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
-    named(client, &IDENTITIES.replace("%s", UNIDENTIFIED), names).await
+    list_by_identity(client, UNIDENTIFIED, names).await
 }
 
 const HIDDEN: &str = "\
-select 1 from identity i
-  join pg_catalog.pg_attribute a on a.attrelid = i.oid and a.attnum > 0 and not a.attisdropped
- where i.top = p.oid and i.kind <> 'p'
-   and (a.attname::pg_catalog.text = any (i.key)
-        or i.is_full and (a.attgenerated = ''
-            or pg_catalog.current_setting('server_version_num')::pg_catalog.int4 >= 180000))
-   and case when p.columns is null then a.attgenerated <> ''
-            else not p.columns ? a.attname::pg_catalog.text end
-union all
-select 1 from identity i
-  join pg_catalog.pg_publication_rel r on r.prrelid = p.oid
-  join pg_catalog.pg_publication l on l.oid = r.prpubid
- where i.top = p.oid and i.is_full and l.pubname = any ($1)
-   and pg_catalog.to_jsonb(r) ->> 'prattrs' is not null";
+i.kind <> 'p' and exists (
+    select 1 from pg_catalog.pg_attribute a
+     where a.attrelid = i.oid and a.attnum > 0 and not a.attisdropped
+       and (a.attname::pg_catalog.text = any (i.key)
+            or i.is_full and (a.attgenerated = ''
+                or pg_catalog.current_setting('server_version_num')::pg_catalog.int4 >= 180000))
+       and case when p.columns is null then a.attgenerated <> ''
+                else not p.columns ? a.attname::pg_catalog.text end)
+or i.is_full and exists (
+    select 1 from pg_catalog.pg_publication_rel r
+      join pg_catalog.pg_publication l on l.oid = r.prpubid
+     where r.prrelid = p.oid and l.pubname = any ($1)
+       and pg_catalog.to_jsonb(r) ->> 'prattrs' is not null)";
 
 /// Published tables with an identity of which columns are not published: generated ones, or others
 /// than those listed (under REPLICA IDENTITY FULL any list will do). The publisher refuses their
 /// updates and deletes, but for generated columns up to 17: those do not count under REPLICA
 /// IDENTITY FULL, and as a part of a key are not sent.
 pub async fn identified_by_hidden(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
-    named(client, &IDENTITIES.replace("%s", HIDDEN), names).await
+    list_by_identity(client, HIDDEN, names).await
 }
 
 const OTHERWISE: &str = "\
-select 1 from identity root join identity i on i.top = root.oid and i.oid <> root.oid
- where root.oid = p.oid and not i.is_full and i.key <> '{}'
-   and (root.is_full or root.key <> i.key)";
+i.oid <> p.oid and not i.is_full and i.key <> '{}'
+and (select root.is_full or root.key <> i.key from %s root)";
 
 /// Partitioned tables that are published as one, and have partitions whose rows are logged under
 /// another identity than the table's: a new identity of the table does not reach those there are.
 pub async fn identified_otherwise(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
-    named(client, &IDENTITIES.replace("%s", OTHERWISE), names).await
+    let condition = OTHERWISE.replace("%s", &IDENTITY.replace("%s", "p.oid"));
+    list_by_identity(client, &condition, names).await
 }
 
 /// The tables that a query about publications names.
 async fn named(client: &Client, sql: &str, names: &[String]) -> Result<Vec<String>, Error> {
+    // The planner expects a thousand rows from each function, and would compile the query.
+    client.batch_execute("set jit = off").await?;
     let rows = client.query(sql, &[&names]).await?;
     Ok(rows
         .into_iter()

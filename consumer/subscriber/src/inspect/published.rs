@@ -18,15 +18,21 @@ use crate::database::catalog::value_types::ValueTypes;
 pub(super) const TABLES: &str = "subscriber: tables";
 
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON. Up to 17, `attnames` can list
-/// generated columns, which are never sent.
+/// generated columns, which are never sent. A window combines the operations of a target, because
+/// the planner may choose a nested loop to join two lists of all tables.
 const COLUMNS: &str = "
 WITH listed AS MATERIALIZED (
     SELECT t.schemaname, t.tablename, t.relid, t.target,
            to_jsonb(t) ->> 'attnames' AS attnames, to_jsonb(t) ->> 'rowfilter' AS rowfilter,
-           p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate
+           p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate,
+           bool_or(p.pubinsert) OVER same_target AS inserts,
+           bool_or(p.pubupdate) OVER same_target AS updates,
+           bool_or(p.pubdelete) OVER same_target AS deletes
     FROM pg_publication p JOIN %s t ON t.pubname = p.pubname
+    WINDOW same_target AS (PARTITION BY t.target)
 ), own AS (
     SELECT schemaname, tablename, target, bool_or(pubtruncate) AS truncates,
+           bool_or(inserts) AS inserts, bool_or(updates) AS updates, bool_or(deletes) AS deletes,
            bool_or(pubinsert) AND bool_or(pubupdate) AND bool_or(pubdelete) AS is_complete,
            max(attnames)::jsonb AS listed, bool_and(rowfilter IS NOT NULL) AS filtered,
            string_agg('(' || rowfilter || ')', ' OR ') AS row_filter,
@@ -47,10 +53,7 @@ WITH listed AS MATERIALIZED (
                            SELECT bool_or(pubinsert) AND bool_or(pubupdate) AND bool_or(pubdelete)
                            FROM listed l JOIN pg_partition_ancestors(leaf.relid) a
                              ON a.relid::oid = l.relid)) END AS mirrored
-    FROM own JOIN (
-        SELECT target, bool_or(pubinsert) AS inserts, bool_or(pubupdate) AS updates,
-               bool_or(pubdelete) AS deletes
-        FROM listed GROUP BY 1) operations USING (target)
+    FROM own
 )
 SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, t.filtered, c.oid,
        t.mirrored,
