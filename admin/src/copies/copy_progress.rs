@@ -6,6 +6,7 @@ use indicatif::{DecimalBytes, HumanCount, HumanDuration};
 use walbraid_consumer::table_sync::index_builds::read_pending_indexes;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
 use walbraid_schemas::Stop;
+use walbraid_subscriber::store::table_sync::read_unready_progress;
 
 use self::index::IndexProgress;
 use crate::session::Session;
@@ -14,6 +15,8 @@ use crate::session::Session;
 #[derive(Default)]
 pub struct CopyProgress {
     pub tables: Vec<Progress>,
+    /// The number of ready tables that are counted, but not in `tables`.
+    pub omitted: usize,
     pub statements: Vec<Deferred>,
     /// The indexes that some of those statements build beside the stream.
     pub indexes: Vec<IndexProgress>,
@@ -22,6 +25,20 @@ pub struct CopyProgress {
 impl CopyProgress {
     pub async fn read(subscriber: &Session, stream: &str) -> Result<Self, Stop> {
         let tables = table_sync::read(subscriber, stream).await?;
+        Self::add_statements(subscriber, stream, tables).await
+    }
+
+    /// Like [`Self::read`], without the tables that are ready.
+    pub(crate) async fn read_unfinished(subscriber: &Session, stream: &str) -> Result<Self, Stop> {
+        let tables = read_unready_progress(subscriber, stream).await?;
+        Self::add_statements(subscriber, stream, tables).await
+    }
+
+    async fn add_statements(
+        subscriber: &Session,
+        stream: &str,
+        tables: Vec<Progress>,
+    ) -> Result<Self, Stop> {
         let statements = table_sync::deferred(subscriber, stream).await?;
         let mut indexes = Vec::new();
         if statements.iter().any(|one| one.index.is_some()) {
@@ -31,9 +48,15 @@ impl CopyProgress {
         }
         Ok(Self {
             tables,
+            omitted: 0,
             statements,
             indexes,
         })
+    }
+
+    /// The number of tables, with the omitted ones.
+    pub(crate) fn count_tables(&self) -> usize {
+        self.tables.len() + self.omitted
     }
 
     /// The tables that are not ready: those with an error first, those not started last.
@@ -73,7 +96,7 @@ impl CopyProgress {
 
     /// Such as "3 of 5 copies finished". A table that replicated DDL creates has no copy.
     pub fn summary(&self) -> String {
-        let all = self.tables.len();
+        let all = self.count_tables();
         let ready = format!("{} of {all} copies finished", all - self.unfinished().len());
         match self.statements_left() {
             0 => ready,

@@ -13,6 +13,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::store::table_sync::count_requested;
 
 use super::OLD_STOP_MS;
 use crate::config::Config;
@@ -23,6 +24,8 @@ use crate::startup::refusal;
 use crate::subscriber::out_of_sync;
 
 const POLL: Duration = Duration::from_millis(250);
+/// A poll reads every unfinished copy and statement, so many of them lengthen [`POLL`].
+const POLL_PER_ROW: Duration = Duration::from_micros(250);
 /// The producer reports a catalog change within this time, unless it was undone meanwhile.
 const CATALOG_DELAY_MAX: Duration = Duration::from_secs(90);
 /// A copy that has failed this often, and once during the wait, ends the wait.
@@ -51,6 +54,8 @@ pub(super) struct CopyWait<'a> {
     next_read: Instant,
     /// The tables seen unfinished during this wait, each with its failures before the wait.
     awaited: BTreeMap<TableName, u32>,
+    /// Whether a table or statement was seen unfinished. Only then is the progress shown.
+    has_seen_work: bool,
     on_progress: &'a mut dyn FnMut(&CopyProgress),
 }
 
@@ -151,6 +156,7 @@ impl<'a> CopyWait<'a> {
             started_at: Instant::now(),
             next_read: Instant::now(),
             awaited: BTreeMap::new(),
+            has_seen_work: false,
             on_progress,
         }
     }
@@ -167,7 +173,6 @@ impl<'a> CopyWait<'a> {
         } else if now < self.next_read {
             return Ok(None);
         }
-        self.next_read = now + POLL;
         if self.read_finished(subscriber).await?.is_none()
             || !is_reached
             || self.is_copy_coming(subscriber).await?
@@ -200,7 +205,16 @@ impl<'a> CopyWait<'a> {
 
     /// Returns the copies if no work is left. Fails if a copy has stopped or keeps failing.
     async fn read_finished(&mut self, subscriber: &Session) -> Result<Option<CopyProgress>, Stop> {
-        let progress = CopyProgress::read(subscriber, &self.config.stream).await?;
+        let stream = &self.config.stream;
+        let mut progress = CopyProgress::read_unfinished(subscriber, stream).await?;
+        let rows = progress.tables.len() + progress.statements.len();
+        let pause = POLL_PER_ROW * u32::try_from(rows).unwrap_or(u32::MAX);
+        self.next_read = Instant::now() + POLL.max(pause);
+        self.has_seen_work |= remaining(&progress).is_some();
+        if self.has_seen_work {
+            let requested = count_requested(subscriber, stream).await?;
+            progress.omitted = requested.saturating_sub(progress.tables.len());
+        }
         for one in progress.unfinished() {
             let before = *self
                 .awaited

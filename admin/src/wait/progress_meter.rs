@@ -47,7 +47,7 @@ impl ProgressMeter {
             0 => 0,
             _ => self.advance(1.0 - (tables_left + left as f64) / steps as f64),
         };
-        let (tables, statements) = (progress.tables.len(), self.statements.len());
+        let (tables, statements) = (progress.count_tables(), self.statements.len());
         let mut parts = Vec::new();
         if tables > 0 {
             parts.push(format!("{}/{tables} tables", tables - unfinished.len()));

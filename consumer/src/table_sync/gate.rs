@@ -43,6 +43,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// How often an epoch checks the gate while no table is being copied, and while one is.
 pub(crate) const IDLE_POLL: Duration = Duration::from_secs(1);
 const BUSY_POLL: Duration = Duration::from_millis(100);
+/// A check reads every table that is not ready, so many of them lengthen [`BUSY_POLL`].
+const POLL_PER_TABLE: Duration = Duration::from_micros(100);
 
 /// The second half of a stream's advisory locks.
 pub(crate) fn lock_key(stream: &str) -> i32 {
@@ -200,12 +202,13 @@ impl GateWatch {
             self.index_builder.notify_one();
         }
         let may_repair = work.has_marks && self.options.snapshot.initial;
-        if work.has_copies
+        if work.copies > 0
             || work.has_ddl
             || may_repair && !due(sql, stream, &self.options).await?.is_empty()
         {
             self.loader.notify_one();
-            self.due_at = Instant::now() + BUSY_POLL;
+            let interval = (POLL_PER_TABLE * work.copies).clamp(BUSY_POLL, IDLE_POLL);
+            self.due_at = Instant::now() + interval;
             let requests = lock_requests(GATE_CLASS, lock_key(stream));
             let waiting = format!("SELECT FROM {requests} AND mode = 'ExclusiveLock'");
             if !sql.query_typed(&waiting, &[]).await?.is_empty() {

@@ -20,7 +20,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
-pub use self::progress::{Progress, read};
+pub use self::progress::{Progress, count_requested, read, read_unready_progress};
 use super::deferred::{HAS_BUILDS, WAITING_TABLES, has_due_sql};
 use crate::database::catalog::Session;
 use crate::database::encoding::{escaped, unescaped};
@@ -266,8 +266,8 @@ pub async fn list_copied_by_others(
 /// The work that waits for a stream's loader and index builder.
 #[derive(Clone, Copy, Debug)]
 pub struct PendingWork {
-    /// Whether a table is not ready.
-    pub has_copies: bool,
+    /// The number of tables that are not ready.
+    pub copies: u32,
     /// Whether a loaded table is waiting for the lanes' progress.
     pub is_catching_up: bool,
     /// Whether the lanes have reached a deferred statement other than an index build.
@@ -285,13 +285,14 @@ pub async fn read_work(
     let has_due = has_due_sql();
     let select = format!(
         "SELECT bool_or(state = 'catching_up'), {has_due},
-                EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1), {HAS_BUILDS}
+                EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1), {HAS_BUILDS},
+                count(*)::int4
          FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'"
     );
     let row = sql.query_one(&select, &[&stream, &includes_failed]).await?;
     let catches_up: Option<bool> = row.try_get(0)?;
     Ok(PendingWork {
-        has_copies: catches_up.is_some(),
+        copies: row.try_get::<_, i32>(4)?.unsigned_abs(),
         is_catching_up: catches_up == Some(true),
         has_ddl: row.try_get(1)?,
         has_marks: row.try_get(2)?,

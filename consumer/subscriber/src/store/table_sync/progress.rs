@@ -58,14 +58,31 @@ SELECT table_schema, table_name, state, reason, rows, bytes, rows_total,
                  AND (to_jsonb(t) ->> 'stopped_failures')::integer = failures
             THEN (to_jsonb(t) ->> 'stopped')::boolean
        END
-FROM walbraid.table_sync t WHERE stream = $1 ORDER BY 1, 2";
+FROM walbraid.table_sync t WHERE stream = $1";
 
 /// Every table for which a copy was ever requested, ordered by name.
 pub async fn read(sql: &Sql, stream: &str) -> Result<Vec<Progress>, Failure> {
+    select(sql, stream, "true").await
+}
+
+/// Like [`read`], without the tables that are ready.
+pub async fn read_unready_progress(sql: &Sql, stream: &str) -> Result<Vec<Progress>, Failure> {
+    select(sql, stream, "state <> 'ready'").await
+}
+
+/// The number of tables for which a copy was ever requested. The schema must support copies.
+pub async fn count_requested(sql: &Sql, stream: &str) -> Result<usize, Failure> {
+    let select = "SELECT count(*) FROM walbraid.table_sync WHERE stream = $1";
+    let count: i64 = sql.query_one(select, &[&stream]).await?.try_get(0)?;
+    Ok(usize::try_from(count).unwrap_or_default())
+}
+
+async fn select(sql: &Sql, stream: &str, condition: &str) -> Result<Vec<Progress>, Failure> {
     if !schema::supports(sql, SchemaFeature::TableSync).await? {
         return Ok(Vec::new());
     }
-    let rows = sql.query(SELECT, &[&stream]).await?;
+    let select = format!("{SELECT} AND {condition} ORDER BY 1, 2");
+    let rows = sql.query(&select, &[&stream]).await?;
     rows.iter().map(|row| progress(sql, row)).collect()
 }
 
