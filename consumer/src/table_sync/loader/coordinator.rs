@@ -84,6 +84,9 @@ pub(super) struct LoadCoordinator<'a> {
     candidates: BTreeSet<Id>,
     /// The requests whose changes the lanes do not park yet.
     unparked: Vec<Id>,
+    /// Whether a table was found ready for a handover since the last tick. It saves each step a
+    /// search through all tables.
+    has_finished_table: bool,
     chunks_first: bool,
     /// Requests that follow a failure, and when they may be sent.
     delayed: HashMap<Uuid, Instant>,
@@ -119,6 +122,7 @@ impl<'a> LoadCoordinator<'a> {
             turn: Id::default(),
             candidates: BTreeSet::new(),
             unparked: Vec::new(),
+            has_finished_table: false,
             chunks_first: false,
             delayed: HashMap::new(),
             first_failed: HashMap::new(),
@@ -261,6 +265,8 @@ impl<'a> LoadCoordinator<'a> {
         self.candidates = self.tables.keys().copied().collect();
         let unparked = self.tables.iter().filter(|(_, table)| !table.row.is_parked);
         self.unparked = unparked.map(|(request, _)| *request).collect();
+        let reached = self.lanes.reached;
+        self.has_finished_table = self.tables.values().any(|one| one.can_hand_over(reached));
         Ok(!current.is_empty() || !self.tables.is_empty())
     }
 
@@ -392,7 +398,8 @@ impl<'a> LoadCoordinator<'a> {
         let is_finished = |table: &SyncTable| table.is_obsolete || can_hand_over(table);
         // A table that is still loading is most likely found just after the last turn.
         let later = self.tables.range(self.turn..).map(|(_, table)| table);
-        (elapsed >= interval || later.chain(self.tables.values()).all(is_finished))
+        self.has_finished_table
+            && (elapsed >= interval || later.chain(self.tables.values()).all(is_finished))
             && self.tables.values().any(can_hand_over)
     }
 
@@ -443,7 +450,10 @@ impl<'a> LoadCoordinator<'a> {
         table.running -= 1;
         self.candidates.insert(request);
         match result {
-            Ok(done) => table.finish(done),
+            Ok(done) => {
+                table.finish(done);
+                self.has_finished_table |= table.can_hand_over(self.lanes.reached);
+            }
             Err(Failure::Fenced) => table.is_obsolete = true,
             Err(Failure::Definite(stop)) => self.fail(request, &stop).await?,
             // A replay's worker needs a connection of its own.

@@ -42,12 +42,14 @@ WHERE id = $1 AND request = $2 RETURNING id";
 
 /// A copy repairs the marks from before its request or snapshot. A table was also published at its
 /// snapshot, however late that was reported, unless it has left the publication since.
+///
+/// IS TRUE keeps the requests in a hashed subplan. `= ANY` would search the array for every row.
 const READY: &str = "
 WITH ready AS (
     UPDATE walbraid.table_sync_writer
     SET state = 'ready', parked = false, partial = false, finished_at = clock_timestamp(),
         error = NULL, failures = 0
-    WHERE request = ANY ($1) RETURNING *),
+    WHERE (request IN (SELECT unnest($1::uuid[]))) IS TRUE RETURNING *),
 definitions AS (
     DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (SELECT id FROM ready)),
 marks AS (
