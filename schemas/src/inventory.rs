@@ -32,11 +32,13 @@ pub use trail::TableTrail;
 /// [`Member::target`] follows the same rule.
 pub const PUBLICATION_TABLES: &str = "(
     WITH listed AS MATERIALIZED (
-        SELECT t.*, c.oid AS relid
-        FROM pg_catalog.pg_publication_tables t
-        JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname
-        JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
-        WHERE t.pubname = ANY ($1))
+        -- A join could match the table names first, which many schemas may share.
+        SELECT t.*, (
+            SELECT c.oid FROM pg_catalog.pg_class c
+            WHERE c.relname = t.tablename AND c.relnamespace = (
+                SELECT n.oid FROM pg_catalog.pg_namespace n WHERE n.nspname = t.schemaname)
+            ) AS relid
+        FROM pg_catalog.pg_publication_tables t WHERE t.pubname = ANY ($1))
     SELECT l.*, coalesce((
         SELECT a.relid::pg_catalog.oid
         FROM pg_catalog.pg_partition_ancestors(l.relid) WITH ORDINALITY a (relid, level)
