@@ -16,6 +16,7 @@ mod whole;
 
 use std::collections::BTreeSet;
 
+use tokio_postgres::error::SqlState;
 use walbraid_catalog::{CreationBatch, TableCreation};
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
@@ -29,7 +30,7 @@ use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets::{self, count, list};
 use crate::options::SchemaExtent;
 use crate::schema_diff::SchemaComparer;
-use crate::session::Session;
+use crate::session::{self, Session};
 
 /// The generated columns whose values are published. Before PostgreSQL 18 there are none, and
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON.
@@ -242,8 +243,8 @@ impl SetupRun<'_> {
     ) -> Result<(), Stop> {
         subscriber.run("BEGIN").await?;
         for (object, sql) in &batch.statements {
-            let created = subscriber.run(sql).await;
-            created.map_err(|stop| not_created(object, stop))?;
+            let created = subscriber.batch_execute(sql).await;
+            created.map_err(|error| not_created(object, error))?;
         }
         for (table, statement) in &batch.deferred {
             let stream = &self.config.stream;
@@ -262,9 +263,17 @@ async fn read_opaque(subscriber: &Session) -> Result<BTreeSet<String>, Stop> {
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
-fn not_created(object: &str, mut stop: Stop) -> Stop {
+fn not_created(object: &str, error: tokio_postgres::Error) -> Stop {
+    // This is also the code of a full lock table.
+    let is_too_large = error.code() == Some(&SqlState::OUT_OF_MEMORY);
+    let mut stop = session::stop("subscriber", &error.into());
     stop.message = format!("cannot create {object}: {}", stop.message);
-    let own = "Fix the cause or create the object yourself, then repeat the command.";
+    let own = if is_too_large {
+        "Tables that depend on each other, such as the partitions of a table, are created in one \
+         transaction. Repeat the command with --create-schema=all, which uses smaller ones."
+    } else {
+        "Fix the cause or create the object yourself, then repeat the command."
+    };
     let hint = stop
         .hint
         .take()
