@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
-use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::Target;
 use walbraid_reader::config::Options;
@@ -141,9 +140,9 @@ impl SequenceWriter {
         self.apply_polled(session).await
     }
 
-    async fn apply_polled(&mut self, client: &Client) -> Result<(), Failure> {
+    async fn apply_polled(&mut self, session: &Session) -> Result<(), Failure> {
         if self.polled.count() > 0 {
-            let statements = self.polled.apply(client, &mut self.rows).await?;
+            let statements = self.polled.apply(session, &mut self.rows).await?;
             self.update_count.inc_by(statements);
         }
         self.pending_count.set(self.polled.count() as i64);
@@ -152,12 +151,12 @@ impl SequenceWriter {
 
     async fn raise(
         &mut self,
-        client: &Client,
+        session: &Session,
         updates: &RowUpdates,
         lock_timeout: Option<&str>,
     ) -> Result<(), Failure> {
         self.update_count.inc_by(updates.len() as u64);
-        self.rows.raise(client, updates, lock_timeout).await
+        self.rows.raise(session, updates, lock_timeout).await
     }
 
     /// Whether the record needs [`Self::serve_record`] before it is passed on.

@@ -29,7 +29,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
 
 use self::catalog::FedColumn;
-use self::update::SequenceUpdate;
+use self::update::{SequenceUpdate, UPDATE};
 
 /// Raises the sequences that feed `tables` past the rows that `client` sees. Tables that do not
 /// exist are ignored. A column without an index is scanned.
@@ -37,10 +37,15 @@ use self::update::SequenceUpdate;
 /// It can run in a transaction, which then keeps other sessions from raising these sequences until
 /// it ends. The session must have `pg_catalog` first in its `search_path`.
 pub async fn raise_past_rows(client: &Client, tables: &[TableName]) -> Result<(), Failure> {
-    for column in catalog::fed_columns(client, tables).await? {
+    let columns = catalog::fed_columns(client, tables).await?;
+    if columns.is_empty() {
+        return Ok(());
+    }
+    let statement = client.prepare(UPDATE).await?;
+    for column in columns {
         for value in last_values(client, &column).await? {
             if let Some(update) = SequenceUpdate::past_row(&column, value) {
-                update.run(client, None).await?;
+                update.run(client, &statement, None).await?;
             }
         }
     }
@@ -54,6 +59,9 @@ pub async fn raise_after_migration(
     mut written: BTreeSet<TableName>,
 ) -> Result<(), Failure> {
     written.extend(catalog::migrated_tables(client).await?);
+    if written.is_empty() {
+        return Ok(());
+    }
     raise_past_rows(client, &Vec::from_iter(written)).await
 }
 

@@ -3,16 +3,18 @@
 //! The queries lock no table, so they cannot wait for a transaction that is being applied. Their
 //! joins are written in the order of index lookups, which the mapper's session requires.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error, Row};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
 use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
 
 use super::definition::SequenceDefinition;
 use super::range::ValueRange;
+use crate::database::catalog::Session;
 
 /// Selects what [`LocalSequence`] holds for `found.sequence`.
 macro_rules! describe {
@@ -41,7 +43,7 @@ macro_rules! describe {
 const NUMBERED_COLUMNS: &str = describe!(
     "w.number, a.attrelid, a.attname, y.typlen, c.oid AS relation",
     r"
-FROM ROWS FROM (unnest($1), unnest($2)) WITH ORDINALITY AS w (schema, name, number)
+FROM {tables} AS w (schema, name, number)
 JOIN pg_namespace n ON n.nspname = w.schema::name
 JOIN pg_class c ON c.relname = w.name::name AND c.relnamespace = n.oid AND c.relkind IN ('r', 'p')
 CROSS JOIN LATERAL (SELECT c.oid UNION SELECT pg_partition_root(c.oid)::oid) AS t (oid)
@@ -61,6 +63,10 @@ JOIN pg_type y ON y.oid = a.atttypid AND y.typoutput
 
 /// The columns that a sequence feeds. A computed default says nothing about the sequence.
 const FED_COLUMNS: &str = "{columns} WHERE found.is_plain AND NOT s.seqcycle ORDER BY q.oid";
+
+/// The [`FED_COLUMNS`] of table `$2` in schema `$1`.
+static FED_COLUMNS_OF_TABLE: LazyLock<String> =
+    LazyLock::new(|| write_query(FED_COLUMNS, "(SELECT $1::text, $2::text, 1::int8)"));
 
 /// As in `cutover`, the owning column decides before the name does.
 const NAMED: &str = describe!(
@@ -151,6 +157,24 @@ pub(crate) struct FedColumn {
     pub(super) range: ValueRange,
 }
 
+impl FedColumn {
+    fn from_row(row: &Row, table: &TableName) -> Result<Self, Error> {
+        Ok(Self {
+            table: table.clone(),
+            relation: row.try_get("relation")?,
+            name: row.try_get("attname")?,
+            range: read_column_definition(row)?.range(),
+            sequence: Arc::new(LocalSequence::from_row(row)?),
+        })
+    }
+}
+
+/// Replaces `{columns}` with the [`NUMBERED_COLUMNS`] of the tables that the SQL `tables` lists.
+fn write_query(query: &str, tables: &str) -> String {
+    let columns = NUMBERED_COLUMNS.replace("{uses}", SEQUENCE_USES);
+    query.replace("{columns}", &columns.replace("{tables}", tables))
+}
+
 /// Runs `query`, in which `{columns}` stands for the [`NUMBERED_COLUMNS`] of `tables`.
 pub(crate) async fn query_columns(
     client: &Client,
@@ -160,8 +184,7 @@ pub(crate) async fn query_columns(
     let (schemas, names): (Vec<_>, Vec<_>) =
         tables.iter().map(|one| (&one.schema, &one.name)).unzip();
     let parameters = [&schemas, &names].map(|list| (list as _, Type::TEXT_ARRAY));
-    let columns = NUMBERED_COLUMNS.replace("{uses}", SEQUENCE_USES);
-    let select = query.replace("{columns}", &columns);
+    let select = write_query(query, "ROWS FROM (unnest($1), unnest($2)) WITH ORDINALITY");
     client.query_typed(&select, &parameters).await
 }
 
@@ -175,16 +198,20 @@ pub(crate) async fn fed_columns(
     client: &Client,
     tables: &[TableName],
 ) -> Result<Vec<FedColumn>, Error> {
-    let column = |row: &Row| {
-        Ok(FedColumn {
-            table: tables[place(row)?].clone(),
-            relation: row.try_get("relation")?,
-            name: row.try_get("attname")?,
-            range: read_column_definition(row)?.range(),
-            sequence: Arc::new(LocalSequence::from_row(row)?),
-        })
-    };
+    let column = |row: &Row| FedColumn::from_row(row, &tables[place(row)?]);
     let rows = query_columns(client, FED_COLUMNS, tables).await?;
+    rows.iter().map(column).collect()
+}
+
+/// Like [`fed_columns`] for one table. The statement stays prepared, because planning it takes
+/// longer than running it.
+pub(super) async fn look_up_fed_columns(
+    session: &Session,
+    table: &TableName,
+) -> Result<Vec<FedColumn>, Failure> {
+    let select = FED_COLUMNS_OF_TABLE.as_str();
+    let rows = session.query(select, &[&table.schema, &table.name]).await?;
+    let column = |row: &Row| Ok(FedColumn::from_row(row, table)?);
     rows.iter().map(column).collect()
 }
 

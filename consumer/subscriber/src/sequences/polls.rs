@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use tokio_postgres::Client;
+use tokio_postgres::{Client, Statement};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::quote;
@@ -21,7 +21,8 @@ use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
 
 use super::catalog::{self, LocalSequence};
 use super::rows::RowTracker;
-use super::update::SequenceUpdate;
+use super::update::{SequenceUpdate, UPDATE};
+use crate::database::catalog::Session;
 
 /// Rows wait while polled values are applied, so a locked sequence is left for the next attempt.
 const LOCK_TIMEOUT: &str = "5ms";
@@ -31,6 +32,10 @@ const WARNING_DELAY: Duration = Duration::from_secs(15);
 
 /// The sequences that one call of [`PolledValues::reopen_changed`] looks up.
 const RECHECKED_SEQUENCES_MAX: usize = 100;
+
+/// The values that are set in one pipeline. This bounds the memory, and the work that an
+/// interruption loses.
+const PIPELINED_VALUES_MAX: usize = 500;
 
 struct PendingValue {
     value: i64,
@@ -138,18 +143,49 @@ impl PolledValues {
     }
 
     /// Sets the pending values that can be set, and returns the number of statements. Fails only
-    /// if the session does.
-    pub async fn apply(&mut self, client: &Client, rows: &mut RowTracker) -> Result<u64, Failure> {
-        let names: Vec<_> = self.pending.keys().collect();
-        let found = catalog::find(client, &names).await?;
-        let known = &*rows;
-        let attempts = self.pending.values().zip(found.iter().cloned());
-        let attempts = attempts.map(|(pending, local)| pending.set(client, local, known));
+    /// if the session does. Cancel-safe.
+    pub async fn apply(
+        &mut self,
+        session: &Session,
+        rows: &mut RowTracker,
+    ) -> Result<u64, Failure> {
+        let (mut statements, mut names) = (0, self.list_pending(None));
+        while !names.is_empty() {
+            let next = self.list_pending(names.last());
+            statements += self.apply_named(session, rows, names).await?;
+            names = next;
+        }
+        Ok(statements)
+    }
+
+    /// The pending sequences for the pipeline that follows the one which ends with `last`.
+    fn list_pending(&self, last: Option<&SequenceName>) -> Vec<SequenceName> {
+        let start = last.map_or(Unbounded, Excluded);
+        let later = self.pending.range::<SequenceName, _>((start, Unbounded));
+        let names = later.map(|(name, _)| name.clone());
+        names.take(PIPELINED_VALUES_MAX).collect()
+    }
+
+    /// Like [`Self::apply`], for the result of [`Self::list_pending`].
+    async fn apply_named(
+        &mut self,
+        session: &Session,
+        rows: &mut RowTracker,
+        names: Vec<SequenceName>,
+    ) -> Result<u64, Failure> {
+        let found = catalog::find(session, &Vec::from_iter(&names)).await?;
+        let statement = session.statement(UPDATE).await?;
+        let mut attempts = Vec::new();
+        for (name, local) in names.iter().zip(&found) {
+            attempts.push(self.pending[name].set(session, &statement, local.clone(), rows));
+        }
         let outcomes = join_all(attempts).await;
         let outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut statements = 0;
-        let attempted = std::mem::take(&mut self.pending).into_iter().zip(found);
-        for (((name, mut value), local), outcome) in attempted.zip(outcomes) {
+        for ((name, local), outcome) in names.into_iter().zip(found).zip(outcomes) {
+            let Some(mut value) = self.pending.remove(&name) else {
+                continue;
+            };
             match outcome {
                 Err(reason) => {
                     value.report(&name, &reason);
@@ -175,6 +211,7 @@ impl PendingValue {
     async fn set(
         &self,
         client: &Client,
+        statement: &Statement,
         local: Option<Arc<LocalSequence>>,
         rows: &RowTracker,
     ) -> Result<SetOutcome, Failure> {
@@ -202,7 +239,7 @@ impl PendingValue {
         if has_reached(self.value) && !update.restart.is_some_and(|(from, _)| has_reached(from)) {
             return Ok(Ok(None));
         }
-        match update.run(client, Some(LOCK_TIMEOUT)).await {
+        match update.run(client, statement, Some(LOCK_TIMEOUT)).await {
             Ok(reached) => Ok(Ok(Some((update, reached)))),
             Err(Failure::Transient(error)) if error.cause == Cause::Connection => {
                 Err(Failure::Transient(error))
@@ -250,6 +287,19 @@ mod tests {
         assert_eq!(polled.count(), 2);
         polled.receive(batch(true, &[]), &options);
         assert!(polled.pending.keys().map(|one| &one.name).eq(["kept"]));
+    }
+
+    #[test]
+    fn consecutive_pipelines_hold_each_pending_value_once() {
+        let names = Vec::from_iter((0..=PIPELINED_VALUES_MAX).map(|number| format!("s{number}")));
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        let mut polled = PolledValues::default();
+        polled.receive(batch(true, &names), &Options::default());
+        let first = polled.list_pending(None);
+        let second = polled.list_pending(first.last());
+        assert_eq!((first.len(), second.len()), (PIPELINED_VALUES_MAX, 1));
+        assert!(first.iter().chain(&second).eq(polled.pending.keys()));
+        assert!(polled.list_pending(second.last()).is_empty());
     }
 
     #[test]

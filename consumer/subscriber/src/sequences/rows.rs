@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use tokio_postgres::Client;
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
@@ -17,7 +16,8 @@ use walbraid_schemas::{Change, Part, Table, TableRef, Value};
 
 use super::catalog::{self, FedColumn, LocalSequence};
 use super::fragments::FragmentStore;
-use super::update::SequenceUpdate;
+use super::update::{SequenceUpdate, UPDATE};
+use crate::database::catalog::Session;
 
 /// The updates that some rows need, by precondition and sequence. An earlier one may fulfill the
 /// precondition of a later one: only a rising sequence has two different preconditions.
@@ -68,18 +68,19 @@ impl RowTracker {
     /// Reads which columns of a table are fed, and forgets the values of their sequences.
     pub async fn read_table(
         &mut self,
-        client: &Client,
+        session: &Session,
         (reference, mapping_id): (TableRef, u64),
         table: &Arc<Table>,
     ) -> Result<(), Failure> {
         let name = TableName::new(table.schema.as_str(), table.name.as_str());
         let mut columns = Vec::new();
-        for column in catalog::fed_columns(client, &[name]).await? {
+        for column in catalog::look_up_fed_columns(session, &name).await? {
             self.reached.remove(&column.sequence.oid);
             let place = table.columns.iter().position(|one| one.name == column.name);
             columns.extend(place.map(|place| (place, column)));
         }
         columns.sort_by_key(|(place, _)| *place);
+        columns.shrink_to_fit();
         let tracked = TrackedTable {
             mapping_id,
             confirmed_in: self.generation,
@@ -195,7 +196,7 @@ impl RowTracker {
     /// Runs all updates in one pipeline, and returns the first error.
     pub async fn raise(
         &mut self,
-        client: &Client,
+        session: &Session,
         updates: &RowUpdates,
         lock_timeout: Option<&str>,
     ) -> Result<(), Failure> {
@@ -209,8 +210,11 @@ impl RowTracker {
             *count += 1;
         }
         for round in rounds {
-            let due = round.into_iter();
-            let results = join_all(due.clone().map(|one| one.run(client, lock_timeout))).await;
+            let (due, statement) = (round.into_iter(), session.statement(UPDATE).await?);
+            let runs = due
+                .clone()
+                .map(|one| one.run(session, &statement, lock_timeout));
+            let results = join_all(runs).await;
             for (update, result) in due.zip(results) {
                 let noted = result.map(|reached| self.note(update, reached));
                 outcome = outcome.and(noted);

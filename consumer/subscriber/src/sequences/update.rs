@@ -10,25 +10,26 @@
 
 use std::sync::Arc;
 
-use tokio_postgres::Client;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, Statement};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::catalog::{FedColumn, LocalSequence};
 
 /// Returns the new `last_value`. The advisory lock's class is "wals".
-const UPDATE: &str = "
-SELECT CASE WHEN $6 AND value <> $2
-                 OR sign($2::numeric - value) = $5
-                    AND sign($4::numeric - value) IS DISTINCT FROM $5
-            THEN setval($1::regclass, $3)
-            WHEN sign($8::numeric - value) <> $5 THEN setval($1::regclass, $9) ELSE value END
-FROM (SELECT coalesce(pg_sequence_last_value($1::regclass), nextval($1::regclass))
-      FROM (SELECT pg_advisory_xact_lock(2002873459, $1::int4)
-            FROM (SELECT pg_sequence_last_value($1::regclass)
+pub(super) const UPDATE: &str = "
+SELECT CASE WHEN $6::bool AND value <> $2::int8
+                 OR sign($2::int8::numeric - value) = $5::int4
+                    AND sign($4::int8::numeric - value) IS DISTINCT FROM $5::int4
+            THEN setval($1::oid::regclass, $3::int8)
+            WHEN sign($8::int8::numeric - value) <> $5::int4
+            THEN setval($1::oid::regclass, $9::int8) ELSE value END
+FROM (SELECT coalesce(pg_sequence_last_value($1::oid::regclass), nextval($1::oid::regclass))
+      FROM (SELECT pg_advisory_xact_lock(2002873459, $1::oid::int4)
+            FROM (SELECT pg_sequence_last_value($1::oid::regclass)
                   FROM (SELECT set_config('lock_timeout',
-                                          coalesce($7, current_setting('lock_timeout')), true)
+                                          coalesce($7::text, current_setting('lock_timeout')), true)
                         OFFSET 0) AS limited
                   OFFSET 0) AS opened
             OFFSET 0) AS locked
@@ -77,8 +78,14 @@ impl SequenceUpdate {
         }
     }
 
-    /// Runs the update, and returns the sequence's value. `lock_timeout` overrides the session's.
-    pub async fn run(&self, client: &Client, lock_timeout: Option<&str>) -> Result<i64, Failure> {
+    /// Runs the update, and returns the sequence's value. `statement` is the prepared [`UPDATE`].
+    /// `lock_timeout` overrides the session's.
+    pub(super) async fn run(
+        &self,
+        client: &Client,
+        statement: &Statement,
+        lock_timeout: Option<&str>,
+    ) -> Result<i64, Failure> {
         let sequence = &self.sequence;
         if let Some(grant) = &sequence.missing_grant {
             let message = format!("permission denied for sequence {}", sequence.name);
@@ -93,18 +100,18 @@ impl SequenceUpdate {
             -1
         };
         let (restart_from, restart_at) = self.restart.unzip();
-        let parameters = [
-            (&sequence.oid as _, Type::OID),
-            (&self.value as _, Type::INT8),
-            (&self.target as _, Type::INT8),
-            (&self.precondition as _, Type::INT8),
-            (&direction as _, Type::INT4),
-            (&self.is_exact as _, Type::BOOL),
-            (&lock_timeout as _, Type::TEXT),
-            (&restart_from as _, Type::INT8),
-            (&restart_at as _, Type::INT8),
+        let parameters: [&(dyn ToSql + Sync); 9] = [
+            &sequence.oid,
+            &self.value,
+            &self.target,
+            &self.precondition,
+            &direction,
+            &self.is_exact,
+            &lock_timeout,
+            &restart_from,
+            &restart_at,
         ];
-        let rows = client.query_typed(UPDATE, &parameters).await?;
+        let rows = client.query(statement, &parameters).await?;
         Ok(rows[0].try_get(0)?)
     }
 }
