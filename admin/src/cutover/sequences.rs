@@ -6,7 +6,9 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use futures_util::future::try_join_all;
 use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::database::flush::{flush_to_standbys, flush_wal};
 use walbraid_subscriber::inspect::{self, Published};
 use walbraid_subscriber::sequences::next_value::SequenceUses;
 
@@ -28,6 +30,22 @@ fn is_needed(sequence: &CatalogSequence, scope: &CutoverScope<'_>) -> bool {
     })
 }
 
+/// Makes `target` continue after a readable `source`. Returns why it cannot, if so.
+async fn follow_source(
+    writer: &SequenceWriter<'_>,
+    source: &CatalogSequence,
+    target: Option<&CatalogSequence>,
+) -> Result<Option<String>, Stop> {
+    match (source.state, target) {
+        (state, None) => Ok(state.is_none_or(SequenceState::is_used).then(|| {
+            "does not exist on the subscriber. Run `walbraid schema apply`, or create it."
+                .to_owned()
+        })),
+        (None, Some(_)) => Ok(None),
+        (Some(state), Some(target)) => writer.follow(target, state).await,
+    }
+}
+
 /// Returns the sequences that are missing or cannot be set.
 pub(super) async fn advance(
     config: &Config,
@@ -37,8 +55,10 @@ pub(super) async fn advance(
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let options = &config.consumer_options;
-    let sources = read_sequences(publisher, &scope.on_publisher).await;
-    let targets = read_sequences(subscriber, &scope.on_subscriber).await;
+    let (sources, targets) = tokio::join!(
+        read_sequences(publisher, &scope.on_publisher),
+        read_sequences(subscriber, &scope.on_subscriber)
+    );
     let (sources, targets) = (
         sources.or_stop("publisher")?,
         targets.or_stop("subscriber")?,
@@ -55,28 +75,33 @@ pub(super) async fn advance(
         is_rehearsal,
         statements: Cell::new(0),
     };
-    subscriber.run("SET synchronous_commit = on").await?;
-    let mut obstacles = Vec::new();
-    let mut without_source = BTreeMap::from_iter(targets.iter().map(|one| (one.oid, one)));
-    let mut unreadable = Vec::new();
-    for source in &sources {
+    // One flush at the end makes all values durable. Without that right, each commit waits.
+    let may_flush = !is_rehearsal && flush_wal(subscriber, &config.stream, 0).await.is_ok();
+    let level = if may_flush { "off" } else { "on" };
+    let set_level = format!("SET synchronous_commit = {level}");
+    subscriber.run(&set_level).await?;
+    let pairs = Vec::from_iter(sources.iter().map(|source| {
         let owner = source.owner.as_ref();
         let owned = owner.and_then(|owner| by_owner.get(&(&source.schema, owner)));
         let target = owned.or_else(|| by_name.get(&(&source.schema, &source.name)));
-        let problem = match (source.state, target) {
-            (state, None) => state.is_none_or(SequenceState::is_used).then(|| {
-                "does not exist on the subscriber. Run `walbraid schema apply`, or create it."
-                    .to_owned()
-            }),
-            (None, Some(target)) => {
-                unreadable.extend(is_needed(source, scope).then_some((source, target.oid)));
-                None
-            }
-            (Some(state), Some(target)) => {
+        (source, target.copied())
+    }));
+    // Concurrent statements share their round trips.
+    let attempts = pairs
+        .iter()
+        .map(|&(source, target)| follow_source(&writer, source, target));
+    let problems = try_join_all(attempts).await?;
+    let mut obstacles = Vec::new();
+    let mut without_source = BTreeMap::from_iter(targets.iter().map(|one| (one.oid, one)));
+    let mut unreadable = Vec::new();
+    for ((source, target), problem) in pairs.into_iter().zip(problems) {
+        if let Some(target) = target {
+            if source.state.is_some() {
                 without_source.remove(&target.oid);
-                writer.follow(target, state).await?
+            } else if is_needed(source, scope) {
+                unreadable.push((source, target.oid));
             }
-        };
+        }
         let problem = problem.filter(|_| is_needed(source, scope));
         obstacles.extend(problem.map(|problem| source.obstacle(&problem)));
     }
@@ -95,6 +120,10 @@ pub(super) async fn advance(
             let problem = writer.set(target, statement.as_deref()).await?;
             obstacles.extend(problem.map(|problem| target.obstacle(&problem)));
         }
+    }
+    subscriber.run("SET synchronous_commit = on").await?;
+    if may_flush && writer.statements.get() > 0 {
+        flush_to_standbys(subscriber, &config.stream, 0).await?;
     }
     for (source, target) in unreadable {
         if fallbacks.iter().any(|(oid, _)| *oid == target) {

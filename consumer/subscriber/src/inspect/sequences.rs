@@ -79,6 +79,9 @@ pub async fn catch_up(
     tables: &[Published],
     sequences: &[Oid],
 ) -> Result<Vec<(Oid, Option<String>)>, Error> {
+    if sequences.is_empty() {
+        return Ok(Vec::new());
+    }
     let columns = examine(subscriber, options, tables, Some(sequences)).await?;
     let statement = |one: &SequenceColumn| Some((one.oid, one.lags?.then(|| one.remedy())));
     Ok(columns.iter().filter_map(statement).collect())
