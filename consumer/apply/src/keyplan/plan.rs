@@ -207,6 +207,10 @@ impl Plan {
             plan.names.push((SpaceId(root.oid), Arc::clone(&root.name)));
         }
         plan.sort_slots();
+        // The consumer keeps a plan for each of thousands of tables.
+        plan.slots.shrink_to_fit();
+        plan.indexes.shrink_to_fit();
+        plan.names.shrink_to_fit();
         let SpaceId(root) = plan.table.space;
         // What only one branch has, no row of another branch is found by or asked for.
         let rows = |index: &PlannedIndex| (index.row || index.wanted) && !index.branch;

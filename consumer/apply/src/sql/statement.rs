@@ -137,12 +137,13 @@ impl Statement {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
         let StatementText {
-            sql,
+            mut sql,
             parameter_types,
             parameter_columns,
             binary,
             locator,
         } = text;
+        sql.shrink_to_fit();
         Self {
             id,
             sql,

@@ -17,6 +17,9 @@ use crate::store::schema;
 /// The baseline is rewritten once so many tables have changed, or a quarter of all.
 const CHANGED_TABLES_MAX: usize = 128;
 
+/// A larger baseline waits for more changes, so a migration of all tables rewrites it this often.
+const REWRITES_MAX: usize = 16;
+
 /// The first version of the schema with the columns `changes` and `row_filters`.
 const CHANGES_VERSION: i32 = 6;
 
@@ -116,7 +119,8 @@ impl Baseline {
             self.stored = None;
             return self.save(client, stream).await;
         }
-        let limit = CHANGED_TABLES_MAX.min(self.inventory.count_tables() / 4);
+        let table_count = self.inventory.count_tables();
+        let limit = (CHANGED_TABLES_MAX.min(table_count / 4)).max(table_count / REWRITES_MAX);
         let stored = self.stored.take();
         let mut stored = match stored.filter(|one| one.changed.tables.len() <= limit) {
             Some(stored) => stored,

@@ -64,6 +64,11 @@ pub(super) async fn read(
     for row in index_rows {
         index_column(&row, &mut keys.indexes, place)?;
     }
+    // The consumer keeps these for each of thousands of tables.
+    keys.indexes.shrink_to_fit();
+    for index in &mut keys.indexes {
+        index.columns.shrink_to_fit();
+    }
     if !may_fire {
         keys.fires = firing_rows.iter().map(firing).collect::<Result<_, _>>()?;
         return Ok(keys);
