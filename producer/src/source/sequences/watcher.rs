@@ -28,7 +28,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_PER_SEQUENCE: Duration = Duration::from_micros(200);
 
 /// The pause after a poll that found nothing new, unless the stream becomes active.
-const IDLE_PAUSE_PER_SEQUENCE: Duration = Duration::from_millis(2);
+const IDLE_PAUSE_PER_SEQUENCE: Duration = Duration::from_millis(5);
 
 /// The time limit of a poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
