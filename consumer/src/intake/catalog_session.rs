@@ -103,9 +103,10 @@ impl CatalogSession {
         }
     }
 
-    /// Closes the session, without waiting long for an unresponsive server.
-    pub(super) async fn close(self) {
-        if let Some(session) = self.session {
+    /// Closes the session, without waiting long for an unresponsive server. The next user opens
+    /// a new one.
+    pub(super) async fn close(&mut self) {
+        if let Some(session) = self.session.take() {
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, session.close()).await;
         }
     }

@@ -131,7 +131,7 @@ impl RecordMapper {
     }
 
     /// Closes the session on the subscriber.
-    pub(crate) async fn close(self) {
+    pub(crate) async fn close(mut self) {
         self.catalog.session.close().await;
     }
 

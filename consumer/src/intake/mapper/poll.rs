@@ -29,6 +29,10 @@ impl RecordMapper {
             let error = failure.into_stop().message;
             tracing::debug!(error, "could not poll the subscriber");
         }
+        if self.marks.tracker.take_large_transfer() {
+            // The client's buffers keep the size of the largest message until the session ends.
+            Box::pin(self.catalog.session.close()).await;
+        }
         if is_complete {
             self.catalog.schedule_check();
         }

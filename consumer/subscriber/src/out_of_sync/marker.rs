@@ -147,6 +147,11 @@ impl MarkTracker {
         self.needs_save
     }
 
+    /// Whether [`Self::save`] has moved megabytes through its session since the last call.
+    pub fn take_large_transfer(&mut self) -> bool {
+        (self.baseline.as_mut()).is_some_and(Baseline::take_large_transfer)
+    }
+
     /// Prepares for reading the topic again. After a crash or failover, the subscriber may have
     /// lost its latest marks and baseline.
     pub fn restart(&mut self) {

@@ -20,6 +20,9 @@ const CHANGED_TABLES_MAX: usize = 128;
 /// A larger baseline waits for more changes, so a migration of all tables rewrites it this often.
 const REWRITES_MAX: usize = 16;
 
+/// From this size on, a baseline takes megabytes.
+const LARGE_TABLES_MIN: usize = 2_000;
+
 /// The first version of the schema with the columns `changes` and `row_filters`.
 const CHANGES_VERSION: i32 = 6;
 
@@ -52,6 +55,8 @@ pub(crate) struct StoredBaseline {
     /// The entries that have changed since that column was written.
     pub(crate) changed: InventoryScope,
     row_filters: Option<RowFilters>,
+    /// Whether that column was read or written since [`Baseline::take_large_transfer`].
+    was_transferred: bool,
 }
 
 /// The content of the column `changes`.
@@ -88,8 +93,16 @@ impl Baseline {
             taken,
             changed,
             row_filters: read("row_filters").and_then(|json| parse(json, stream)),
+            was_transferred: true,
         });
         Ok(Some(baseline))
+    }
+
+    /// Whether the baseline is large, and was read or written whole since the last call.
+    pub(crate) fn take_large_transfer(&mut self) -> bool {
+        let stored = self.stored.as_mut();
+        stored.is_some_and(|one| std::mem::take(&mut one.was_transferred))
+            && self.inventory.count_tables() >= LARGE_TABLES_MIN
     }
 
     /// Writes the whole baseline, in any version of the schema.
@@ -130,6 +143,7 @@ impl Baseline {
                     taken: self.inventory.taken,
                     changed: InventoryScope::default(),
                     row_filters: None,
+                    was_transferred: true,
                 }
             }
         };
