@@ -11,6 +11,7 @@ mod context;
 mod copies;
 mod encoders;
 mod event_output;
+mod letter_case;
 mod links;
 mod listing;
 mod metrics;

@@ -38,6 +38,8 @@ pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
 #[doc(hidden)]
 pub use compatibility::{FieldChanges, FieldConflict};
 #[doc(hidden)]
+pub use key::form::routed::{RoutedKeyEncoder, RoutedKeyHistory, RoutedKeyLoss};
+#[doc(hidden)]
 pub use key::form::{KeyComparison, KeyForm, KeyLoss};
 #[doc(hidden)]
 pub use mask::{ColumnMask, HashAlgorithm, MaskKind, MaskSettings};

@@ -44,7 +44,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "admin/src",
         "config signals text < options < operator < session \
-         < copies script startup stream_slot subscriber \
+         < copies script startup subscriber < stream_slot \
          < export publisher recovery < schema_diff stream_state < ddl writers < drift \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
