@@ -43,8 +43,8 @@ BEGIN
             UNION ALL SELECT unnest(tables), NULL, NULL)
         {whole row tables}
     LOOP
-        IF entry.is_wanted AND entry.obstacle IS NOT NULL AND CASE WHEN entry.is_full
-            THEN entry.is_recorded ELSE starts_with(tag, 'CREATE TABLE') END
+        IF entry.is_wanted AND entry.obstacle IS NOT NULL AND (CASE WHEN entry.is_full
+            THEN entry.is_recorded ELSE starts_with(tag, 'CREATE TABLE') END)
         THEN
             RAISE WARNING 'exported table % cannot have whole rows', entry.name USING
                 DETAIL = 'Under REPLICA IDENTITY FULL, UPDATE and DELETE fail while a publication '
