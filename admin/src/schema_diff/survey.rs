@@ -147,13 +147,13 @@ impl<'a> SurveyRun<'a> {
         judge: &impl DifferenceJudge,
     ) -> Result<Self, Stop> {
         let began = Instant::now();
-        let (source, target) = tokio::try_join!(
-            outline::read_rows(&servers.publisher),
-            outline::read_rows(&servers.subscriber)
-        )?;
         let rules = servers.read_rules(config).await?;
         let hash_role = |role: &str| hash_of((judge.knows_role(role), rules.owners.classify(role)));
-        let mut outline = CatalogOutline::new([source, target], hash_role);
+        let (source, target) = tokio::try_join!(
+            outline::read_rows(&servers.publisher, &hash_role),
+            outline::read_rows(&servers.subscriber, &hash_role)
+        )?;
+        let mut outline = CatalogOutline::new([source, target]);
         let mut scope = servers.scope.clone();
         for entry in &mut outline.entries {
             let (name, options) = (&entry.name, &config.consumer_options);

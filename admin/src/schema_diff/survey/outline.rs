@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::iter::empty;
 
+use futures_util::TryStreamExt;
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
-use crate::session::Session;
+use crate::session::{OrStop, Session};
 
 /// The catalogs may have no statistics, and only hash joins are then certain to take linear time.
 const BEGIN: &str = "BEGIN READ ONLY; SET LOCAL enable_nestloop = off; SET LOCAL work_mem = '16MB'";
@@ -68,28 +70,67 @@ pub(super) struct CatalogOutline {
     pub(super) common: BTreeSet<usize>,
 }
 
-pub(super) async fn read_rows(session: &Session) -> Result<Vec<Row>, Stop> {
+/// One object of one server. It takes much less memory than the row of the driver.
+pub(super) struct OutlineRow {
+    top: i64,
+    kind: EntryKind,
+    schema: Box<str>,
+    name: Box<str>,
+    /// The hash of its catalog rows and of its roles.
+    version: u64,
+    weight: u64,
+    parent: Option<i64>,
+    needs: Box<[i64]>,
+    referenced: Box<[i64]>,
+}
+
+impl OutlineRow {
+    fn new(row: &Row, hash_role: &impl Fn(&str) -> u64) -> Self {
+        let roles: Vec<&str> = row.get("roles");
+        let roles = Vec::from_iter(roles.iter().map(|role| (role, hash_role(role))));
+        Self {
+            top: row.get("top"),
+            kind: match row.get("kind") {
+                "schema" => EntryKind::Schema,
+                "relation" => EntryKind::Relation,
+                "type" => EntryKind::Type,
+                "routine" => EntryKind::Routine,
+                _ => EntryKind::Other,
+            },
+            schema: row.get::<_, &str>("schema").into(),
+            name: row.get::<_, &str>("name").into(),
+            version: hash_of((row.get::<_, i64>("version"), roles)),
+            weight: row.get::<_, i64>("weight").unsigned_abs(),
+            parent: row.get("parent"),
+            needs: row.get::<_, Vec<i64>>("needs").into(),
+            referenced: row.get::<_, Vec<i64>>("referenced").into(),
+        }
+    }
+
+    fn key(&self) -> (&str, &str, EntryKind) {
+        (&self.schema, &self.name, self.kind)
+    }
+}
+
+/// `hash_role` covers the properties of a quoted role that the comparison depends on.
+pub(super) async fn read_rows(
+    session: &Session,
+    hash_role: &impl Fn(&str) -> u64,
+) -> Result<Vec<OutlineRow>, Stop> {
     session.run(BEGIN).await?;
-    let rows = session.fetch_all(include_str!("outline.sql"), &[]).await?;
+    let stream = session.query_raw(include_str!("outline.sql"), empty::<i32>());
+    let mut stream = Box::pin(stream.await.or_stop(session.server())?);
+    let mut rows = Vec::new();
+    while let Some(row) = stream.try_next().await.or_stop(session.server())? {
+        rows.push(OutlineRow::new(&row, hash_role));
+    }
     session.run("COMMIT").await?;
     Ok(rows)
 }
 
-fn read_key(row: &Row) -> (&str, &str, EntryKind) {
-    let kind = match row.get("kind") {
-        "schema" => EntryKind::Schema,
-        "relation" => EntryKind::Relation,
-        "type" => EntryKind::Type,
-        "routine" => EntryKind::Routine,
-        _ => EntryKind::Other,
-    };
-    (row.get("schema"), row.get("name"), kind)
-}
-
 impl CatalogOutline {
-    /// `hash_role` covers the properties of a quoted role that the comparison depends on.
-    pub(super) fn new(sides: [Vec<Row>; 2], hash_role: impl Fn(&str) -> u64) -> Self {
-        let keys = sides.iter().flatten().map(read_key);
+    pub(super) fn new(sides: [Vec<OutlineRow>; 2]) -> Self {
+        let keys = sides.iter().flatten().map(OutlineRow::key);
         let keys = BTreeSet::from_iter(keys.chain([("", "", EntryKind::Other)]));
         let places = BTreeMap::from_iter(keys.iter().copied().zip(0_usize..));
         let mut entries = Vec::from_iter(keys.iter().map(|&(schema, name, kind)| {
@@ -104,27 +145,22 @@ impl CatalogOutline {
             }
         }));
         for (side, rows) in sides.iter().enumerate() {
-            let place_of = |row: &Row| places[&read_key(row)];
-            let tops = rows.iter().map(|row| (row.get("top"), place_of(row)));
+            let tops = rows.iter().map(|row| (row.top, places[&row.key()]));
             let tops: HashMap<i64, usize> = tops.collect();
+            let find = |addresses: &[i64]| {
+                Vec::from_iter(addresses.iter().filter_map(|one| tops.get(one).copied()))
+            };
             for row in rows {
-                let (place, top) = (place_of(row), row.get::<_, i64>("top"));
-                let find = |column: &str| {
-                    let addresses: Vec<i64> = row.get(column);
-                    Vec::from_iter(addresses.iter().filter_map(|one| tops.get(one).copied()))
-                };
-                let roles: Vec<&str> = row.get("roles");
-                let roles = Vec::from_iter(roles.iter().map(|role| (role, hash_role(role))));
-                let version = hash_of((side, top, row.get::<_, i64>("version"), roles));
+                let (place, top) = (places[&row.key()], row.top);
+                let version = hash_of((side, top, row.version));
                 let entry = &mut entries[place];
                 entry.addresses[side].push(((top >> 32) as u32, top as u32));
                 entry.version = entry.version.wrapping_add(version);
                 // A piece holds both descriptions, so each side counts for half.
-                entry.parts += row.get::<_, i64>("weight").unsigned_abs().div_ceil(2);
-                entry.needs.extend(find("needs"));
-                entry.referenced.extend(find("referenced"));
-                let parent: Option<i64> = row.get("parent");
-                if let Some(&parent) = parent.and_then(|one| tops.get(&one)) {
+                entry.parts += row.weight.div_ceil(2);
+                entry.needs.extend(find(&row.needs));
+                entry.referenced.extend(find(&row.referenced));
+                if let Some(&parent) = row.parent.and_then(|one| tops.get(&one)) {
                     entries[parent].partitions.push(place);
                 }
             }
