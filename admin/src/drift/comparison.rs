@@ -150,7 +150,7 @@ impl DriftComparison {
 
 /// Whether table copies, or the statements that wait for them, are unfinished.
 pub(super) async fn is_being_built(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
-    let copies = CopyProgress::read(subscriber, &config.stream).await?;
+    let copies = CopyProgress::read_unfinished(subscriber, &config.stream).await?;
     Ok(!copies.unfinished().is_empty() || copies.statements_left() > 0)
 }
 
