@@ -16,11 +16,21 @@ const SETTLING: Duration = Duration::from_secs(10);
 const YEAR_SECONDS: f64 = 365.0 * 86_400.0;
 const LANES: i32 = 4;
 
-/// The period includes the drift check that follows the last migration, if that is still due.
+const IS_COMPARING: &str =
+    "SELECT count(*) > 0 FROM pg_stat_activity WHERE application_name = 'walbraid drift'";
+
+/// The stream is idle only after the checks that follow its last migration, which are printed.
 pub(super) async fn measure_servers(deployment: &ScaleDeployment, figures: &mut FigureSet) {
     // Otherwise autovacuum's work on the catalogs would count.
     deployment.bed.both("VACUUM ANALYZE").await;
-    moment(SETTLING).await;
+    let subscriber = deployment.bed.subscriber().await;
+    let checks = deployment.measure(async {
+        moment(CPU_PERIOD + SETTLING).await;
+        while subscriber.holds(IS_COMPARING).await {
+            moment(Duration::from_secs(1)).await;
+        }
+    });
+    println!("the checks after the migration: {}", checks.await);
     let usage = deployment.measure(moment(CPU_PERIOD)).await;
     println!("idle: {usage}");
     for (server, seconds) in &usage.named[..2] {
