@@ -13,9 +13,10 @@ pub(super) fn select_published(publications: &[String]) -> String {
     SELECT leaf, nullif(c.oid, leaf), to_jsonb(p) || jsonb_build_object('columns', (
         SELECT to_jsonb(r) -> 'prattrs' FROM pg_publication_rel r
         WHERE (prrelid, prpubid) = (c.oid, p.oid)))
-    FROM pg_publication p JOIN pg_publication_tables USING (pubname)
-    JOIN pg_namespace n ON nspname = schemaname
-    JOIN pg_class c ON (relnamespace, relname) = (n.oid, tablename), LATERAL (
+    FROM pg_publication p JOIN pg_publication_tables USING (pubname), LATERAL (
+        SELECT oid FROM pg_class WHERE relname = tablename
+            AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = schemaname)
+        OFFSET 0) c, LATERAL (
         SELECT c.oid UNION SELECT relid FROM pg_partition_tree(c.oid) WHERE isleaf) tree (leaf)
     WHERE pubname = ANY ({}) AND (pubupdate OR pubdelete)",
         text_array(publications)
