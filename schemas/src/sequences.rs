@@ -12,13 +12,14 @@ pub const HEADER: &str = "walbraid.sequences";
 /// A subquery with a row for each relation that a column owns or names in its default: `sequence`,
 /// the column's `relation` and `number`, and the default's `expression`, which is NULL for an
 /// owner. Join `pg_sequence` to keep only sequences. One `relation` needs only index lookups.
+/// Its partitions depend on no column, so `refobjsubid` keeps them from being read.
 #[doc(hidden)]
 pub const SEQUENCE_USES: &str = "(
     SELECT objid AS sequence, refobjid AS relation, refobjsubid AS number,
            NULL::pg_catalog.pg_node_tree AS expression
     FROM pg_catalog.pg_depend
     WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass
-      AND deptype IN ('a', 'i')
+      AND deptype IN ('a', 'i') AND refobjsubid > 0
     UNION ALL
     SELECT d.refobjid, f.adrelid, f.adnum::int4, f.adbin FROM pg_catalog.pg_attrdef f
     CROSS JOIN LATERAL (
