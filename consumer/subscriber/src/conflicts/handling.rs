@@ -8,10 +8,11 @@ use walbraid_reader::error::Failure;
 use crate::database::catalog::Session;
 
 /// Whether all unique indexes are immediate, and whether there is an ON UPDATE rule.
-/// pg_partition_tree would lock every partition.
+/// pg_partition_tree would lock every partition, and a plain join would read all of pg_inherits.
 const ON_CONFLICT_OBSTACLES: &str = "
 WITH RECURSIVE tree (oid) AS (
-    SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
+    SELECT $1::oid UNION SELECT inhrelid FROM tree, LATERAL (
+        SELECT inhrelid FROM pg_inherits WHERE inhparent = tree.oid OFFSET 0) part)
 SELECT bool_and(indimmediate), EXISTS (SELECT FROM pg_rewrite WHERE ev_class = $1 AND ev_type = '2')
 FROM pg_index
 WHERE indrelid = ANY (ARRAY(SELECT oid FROM tree)) AND (indisunique OR indisexclusion)";

@@ -9,13 +9,16 @@ WITH RECURSIVE below (oid) AS (
     SELECT $1::pg_catalog.oid
     UNION ALL
     SELECT i.inhrelid FROM below
-    JOIN pg_catalog.pg_inherits i ON i.inhparent = below.oid
-    JOIN pg_catalog.pg_class p ON p.oid = i.inhrelid AND p.relispartition
+    CROSS JOIN LATERAL (
+        SELECT inhrelid FROM pg_catalog.pg_inherits WHERE inhparent = below.oid OFFSET 0) i
+    WHERE (SELECT p.relispartition FROM pg_catalog.pg_class p WHERE p.oid = i.inhrelid)
 )
 SELECT DISTINCT c.relreplident = 'f',
        ARRAY(SELECT a.attname::text FROM pg_catalog.pg_attribute a
              WHERE a.attrelid = c.oid AND a.attnum = ANY (k.columns) ORDER BY 1)
-FROM below JOIN pg_catalog.pg_class c ON c.oid = below.oid AND c.relkind = 'r'
+FROM below JOIN LATERAL (
+    SELECT oid, relkind, relreplident FROM pg_catalog.pg_class WHERE oid = below.oid OFFSET 0
+) c ON c.relkind = 'r'
 LEFT JOIN LATERAL (
     SELECT x.indkey[0:x.indnkeyatts - 1] AS columns FROM pg_catalog.pg_index x
     WHERE x.indrelid = c.oid AND x.indimmediate AND (x.indisreplident OR x.indisprimary)
