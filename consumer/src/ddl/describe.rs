@@ -14,6 +14,11 @@ use walbraid_subscriber::database::catalog::Session;
 
 static OBJECTS: LazyLock<String> = LazyLock::new(listed_objects);
 
+/// The generic plan of [`OBJECTS`] expects few objects, and takes quadratic time for many.
+const GENERIC_OBJECTS_MAX: usize = 500;
+const USE_CUSTOM_PLANS: &str = "SET LOCAL plan_cache_mode = force_custom_plan";
+const USE_GENERIC_PLANS: &str = "SET LOCAL plan_cache_mode = force_generic_plan";
+
 /// Objects of any kind that have a subject's schema and name, and the related tables.
 const NAMESAKES: &str = "
 SELECT ARRAY(
@@ -61,7 +66,15 @@ pub(super) async fn describe_subjects(
         .major
         .min(change.major)
         .cast_signed();
-    for row in session.query(OBJECTS.as_str(), &[&lowest, &oids]).await? {
+    let needs_own_plan = oids.len() > GENERIC_OBJECTS_MAX;
+    if needs_own_plan {
+        session.batch_execute(USE_CUSTOM_PLANS).await?;
+    }
+    let rows = session.query(OBJECTS.as_str(), &[&lowest, &oids]).await?;
+    if needs_own_plan {
+        session.batch_execute(USE_GENERIC_PLANS).await?;
+    }
+    for row in rows {
         let [facts, notes] = [9, 10].map(|at| row.try_get::<_, Vec<Option<&str>>>(at));
         let names = (row.try_get(0)?, row.try_get(4)?, row.try_get(5)?);
         let (facts, notes) = (pair_values(&facts?), pair_values(&notes?));
