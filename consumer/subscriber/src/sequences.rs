@@ -23,13 +23,14 @@ mod update;
 
 use std::collections::BTreeSet;
 
-use tokio_postgres::Client;
+use tokio_postgres::{Client, Statement};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
 
 use self::catalog::FedColumn;
 use self::update::{SequenceUpdate, UPDATE};
+use crate::database::catalog::Session;
 
 /// Raises the sequences that feed `tables` past the rows that `client` sees. Tables that do not
 /// exist are ignored. A column without an index is scanned.
@@ -41,11 +42,27 @@ pub async fn raise_past_rows(client: &Client, tables: &[TableName]) -> Result<()
     if columns.is_empty() {
         return Ok(());
     }
-    let statement = client.prepare(UPDATE).await?;
+    raise_columns(client, &client.prepare(UPDATE).await?, &columns).await
+}
+
+/// Like [`raise_past_rows`], for a session that handles one table after the other, and keeps its
+/// statements prepared. No transaction may be open. After an error the session must be discarded.
+pub async fn raise_past_copy(session: &Session, table: &TableName) -> Result<(), Failure> {
+    let lookup = catalog::look_up_fed_columns(session, table);
+    let columns = session.run_lookups(lookup).await?;
+    raise_columns(session, &session.statement(UPDATE).await?, &columns).await
+}
+
+/// `statement` is the prepared [`UPDATE`].
+async fn raise_columns(
+    client: &Client,
+    statement: &Statement,
+    columns: &[FedColumn],
+) -> Result<(), Failure> {
     for column in columns {
-        for value in last_values(client, &column).await? {
-            if let Some(update) = SequenceUpdate::past_row(&column, value) {
-                update.run(client, &statement, None).await?;
+        for value in last_values(client, column).await? {
+            if let Some(update) = SequenceUpdate::past_row(column, value) {
+                update.run(client, statement, None).await?;
             }
         }
     }

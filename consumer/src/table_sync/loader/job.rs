@@ -76,7 +76,7 @@ impl LoadJob {
                 LoadOutcome::IndexesBuilt
             }
             Self::RaiseSequences => {
-                sequences::raise_past_rows(session, std::slice::from_ref(&row.name)).await?;
+                sequences::raise_past_copy(session, &row.name).await?;
                 LoadOutcome::SequencesRaised
             }
             Self::CatchUp(mut replay, reached) => {

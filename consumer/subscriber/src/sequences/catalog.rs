@@ -40,12 +40,14 @@ macro_rules! describe {
 ///
 /// `found.is_plain` holds if the default is a plain `nextval`, or if the column owns the sequence
 /// and has no default, as an identity does.
+///
+/// The schema is a subquery, because a join could first read all tables of that name.
 const NUMBERED_COLUMNS: &str = describe!(
     "w.number, a.attrelid, a.attname, y.typlen, c.oid AS relation",
     r"
 FROM {tables} AS w (schema, name, number)
-JOIN pg_namespace n ON n.nspname = w.schema::name
-JOIN pg_class c ON c.relname = w.name::name AND c.relnamespace = n.oid AND c.relkind IN ('r', 'p')
+JOIN pg_class c ON c.relname = w.name::name AND c.relkind IN ('r', 'p')
+ AND c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = w.schema::name)
 CROSS JOIN LATERAL (SELECT c.oid UNION SELECT pg_partition_root(c.oid)::oid) AS t (oid)
 CROSS JOIN LATERAL (
     SELECT sequence, number, bool_or(CASE

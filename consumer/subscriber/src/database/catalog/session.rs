@@ -56,6 +56,19 @@ impl Session {
         Self::with_settings(sql, PLANNER_SETTINGS).await
     }
 
+    /// Runs `lookups` with the settings of [`Self::for_lookups`], in a transaction that is rolled
+    /// back. No transaction may be open. After an error the session must be discarded.
+    pub(crate) async fn run_lookups<T>(
+        &self,
+        lookups: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let begin = format!("BEGIN; {PLANNER_SETTINGS}");
+        self.sql.batch_execute(&begin).await?;
+        let found = lookups.await?;
+        self.sql.batch_execute("ROLLBACK").await?;
+        Ok(found)
+    }
+
     /// Ends the session, once the server has heard of everything.
     pub async fn close(self) {
         drop((self.prepared, self.version_cache));
