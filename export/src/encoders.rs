@@ -19,7 +19,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, names};
 
-use self::masks::follow_masks;
+pub(crate) use self::masks::follow_masks;
 use self::registration::TableRegistration;
 use self::routed_keys::follow_outbox_key;
 use self::topic_keys::TopicKeyReader;
@@ -120,7 +120,7 @@ impl<'a> EncoderFactory<'a> {
         (table, facts): (&'t Table, &'t TableFacts),
     ) -> Result<TableRegistration<'t>, Failure> {
         let (config, name) = (self.config, TableName::new(&table.schema, &table.name));
-        (config.check_pattern_case((table, facts))).map_err(Failure::Definite)?;
+        (config.check_patterns((table, facts))).map_err(Failure::Definite)?;
         let encoder = TableEncoder::new(table, facts, &config.events).map_err(Failure::Definite)?;
         follow_masks(state, config, (table, facts)).map_err(Failure::Definite)?;
         self.topics.prepare_topic(state, &name).await?;
@@ -233,7 +233,7 @@ impl<'a> EncoderFactory<'a> {
         state: &mut ExportState,
         (table, facts): (&Table, &TableFacts),
     ) -> Result<OutboxEncoder, Stop> {
-        self.config.check_pattern_case((table, facts))?;
+        self.config.check_patterns((table, facts))?;
         let encoder = OutboxEncoder::new(table, facts, &self.config.events)?;
         follow_masks(state, self.config, (table, facts))?;
         let name = TableName::new(&table.schema, &table.name);

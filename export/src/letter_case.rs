@@ -23,8 +23,10 @@ impl ExportConfig {
     }
 
     /// Fails if a pattern would hide more of an exported table if it ignored case.
-    #[doc(hidden)]
-    pub fn check_pattern_case(&self, (table, facts): (&Table, &TableFacts)) -> Result<(), Stop> {
+    pub(crate) fn check_pattern_case(
+        &self,
+        (table, facts): (&Table, &TableFacts),
+    ) -> Result<(), Stop> {
         let name = TableName::new(&table.schema, &table.name);
         let mut excluded = self.exclude_tables.iter();
         if let Some(pattern) = excluded.find(|one| misses_table(one, table)) {

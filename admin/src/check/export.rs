@@ -16,7 +16,7 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 
 use self::compatibility::{COMPATIBILITY, check_levels};
-use self::keys::check_key;
+use self::keys::{check_hashed_types, check_key};
 use self::whole_rows::check_whole_rows;
 use super::{has_passed, unchecked};
 use crate::config::Config;
@@ -75,7 +75,7 @@ async fn check_tables(
     findings.extend(find_unused_patterns(export, &tables, &described));
     for (table, facts) in described {
         let (events, definition) = (&export.events, (&table, &facts));
-        let checked = if let Err(stop) = export.check_pattern_case(definition) {
+        let checked = if let Err(stop) = export.check_patterns(definition) {
             Err(stop)
         } else if events.outbox.includes_table(&table.schema, &table.name) {
             OutboxEncoder::new(&table, &facts, events).map(|_| None)
@@ -83,6 +83,7 @@ async fn check_tables(
             let encoder = TableEncoder::new(&table, &facts, events);
             encoder.map(|encoder| check_key(definition, &encoder, &events.key_columns))
         };
+        findings.extend(check_hashed_types(definition, &events.masks));
         match checked {
             Ok(found) => findings.extend(found),
             Err(stop) => {

@@ -35,7 +35,7 @@ pub(super) async fn check_tables(config: &Config, publisher: &Session) -> Result
     if export.hides_values() {
         let described = walbraid_producer::describe_tables(&config.producer.publisher, &tables);
         for (table, facts) in Box::pin(described).await? {
-            export.check_pattern_case((&table, &facts))?;
+            export.check_patterns((&table, &facts))?;
         }
     }
     // The later steps report a Kafka that is unavailable.

@@ -1,4 +1,4 @@
-//! Keeps a masked column from escaping its pattern through a new or misspelled name.
+//! Keeps a masked or excluded column from escaping its pattern through a new or misspelled name.
 
 use walbraid_schemas::inventory::{Member, TableName};
 use walbraid_schemas::table::facts::TableFacts;
@@ -7,16 +7,17 @@ use walbraid_schemas::{Column, Stop, Table};
 use crate::config::ExportConfig;
 use crate::listing::check_former_name;
 use crate::state::ExportState;
-use crate::unmasked::require_masks;
+use crate::unmasked::{require_exclusion, require_masks};
 
-/// Fails if a column is unmasked although its earlier name still has a mask. Otherwise it records
-/// the table's masked columns.
-pub(super) fn follow_masks(
+/// Fails if a column is exported in clear although its earlier name is still masked or excluded.
+/// Otherwise it records the table's masked and excluded columns.
+pub(crate) fn follow_masks(
     state: &mut ExportState,
     config: &ExportConfig,
     (table, facts): (&Table, &TableFacts),
 ) -> Result<(), Stop> {
     let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
+    follow_exclusions(state, config, (table, facts))?;
     if events.masks.columns.is_empty() {
         return check_former_name(state, config, (table, facts));
     }
@@ -32,20 +33,84 @@ pub(super) fn follow_masks(
         }
     }
     let before = state.tables().get(&name).map(|one| &one.masked_columns);
-    // A table that had this name may still exist under another.
-    let exists = |oid: u32| {
-        state
-            .inventory()
-            .is_none_or(|one| oid > one.last_oid || one.find_member(oid).is_some())
-    };
     let has_masks = !masked.is_empty();
     let others = before
         .into_iter()
         .flatten()
-        .filter(|(oid, ..)| *oid != facts.oid && exists(*oid));
+        .filter(|(oid, ..)| *oid != facts.oid && may_exist(state, *oid));
     masked.extend(others.cloned());
     if has_masks && before != Some(&masked) {
         state.change_table(&name).masked_columns = masked;
+    }
+    Ok(())
+}
+
+/// A table that has lost its name may still exist under another.
+fn may_exist(state: &ExportState, oid: u32) -> bool {
+    (state.inventory()).is_none_or(|one| oid > one.last_oid || one.find_member(oid).is_some())
+}
+
+/// Fails if values have a column that is still excluded under its earlier names. Otherwise it
+/// records the table's excluded columns.
+fn follow_exclusions(
+    state: &mut ExportState,
+    config: &ExportConfig,
+    (table, facts): (&Table, &TableFacts),
+) -> Result<(), Stop> {
+    let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
+    if events.exclude_columns.is_empty() && events.include_columns.is_empty() {
+        return Ok(());
+    }
+    let member = state.inventory().and_then(|one| one.find_member(facts.oid));
+    let listed = || member.into_iter().flat_map(|one| &one.columns);
+    // The catalog has no number for a column that has since been renamed, or dropped.
+    let numbers = Vec::from_iter(table.columns.iter().map(|column| {
+        let find_listed = || Some(listed().find(|one| one.name == column.name)?.number);
+        find_number(facts, column).or_else(find_listed)
+    }));
+    let recorded = state
+        .tables()
+        .values()
+        .flat_map(|one| &one.excluded_columns);
+    let recorded = recorded.filter(|(oid, ..)| *oid == facts.oid);
+    // Changes under a new name can precede the inventory that shows it.
+    let earlier = recorded
+        .map(|(_, number, table, column)| (*number, table, column))
+        .chain(listed().filter_map(|one| Some((one.number, member?.target(), &one.name))));
+    let detail = "The column had that name before.";
+    let hint = "Add a pattern for the new name, or remove the one for the earlier name.";
+    for (number, former_table, former) in earlier {
+        // If no column has its number or name, it may be any column without a number.
+        let is_lost =
+            !numbers.contains(&Some(number)) && table.columns.iter().all(|one| one.name != *former);
+        for (column, own) in table.columns.iter().zip(&numbers) {
+            if own.map_or(is_lost, |own| own == number) {
+                require_exclusion(
+                    config,
+                    (table, column),
+                    (former_table, former),
+                    detail,
+                    hint,
+                )?;
+            }
+        }
+    }
+    let before = state.tables().get(&name);
+    let before = before.map_or(&[][..], |one| &one.excluded_columns);
+    let mut excluded = before.to_vec();
+    excluded.retain(|(oid, number, ..)| match *oid == facts.oid {
+        true => !numbers.contains(&Some(*number)),
+        false => may_exist(state, *oid),
+    });
+    for (column, number) in table.columns.iter().zip(numbers) {
+        if let Some(number) = number
+            && !events.includes_column(&table.schema, &table.name, &column.name)
+        {
+            excluded.push((facts.oid, number, name.clone(), column.name.clone()));
+        }
+    }
+    if excluded != before {
+        state.change_table(&name).excluded_columns = excluded;
     }
     Ok(())
 }

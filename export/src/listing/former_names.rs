@@ -1,5 +1,5 @@
-//! Keeps a table from leaving its masks or the outbox when it is renamed, or detached as a
-//! partition.
+//! Keeps a table from leaving its masks, its exclusions or the outbox when it is renamed, or
+//! detached as a partition.
 
 use walbraid_schemas::inventory::{Inventory, Member, TableName};
 use walbraid_schemas::table::facts::TableFacts;
@@ -7,10 +7,18 @@ use walbraid_schemas::{Column, Stop, StopKind, Table};
 
 use crate::config::ExportConfig;
 use crate::state::ExportState;
-use crate::unmasked::require_masks;
+use crate::unmasked::{require_exclusion, require_masks};
 
 const RENAME_HINT: &str =
     "Add a pattern for the new name, exclude the table, or remove the old pattern.";
+
+/// Whether `exclude_tables` has this name without wildcards. A pattern such as `tmp_*` is a naming
+/// convention, and a table that leaves it is meant to be exported.
+fn is_excluded_by_name(config: &ExportConfig, table: &TableName) -> bool {
+    config.exclude_tables.iter().any(|one| {
+        one.matches_table(&table.schema, &table.name) && !one.to_string().contains(['*', '?'])
+    })
+}
 
 /// The earlier name of a member's rows, if its settings must not be lost.
 fn find_guarded_name(
@@ -21,9 +29,45 @@ fn find_guarded_name(
     let (name, mut masks) = (member.target(), config.events.masks.columns.iter());
     // A partition that leaves an outbox gets no further events.
     let is_guarded = config.is_outbox(name) && member.root.is_none()
+        || is_excluded_by_name(config, name)
         || masks.any(|mask| mask.columns.matches_table(&name.schema, &name.name));
     let earlier = || state.tables().get(name)?.former_name.clone();
-    is_guarded.then(|| name.clone()).or_else(earlier)
+    let events = &config.events;
+    let mut filters = events.exclude_columns.iter().chain(&events.include_columns);
+    let is_filtered = filters.any(|one| one.matches_table(&name.schema, &name.name));
+    (is_guarded.then(|| name.clone()))
+        .or_else(earlier)
+        .or_else(|| is_filtered.then(|| name.clone()))
+}
+
+/// Records the excluded columns of `old` that have other names in `new`, since the table may have
+/// had no event that recorded them.
+fn note_excluded_columns(
+    state: &mut ExportState,
+    config: &ExportConfig,
+    old: &Member,
+    new: &Member,
+) {
+    let (table, has_moved) = (old.target(), old.target() != new.target());
+    let entry = state.tables().get(table).filter(|_| has_moved);
+    let recorded = entry.into_iter().flat_map(|one| &one.excluded_columns);
+    let mut excluded = Vec::from_iter(recorded.filter(|one| one.0 == old.oid).cloned());
+    // The numbers of a partition's columns can differ from those of its root.
+    for column in old.columns.iter().filter(|_| new.root.is_none()) {
+        let mut present = new.columns.iter();
+        if !(config.events).includes_column(&table.schema, &table.name, &column.name)
+            && present
+                .any(|one| one.number == column.number && (has_moved || one.name != column.name))
+        {
+            excluded.push((old.oid, column.number, table.clone(), column.name.clone()));
+        }
+    }
+    for column in excluded {
+        let known = &mut state.change_table(new.target()).excluded_columns;
+        if !known.contains(&column) {
+            known.push(column);
+        }
+    }
 }
 
 /// Records the former names of the tables that `new` publishes under other names than `old`.
@@ -38,9 +82,11 @@ pub(super) fn note_former_names(
         .iter()
         .filter(|one| config.includes(one.target()))
     {
-        let before = old
-            .find_member(member.oid)
-            .filter(|one| one.target() != member.target());
+        let before = old.find_member(member.oid);
+        if let Some(before) = before {
+            note_excluded_columns(state, config, before, member);
+        }
+        let before = before.filter(|one| one.target() != member.target());
         if let Some(name) = before.and_then(|one| find_guarded_name(state, config, one)) {
             state.change_table(member.target()).former_name = Some(name);
         }
@@ -64,11 +110,23 @@ pub(crate) fn check_former_name(
     let detail = format!("Its rows were published as table {former} before.");
     let explain_need = |one: &Column| config.is_masked(&former, &one.name).then(|| detail.clone());
     require_masks(config, (table, facts), explain_need, RENAME_HINT)?;
-    if config.is_outbox(&former) && !config.is_outbox(&name) {
-        let message =
-            format!("cannot export table {name}, which \"export.outbox_tables\" no longer matches");
-        let stop = Stop::new(StopKind::SubscriberShape, message);
-        return Err(stop.detail(detail).hint(RENAME_HINT));
+    for column in &table.columns {
+        require_exclusion(
+            config,
+            (table, column),
+            (&former, &column.name),
+            &detail,
+            RENAME_HINT,
+        )?;
     }
-    Ok(())
+    let key = if is_excluded_by_name(config, &former) {
+        "exclude_tables"
+    } else if config.is_outbox(&former) && !config.is_outbox(&name) {
+        "outbox_tables"
+    } else {
+        return Ok(());
+    };
+    let message = format!("cannot export table {name}, which \"export.{key}\" no longer matches");
+    let stop = Stop::new(StopKind::SubscriberShape, message);
+    Err(stop.detail(detail).hint(RENAME_HINT))
 }

@@ -68,7 +68,12 @@ pub(crate) struct TableState {
     /// The table's OID, number and name of each column that its last events had masked.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) masked_columns: Vec<(u32, i16, String)>,
-    /// The name under which its rows were published before, if that has masks or is an outbox.
+    /// The table's OID and the number of each column that a filter left out, with the names that
+    /// the table and the column had then.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) excluded_columns: Vec<(u32, i16, TableName, String)>,
+    /// The name under which its rows were published before, if that has masks or exclusions, or is
+    /// an outbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) former_name: Option<TableName>,
 }

@@ -1,6 +1,7 @@
-//! Warns of exported tables whose rows can share a key, or that have no key for that reason.
+//! Warns of exported tables whose rows can share a key, or that have no key for that reason,
+//! and of hashed columns that may not match their foreign keys.
 
-use walbraid_debezium::TableEncoder;
+use walbraid_debezium::{MaskKind, MaskSettings, TableEncoder};
 use walbraid_schemas::Table;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::pattern::Pattern;
@@ -46,4 +47,58 @@ pub(super) fn check_key(
         statement. Otherwise a reader that keeps the last event of each key loses rows.";
     let summary = "\"export.key_columns\" does not include the table's unique key";
     Some(Finding::warning(SUBJECT, message, hint).grouped(SUBJECT, summary, name))
+}
+
+/// Warns of hashed columns whose type has several texts for one value. A hash is of the text.
+pub(super) fn check_hashed_types(
+    (table, facts): (&Table, &TableFacts),
+    masks: &MaskSettings,
+) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for column in &table.columns {
+        let mask = masks.find_mask(&table.schema, &table.name, &column.name);
+        let base = facts
+            .find_column(&column.name)
+            .map(|one| &one.column_type.name);
+        if mask == Some(MaskKind::Hash)
+            && let Some(difference) = name_text_difference(base.unwrap_or(&column.type_name))
+        {
+            let name = format!("{}.{}.{}", table.schema, table.name, column.name);
+            let message = format!(
+                "equal values of column {name} get different hashes if they differ in {difference}"
+            );
+            let hint = "If readers join on the hashes, store each value in one form, and give a \
+                key and its foreign keys the same type.";
+            let summary = "equal values can get different hashes";
+            findings.push(Finding::warning(SUBJECT, message, hint).grouped(SUBJECT, summary, name));
+        }
+    }
+    findings
+}
+
+/// How the texts of two equal values of a type can differ.
+fn name_text_difference(type_name: &str) -> Option<&'static str> {
+    match type_name {
+        "pg_catalog.bpchar" => Some("padding"),
+        "pg_catalog.numeric" => Some("scale"),
+        _ => type_name.ends_with(".citext").then_some("case"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::name_text_difference;
+
+    #[test]
+    fn types_with_several_texts_for_a_value_are_known() {
+        for (name, expected) in [
+            ("extensions.citext", Some("case")),
+            ("pg_catalog.bpchar", Some("padding")),
+            ("pg_catalog.numeric", Some("scale")),
+            ("pg_catalog.varchar", None),
+            ("pg_catalog.int8", None),
+        ] {
+            assert_eq!(name_text_difference(name), expected, "{name}");
+        }
+    }
 }

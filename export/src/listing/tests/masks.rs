@@ -1,10 +1,13 @@
-//! Tests that a table escapes neither its masks nor the outbox by a new name or by its case.
+//! Tests that a table escapes no mask, exclusion or outbox by its name or case.
 
 use walbraid_debezium::{ColumnMask, MaskKind};
+use walbraid_schemas::Stop;
 use walbraid_schemas::pattern::Pattern;
-use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::table::facts::{ColumnFacts, TableFacts};
 
 use super::{Edit, OID, TestExport, build_member, define_table, parse_pattern};
+use crate::config::ExportConfig;
+use crate::encoders::follow_masks;
 use crate::listing::check_former_name;
 
 const UNMASKED: &str = "cannot export column \"v\" of table public.u without a mask";
@@ -111,5 +114,101 @@ fn a_pattern_that_misses_only_by_case_is_refused() {
             (refusal, key) => refusal.is_none() && key.is_none(),
         };
         assert!(is_expected, "{settings:?}: {refusal:?}");
+    }
+}
+
+/// Replaces the filters. Each is a sign and a pattern: `-` excludes columns, `+` includes them, and
+/// `!` excludes tables.
+fn set_filters(config: &mut ExportConfig, filters: &str) {
+    let parse = |sign| {
+        let texts = filters.split(' ').filter_map(|one| one.strip_prefix(sign));
+        Vec::from_iter(texts.map(|text| parse_pattern(&format!("public.{text}"))))
+    };
+    (config.events.exclude_columns, config.events.include_columns) = (parse('-'), parse('+'));
+    config.exclude_tables = parse('!');
+}
+
+fn assert_refusal(result: Result<(), Stop>, key: Option<&str>, case: &str) {
+    let message = result.err().map(|stop| stop.message);
+    let found = message
+        .as_deref()
+        .and_then(|one| one.split("\"export.").nth(1)?.split('"').next());
+    assert_eq!(
+        (message.is_some(), found),
+        (key.is_some(), key),
+        "{case}: {message:?}"
+    );
+}
+
+#[test]
+fn a_partition_is_refused_if_an_exclusion_matches_only_its_parent() {
+    let (table, mut facts) = (define_table("p_1", &["id", "v"]), TableFacts::default());
+    facts.ancestors = vec![("public".to_owned(), "p".to_owned())];
+    for (filters, expected) in [
+        ("!p", Some("exclude_tables")),
+        ("!P", Some("exclude_tables")),
+        ("!q", None),
+        ("-p.v", Some("exclude_columns")),
+        ("-p.V", Some("exclude_columns")),
+        ("-p*.v", None),
+        ("-p.w", None),
+        ("+p.id", Some("include_columns")),
+        ("+p*.id", None),
+        ("+p.id +p.v", None),
+    ] {
+        let mut config = TestExport::new().config;
+        set_filters(&mut config, filters);
+        assert_refusal(config.check_patterns((&table, &facts)), expected, filters);
+    }
+}
+
+/// Prepares events of the table with `OID`, whose second column has this name.
+fn follow_names(export: &mut TestExport, table: &str, column: &str) -> Result<(), Stop> {
+    let mut facts = TableFacts::default();
+    (facts.oid, facts.is_known) = (OID, true);
+    for (number, name) in [(1, "id"), (2, column)] {
+        let mut one = ColumnFacts::default();
+        (one.number, one.name) = (Some(number), name.to_owned());
+        facts.columns.push(one);
+    }
+    let table = define_table(table, &["id", column]);
+    follow_masks(&mut export.state, &export.config, (&table, &facts))
+}
+
+#[test]
+fn a_new_name_is_refused_while_the_earlier_one_is_excluded() {
+    // The filters before and after `t.v` gets the new names.
+    for (before, after, (table, column), expected) in [
+        ("-t.v", "-t.v", ("t", "w"), Some("exclude_columns")),
+        ("-t.v", "-t.v", ("u", "v"), Some("exclude_columns")),
+        ("-t.v", "-t.v -u.v", ("u", "w"), Some("exclude_columns")),
+        ("-t.v", "-t.v -t.w", ("t", "w"), None),
+        ("-t.v", "-t.x", ("t", "w"), None),
+        ("-t.v", "", ("t", "v"), None),
+        ("-*.v", "-*.v", ("u", "v"), None),
+        ("-*.v", "-*.v +t.* +t.w", ("t", "w"), None),
+        ("+t.id", "+t.id", ("u", "v"), Some("include_columns")),
+        ("+t.id +t.w*", "+t.id +t.w*", ("t", "w"), None),
+        ("!t", "!t", ("u", "v"), Some("exclude_tables")),
+        ("!t", "", ("u", "v"), None),
+        ("!t*", "!t*", ("u", "v"), None),
+    ] {
+        // A state of release 0.3.0 has no record from earlier events.
+        for (had_events, is_listed) in [(true, true), (true, false), (false, true), (false, false)]
+        {
+            let mut export = TestExport::with_table();
+            set_filters(&mut export.config, before);
+            if had_events {
+                follow_names(&mut export, "t", "v").unwrap();
+            }
+            if is_listed {
+                let mut member = build_member(OID, table);
+                member.columns[1].name = column.to_owned();
+                export.follow_members(vec![member]);
+            }
+            set_filters(&mut export.config, after);
+            let case = format!("{after}, {table}.{column}, {had_events}, {is_listed}");
+            assert_refusal(follow_names(&mut export, table, column), expected, &case);
+        }
     }
 }

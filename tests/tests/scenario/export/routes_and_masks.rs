@@ -84,7 +84,11 @@ mod long {
         publisher
             .run("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (0, 'secret')")
             .await;
+        publisher
+            .run("CREATE TABLE e (id int PRIMARY KEY, pw text); INSERT INTO e VALUES (0, 'secret')")
+            .await;
         let mut config = alone(&bed);
+        config.text("export", "exclude_columns", "public.e.pw");
         let mut patterns = vec!["public.t*.v=3"];
         let mut pipeline = bed
             .set_up(config.text("export", "mask_columns", patterns[0]))
@@ -113,6 +117,17 @@ mod long {
                 "walbraid",
             );
         }
+        let mut exporter = start_marking(&pipeline, "export");
+        wait(&pipeline).await;
+        publisher
+            .run("ALTER TABLE e RENAME pw TO pw_old; INSERT INTO e VALUES (1, 'secret')")
+            .await;
+        exporter.expect_in_log(event("export_stopped"));
+        assert!(exporter.stops(26).await.contains("export.exclude_columns"));
+        bed.write(
+            config.text("export", "exclude_columns", "public.e.pw*"),
+            "walbraid",
+        );
         let mut exporter = start(&pipeline, "export");
         exporter.expect_in_log(event("export_incomplete"));
         wait(&pipeline).await;
