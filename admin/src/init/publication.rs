@@ -8,7 +8,7 @@ use crate::config::{Config, KeylessTables};
 use crate::publisher::capture;
 use crate::publisher::identity_changes::SCHEMA_CHANGES;
 use crate::publisher::keyless;
-use crate::publisher::whole_rows::WholeRowRule;
+use crate::publisher::whole_rows::{WholeRowRule, publish_generated_columns};
 use crate::script::{PIN_SEARCH_PATH, do_block, locks, text_array};
 
 const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a table that is created \
@@ -17,7 +17,7 @@ const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a tabl
 
 const LATER_WHOLE_ROWS: &str = "RAISE WARNING 'without replicated DDL, a table that is created \
     later gets no whole rows'\n    USING HINT = 'Run this script again after such a migration. \
-    From PostgreSQL 18, publish a generated column before you add it, or UPDATE fails.';";
+    From PostgreSQL 18, UPDATE fails under FULL while a generated column is not published.';";
 
 const NO_EVENT_TRIGGERS: &str = "RAISE insufficient_privilege USING\n        \
     MESSAGE = 'this role may not create event triggers, which replicated DDL needs',\n        \
@@ -32,7 +32,7 @@ pub(crate) fn statements(config: &Config, request: &SqlRequest, name: Option<&St
     let sets_full = config.keyless_tables == Some(KeylessTables::Full);
     let handles_later_tables = sets_full && config.producer_options.replicates_ddl;
     let rule = WholeRowRule::find(config).filter(WholeRowRule::is_on);
-    let check = rule.map_or(String::new(), |rule| rule.publish_generated_columns(name))
+    let check = rule.map_or(String::new(), |_| publish_generated_columns(name))
         + &keyless::check_new_publication(name, sets_full);
     create_publication(name, request, &check, handles_later_tables)
 }

@@ -136,23 +136,6 @@ END;",
         )
     }
 
-    /// A block for a publication that its transaction has created. It publishes stored generated
-    /// columns if an exported table has one, because FULL needs that from PostgreSQL 18.
-    pub(crate) fn publish_generated_columns(&self, publication: &str) -> String {
-        format!(
-            "{NO_JIT}
-IF EXISTS (SELECT FROM pg_attribute WHERE attgenerated = 's') THEN
-IF EXISTS (SELECT FROM ({}) t WHERE is_wanted AND obstacle = 'stored column') THEN
-    EXECUTE format('ALTER PUBLICATION %I SET (publish_generated_columns = stored)', {name});
-    RAISE WARNING 'publication \"%\" publishes stored generated columns', {name}
-        USING DETAIL = 'An exported table has one, so whole rows need that.';
-END IF;
-END IF;\n",
-            self.describe_tables(),
-            name = literal(publication)
-        )
-    }
-
     /// The body of a procedure that applies the rule to the tables of existing publications. The
     /// second round corrects the tables that a migration has changed during the first.
     pub(crate) fn set_identities(&self) -> String {
@@ -173,7 +156,6 @@ END;",
 
     /// Runs [`Self::set_identities`] if a table needs it, and returns the number of changed tables.
     pub(crate) async fn apply(&self, publisher: &Session) -> Result<usize, Stop> {
-        publisher.run("SET jit = off").await?;
         let select = format!(
             "SELECT name::text FROM ({}) t WHERE change IS NOT NULL",
             self.describe_tables()
@@ -198,7 +180,6 @@ END;",
 
     /// The names of the tables that have FULL for any export.
     pub(crate) async fn list_recorded(&self, publisher: &Session) -> Result<Vec<String>, Stop> {
-        publisher.run("SET jit = off").await?;
         let select = format!(
             "SELECT name::text FROM ({}) t WHERE is_recorded AND is_full",
             self.describe_tables()
@@ -235,4 +216,15 @@ END IF;
 END;"
         ))
     }
+}
+
+/// A statement for a publication that its transaction has created. From PostgreSQL 18, FULL needs
+/// stored generated columns to be published, and to start that later has subscribers copy again.
+pub(crate) fn publish_generated_columns(publication: &str) -> String {
+    format!(
+        "IF current_setting('server_version_num')::integer >= 180000 THEN
+    EXECUTE format('ALTER PUBLICATION %I SET (publish_generated_columns = stored)', {});
+END IF;\n",
+        literal(publication)
+    )
 }

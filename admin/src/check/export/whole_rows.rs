@@ -44,7 +44,6 @@ async fn read_partial_tables(
     export: &ExportConfig,
 ) -> Result<Vec<PartialTable>, Stop> {
     let publisher = session::publisher(config, "walbraid check").await?;
-    publisher.run("SET jit = off").await?;
     let select = format!(
         "SELECT exported_name::text, obstacle, {HAS_TOASTED_VALUES}
          FROM ({}) t WHERE is_wanted AND NOT is_full",

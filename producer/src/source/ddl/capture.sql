@@ -348,6 +348,9 @@ BEGIN
     END;
     -- The application depends on this even in a restored database, which has no key.
     BEGIN
+        IF (tg_event, tg_tag) = ('ddl_command_end', 'COMMENT') THEN
+            PERFORM walbraid_ddl.restore_records(walbraid_ddl.read_former_records());
+        END IF;
         PERFORM walbraid_ddl.keep_identities(tg_event, tg_tag,
             CASE tg_event WHEN 'sql_drop' THEN walbraid_ddl.find_unindexed() ELSE scope END);
     EXCEPTION WHEN OTHERS THEN

@@ -23,6 +23,43 @@ BEGIN
 END
 $$;
 
+-- walbraid's lines in the comments that COMMENT ON TYPE has replaced, by the OID of each row type
+-- with whole rows. The function is STABLE, to see the former comment.
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_former_records() RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF current_setting('walbraid.installs', true) = 'on' THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        SELECT jsonb_object_agg(objid, lines[1])
+        FROM pg_event_trigger_ddl_commands(), regexp_match(obj_description(objid, 'pg_type'),
+            '((?:^walbraid set REPLICA IDENTITY .*[[:space:]])?'
+            '^walbraid set REPLICA IDENTITY FULL .* for exports .*$)', 'n') lines
+        WHERE classid = 'pg_type'::regclass AND lines IS NOT NULL);
+END
+$$;
+
+-- Appends those lines to the new comments. A table's key and its undo depend on them.
+CREATE OR REPLACE FUNCTION walbraid_ddl.restore_records(records jsonb) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    installs text := current_setting('walbraid.installs', true);
+    entry record;
+BEGIN
+    FOR entry IN
+        SELECT key::oid::regtype AS row_type, value, obj_description(key::oid, 'pg_type') AS note
+        FROM jsonb_each_text(records)
+    LOOP
+        CONTINUE WHEN entry.note ~ 'walbraid set REPLICA IDENTITY FULL .* for exports ';
+        PERFORM set_config('walbraid.installs', 'on', true);
+        EXECUTE format('COMMENT ON TYPE %s IS %L', entry.row_type,
+            concat_ws(E'\n', entry.note, entry.value));
+        PERFORM set_config('walbraid.installs', coalesce(installs, ''), true);
+    END LOOP;
+END
+$$;
+
 -- Sets FULL on the exported ones among these tables, and restores the identity of those that are no
 -- longer exported, or whose writes would fail under FULL. It has the settings of keep_identities.
 CREATE OR REPLACE FUNCTION walbraid_ddl.keep_whole_rows(tag text, tables oid[])

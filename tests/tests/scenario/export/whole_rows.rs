@@ -51,11 +51,17 @@ mod long {
             " t u",
         ),
         ("DROP TABLE u; REINDEX TABLE indexed", " t"),
+        ("COMMENT ON TYPE indexed IS NULL", " t"),
         ("ALTER INDEX indexed_b_key RENAME TO renamed", " t"),
     ];
 
-    /// Under FULL, each of these would make the table's updates fail.
+    /// A table loses FULL while a publication omits one of its columns.
     const OBSTACLES_OF_18: &[(&str, &str)] = &[
+        (
+            "ALTER TABLE t ADD c int GENERATED ALWAYS AS (a) STORED",
+            " t",
+        ),
+        ("ALTER TABLE t DROP c", " t"),
         ("CREATE PUBLICATION other FOR TABLE t (id)", ""),
         ("ALTER PUBLICATION other SET TABLE t", " t"),
         ("ALTER TABLE t ADD b int GENERATED ALWAYS AS (a) STORED", ""),
