@@ -11,9 +11,11 @@ from pathlib import Path
 from . import service, tools
 
 ENVIRONMENT = "clickhouse"
+# chdb reports this after it has created and started a Kafka table, which works nevertheless.
+SPURIOUS_ERROR = "Shutdown was called"
 ERRORS = """
     SELECT arrayJoin(exceptions.text) AS text FROM system.kafka_consumers
-    WHERE database = currentDatabase()"""
+    WHERE database = currentDatabase() AND match(text, 'while (parsing|pushing)')"""
 
 
 def main() -> None:
@@ -26,11 +28,16 @@ def main() -> None:
         """Runs a statement in a database, which is created on first use, and returns its rows."""
         session.query(f"CREATE DATABASE IF NOT EXISTS {database}")
         session.query(f"USE {database}")
-        output = session.query(statement, "JSONEachRow").bytes()
+        try:
+            output = session.query(statement, "JSONEachRow").bytes()
+        except RuntimeError as error:
+            if "ENGINE = Kafka" not in statement or SPURIOUS_ERROR not in str(error):
+                raise
+            return []
         return [json.loads(line) for line in output.splitlines()]
 
     def list_errors(database: str) -> list[object]:
-        """The Kafka engine retries a failed message forever, and reports that only here."""
+        """The errors of messages, which the Kafka engine retries forever. Others are temporary."""
         return execute(database, ERRORS)
 
     service.serve({}, execute, list_errors)

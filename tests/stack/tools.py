@@ -15,7 +15,7 @@ from typing import NoReturn
 ROOT = Path(__file__).resolve().parents[2]
 ENVIRONMENTS = {
     "avro": ["fastavro==1.13.1"],
-    "clickhouse": ["chdb==26.11"],
+    "clickhouse": ["chdb-core==26.11.1"],
     "kafka": ["confluent-kafka[avro]==2.16.2"],
     "lint": ["ruff==0.17.8", "mypy==2.5.0"],
     "patroni": ["patroni[etcd3]==4.1.5", "psycopg[binary]==3.3.11"],

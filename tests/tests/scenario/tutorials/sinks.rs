@@ -2,6 +2,8 @@
 //!
 //! PostgreSQL compares each sink's rows with the table, by value. It does so after every step,
 //! because exporting the rows again would repair an earlier difference.
+//!
+//! The first run installs the sinks, which take about 1 GB.
 
 mod page;
 mod programs;
@@ -152,7 +154,9 @@ async fn follow_recipes<Sink: SinkProgram>() {
     for export in &exports {
         sink.add_columns(export).await;
         export.application.run(without_default).await;
-        let update = "UPDATE invoices SET coupon = 'c' || id WHERE id % 7 = 0";
+        // The events' schema gets this default, but the old rows do not.
+        let update = "ALTER TABLE invoices ALTER coupon SET DEFAULT 'none';
+                      UPDATE invoices SET coupon = 'c' || id WHERE id % 7 = 0";
         export.application.run(update).await;
     }
     await_equal(&exports, "a new column without a default").await;

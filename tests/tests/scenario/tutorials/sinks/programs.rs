@@ -37,9 +37,10 @@ impl SinkProgram for JdbcSink {
 
     async fn subscribe(&self, export: &InvoiceExport) {
         let bed = &export.reader.bed;
-        let role = "CREATE USER sink PASSWORD 'secret'; GRANT CREATE ON SCHEMA public TO sink";
-        bed.subscriber().await.run(role).await;
-        let [common, avro, json] = read_blocks(Self::NAME);
+        let [table, _] = read_blocks("The example");
+        let role = "CREATE USER sink PASSWORD 'secret'; GRANT ALL ON invoices TO sink";
+        bed.subscriber().await.run(&(table + role)).await;
+        let [common, avro, json, _] = read_blocks(Self::NAME);
         let properties = common + &export.format.choose(avro, json);
         let (apicurio, _) = bed
             .stack
@@ -55,15 +56,14 @@ impl SinkProgram for JdbcSink {
         self.0.create_connector(&bed.name, &config).await;
     }
 
-    /// The connector adds them by itself.
-    async fn add_columns(&self, _: &InvoiceExport) {}
+    async fn add_columns(&self, export: &InvoiceExport) {
+        let [_, _, _, alter] = read_blocks(Self::NAME);
+        export.reader.bed.subscriber().await.run(&alter).await;
+    }
 
     async fn read_rows(&self, export: &InvoiceExport) -> Value {
         self.0.is_running(export.name()).await;
         let target = export.reader.bed.subscriber().await;
-        if target.holds("SELECT to_regclass('invoices') IS NULL").await {
-            return json!([]);
-        }
         let rows = "SELECT coalesce(jsonb_agg(invoices), '[]') FROM invoices";
         target.value(rows).await.parse().unwrap()
     }
