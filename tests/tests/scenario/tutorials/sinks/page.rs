@@ -30,7 +30,8 @@ pub(super) fn find_options(sink: &str, format: EventFormat) -> String {
     let start = format!("| {sink} |");
     let row = page.lines().find_map(|line| line.strip_prefix(&start));
     let (avro, json) = row.unwrap().split_once('|').unwrap();
-    format.choose(avro, json).replace(['`', '|'], "")
+    let code = format.choose(avro, json).split('`').nth(1);
+    code.unwrap_or_default().to_owned()
 }
 
 /// All code blocks of a section. Their number must fit, so that no new block goes untested.

@@ -90,7 +90,7 @@ impl SinkProgram for ClickHouseSink {
 
     async fn subscribe(&self, export: &InvoiceExport) {
         let [table, avro, json, _, _] = read_blocks(Self::NAME);
-        let script = table + &omit_new_columns(&export.format.choose(avro, json));
+        let script = omit_new_columns(&(table + &export.format.choose(avro, json)));
         execute_script(&self.0, export, &script).await;
     }
 
