@@ -279,7 +279,7 @@ mod long {
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
             .await;
         let mut pipeline = bed
-            .set_up(alone(&bed).text("export", "exclude_columns", "public.t.V"))
+            .set_up(alone(&bed).text("export", "exclude_columns", "public.t.w"))
             .await;
         assert!(
             pipeline
