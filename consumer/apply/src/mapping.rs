@@ -59,7 +59,7 @@ pub struct Mapped {
     insert_error: Option<Arc<MappingError>>,
     conflict: Plan,
     cache: TableStatements,
-    handling: OnceLock<Handling>,
+    handling: OnceLock<Box<Handling>>,
     skipped_in: Option<String>,
     batch: BatchCache,
     narrowings: Vec<(usize, Narrowing)>,
@@ -249,6 +249,24 @@ impl Mapped {
         }
     }
 
+    /// Frees the parts of the relation from which only the lookup and the plan were made, unless
+    /// the relation is shared. No other mapping may be made from it afterwards.
+    #[doc(hidden)]
+    pub fn trim_relation(&mut self) {
+        let Some(relation) = self.map.relation_mut() else {
+            return;
+        };
+        for column in &mut relation.columns {
+            column.equality = None;
+        }
+        let keys = &mut relation.keys;
+        (keys.indexes, keys.numbered) = (Vec::new(), Vec::new());
+        // `schedule::cross_lane::coverage` reads the types of the key columns.
+        let ends = self.conflict.slots.iter().map(|slot| slot.column + 1);
+        keys.columns.truncate(ends.max().unwrap_or(0));
+        keys.columns.shrink_to_fit();
+    }
+
     /// Sets the published columns, by their place, that the subscriber can narrow.
     #[must_use]
     pub fn with_narrowings(mut self, mut narrowings: Vec<(usize, Narrowing)>) -> Self {
@@ -387,11 +405,11 @@ impl Mapped {
 
     /// Enables conflict handling, before the mapping is used. Only the first call has an effect.
     pub fn set_handling(&self, handling: Handling) {
-        self.handling.get_or_init(|| handling);
+        self.handling.get_or_init(|| Box::new(handling));
     }
 
     pub(crate) fn handling(&self) -> Option<&Handling> {
-        self.handling.get()
+        self.handling.get().map(|handling| &**handling)
     }
 
     /// The statement of that shape.

@@ -270,7 +270,10 @@ impl CatalogWatcher {
         }
         let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
         let options = &self.rules.options;
-        let target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
+        let mut target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
+        if let Some(mapped) = target.as_mut().ok().and_then(Arc::get_mut) {
+            mapped.trim_relation();
+        }
         // This may read after the COMMIT. The version is older, so no change goes unnoticed.
         let handling = async {
             if let (Some(config), Ok(mapped)) = (&self.rules.conflict_config, &target)

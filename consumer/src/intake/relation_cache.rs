@@ -85,7 +85,7 @@ impl RelationCache {
         if let Some((oid, version)) = watch {
             let watched = self.watched.entry(oid).or_insert(WatchedRelation {
                 version,
-                tables: Vec::new(),
+                tables: Vec::with_capacity(1),
                 verified_in: self.round,
                 used_in: self.round,
                 replaced: Vec::new(),

@@ -17,7 +17,7 @@ use walbraid_schemas::table::Table;
 use super::builder::KeyPlanBuilder;
 use super::equality::digest::KeyDigest;
 use super::equality::kind::EqualityKind;
-use super::firing;
+use super::firing::{self, FiringOperation};
 use super::parts::{IndexValue, SlotValue};
 use super::reason::SerialReason;
 use crate::keyplan::touch::SpaceId;
@@ -162,12 +162,12 @@ pub struct Plan {
     pub(crate) indexes: Vec<PlannedIndex>,
     pub(crate) parents: Vec<CheckedForeignKey>,
     pub(crate) truncates: Vec<TableKey>,
-    /// Why nothing can be said of each [`firing::Operation`].
-    pub(crate) lane: [Option<SerialReason>; 5],
+    /// Why nothing can be said of each [`FiringOperation`]. Most tables have no reason.
+    lane: [Option<Box<SerialReason>>; 5],
     /// Some old values are not on the wire.
     pub(crate) asks: bool,
     /// The key that INSERTs share where the subscriber numbers the rows, and why.
-    pub(crate) numbers: Option<(u64, SerialReason)>,
+    pub(crate) numbers: Option<Box<(u64, SerialReason)>>,
     names: Vec<(SpaceId, Arc<str>)>,
 }
 
@@ -198,8 +198,8 @@ impl Plan {
                 .iter()
                 .map(|root| TableKey::of(root.oid))
                 .collect(),
-            numbers: numbers(relation, columns, draft.root.oid),
-            lane: firing::lane(relation, columns, lookup),
+            numbers: numbers(relation, columns, draft.root.oid).map(Box::new),
+            lane: firing::lane(relation, columns, lookup).map(|reason| reason.map(Box::new)),
             names: draft.names,
         };
         plan.names.push((SpaceId(draft.root.oid), draft.root.name));
@@ -299,7 +299,13 @@ impl Plan {
 
     /// Why changes of the table run alone, if some do.
     pub fn alone(&self) -> impl Iterator<Item = &SerialReason> {
-        self.lane.iter().flatten()
+        self.lane.iter().filter_map(Option::as_deref)
+    }
+
+    /// Why this operation runs alone, if it does.
+    #[inline]
+    pub(crate) fn find_alone_reason(&self, operation: FiringOperation) -> Option<&SerialReason> {
+        self.lane[operation as usize].as_deref()
     }
 }
 

@@ -91,6 +91,11 @@ impl ColumnMap {
         &self.relation
     }
 
+    /// The relation, unless it is shared.
+    pub(crate) fn relation_mut(&mut self) -> Option<&mut Relation> {
+        Arc::get_mut(&mut self.relation)
+    }
+
     pub(crate) fn columns(&self) -> &[MappedColumn] {
         &self.columns
     }

@@ -164,6 +164,7 @@ fn cover(index: &UniqueIndex, columns: &[MappedColumn]) -> Option<Vec<LookupColu
         .collect();
     covered.map(|mut covered| {
         covered.sort_by_key(|column| column.source);
+        covered.shrink_to_fit();
         covered
     })
 }

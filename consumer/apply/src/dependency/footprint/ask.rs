@@ -49,7 +49,7 @@ pub(crate) fn forgets(change: &Change, targets: &[Target]) -> bool {
         return matches!(change, Change::Truncate { .. });
     };
     match targets.get(table as usize) {
-        Some(Ok(mapped)) => mapped.conflict().lane[operation as usize].is_some(),
+        Some(Ok(mapped)) => mapped.conflict().find_alone_reason(operation).is_some(),
         _ => true,
     }
 }

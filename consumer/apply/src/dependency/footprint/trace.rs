@@ -106,7 +106,7 @@ impl FootprintTracer<'_> {
         };
         let plan = mapped.conflict();
         self.shape(mapped);
-        if let Some(reason) = &plan.lane[operation as usize] {
+        if let Some(reason) = plan.find_alone_reason(operation) {
             self.alone(plan.table.space, reason.clone());
         }
         let traced = match change {
@@ -127,7 +127,7 @@ impl FootprintTracer<'_> {
         };
         let plan = mapped.conflict();
         self.shape(mapped);
-        if let Some(reason) = &plan.lane[operation as usize] {
+        if let Some(reason) = plan.find_alone_reason(operation) {
             self.alone(plan.table.space, reason.clone());
         }
         self.write_table(plan.table, SerialReason::Large);
@@ -182,7 +182,7 @@ impl FootprintTracer<'_> {
             };
             self.shape(mapped);
             let plan = mapped.conflict();
-            if let Some(reason) = &plan.lane[FiringOperation::Truncate as usize] {
+            if let Some(reason) = plan.find_alone_reason(FiringOperation::Truncate) {
                 self.alone(plan.table.space, reason.clone());
             }
             for table in std::iter::once(&plan.table).chain(&plan.truncates) {
@@ -213,7 +213,7 @@ impl FootprintTracer<'_> {
             let held = parent.value.held(&self.scratch.new, &plan.slots);
             self.link(parent, held);
         }
-        if let Some((key, reason)) = &plan.numbers {
+        if let Some((key, reason)) = plan.numbers.as_deref() {
             self.touch(*key, Access::Write, plan.table.space);
             self.serial(plan.table.space, reason);
         }

@@ -92,7 +92,7 @@ impl KeyCoverage {
 
     fn cause(&self, mapped: &Mapped, operation: FiringOperation) -> Option<&'static str> {
         let (plan, keys) = (mapped.conflict(), &mapped.relation().keys);
-        let alone = plan.lane[operation as usize].as_ref();
+        let alone = plan.find_alone_reason(operation);
         if alone.is_some_and(|reason| *reason != SerialReason::NoIdentity) {
             return Some(SUBSCRIBER_CODE);
         }
