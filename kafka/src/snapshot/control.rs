@@ -22,11 +22,30 @@ pub struct Control {
     key: String,
     ledger: Ledger,
     is_used: bool,
+    /// Whether the ledger has the subscribers' column types.
+    keeps_types: bool,
 }
 
 impl Control {
     /// Connects and reads the topic to its end.
     pub async fn open(topics: &SideTopics, incarnation: Incarnation) -> Result<Self, Error> {
+        Self::connect(topics, incarnation, true).await
+    }
+
+    /// Like [`Self::open`], but the ledger lacks the column types, which only the producer needs.
+    #[doc(hidden)]
+    pub async fn open_for_subscriber(
+        topics: &SideTopics,
+        incarnation: Incarnation,
+    ) -> Result<Self, Error> {
+        Self::connect(topics, incarnation, false).await
+    }
+
+    async fn connect(
+        topics: &SideTopics,
+        incarnation: Incarnation,
+        keeps_types: bool,
+    ) -> Result<Self, Error> {
         let writer = Writer::for_control(topics)?;
         let offsets = writer.offsets().await?.swap_remove(0);
         let config = topics.reader_config();
@@ -37,6 +56,7 @@ impl Control {
             key: Message::key(incarnation),
             ledger: Ledger::default(),
             is_used: false,
+            keeps_types,
         };
         control.read_to(offsets.end).await?;
         Ok(control)
@@ -111,7 +131,9 @@ impl Control {
             && let Some(message) = record.payload().and_then(Message::decode)
         {
             self.is_used = true;
-            self.ledger.apply(message);
+            if self.keeps_types || !matches!(message, Message::AcceptBinary { .. }) {
+                self.ledger.apply(message);
+            }
         }
         Ok(())
     }

@@ -67,10 +67,10 @@ impl ChunkFeed {
         let kafka = &context.config.kafka;
         let topics = SideTopics::new(&kafka.topic, &kafka.properties);
         let incarnation = context.stream.incarnation;
-        let control = match Control::open(&topics, incarnation).await {
+        let control = match Control::open_for_subscriber(&topics, incarnation).await {
             Err(error) if error.stop.kind == StopKind::TopicMissing => {
                 topics.create(&context.options.snapshot).await?;
-                Control::open(&topics, incarnation).await?
+                Control::open_for_subscriber(&topics, incarnation).await?
             }
             opened => opened?,
         };
@@ -146,7 +146,7 @@ impl ChunkFeed {
                 .filter(|_| table.needs_copy());
             let copy = entry.and_then(|entry| entry.copy.as_ref());
             if table.offered.as_ref().map(|copy| copy.id) != copy.map(|copy| copy.id) {
-                table.offered = copy.cloned();
+                table.offered = copy.cloned().map(Arc::new);
             }
             let manifest = entry.and_then(|entry| entry.manifest.as_ref());
             table.expected = manifest.map(|manifest| (manifest.chunks, manifest.checksum));

@@ -19,13 +19,13 @@ use super::store::SyncRow;
 
 /// A step. Only chunks of the same table run concurrently.
 pub(super) enum LoadJob {
-    Begin(TableCopy),
+    Begin(Arc<TableCopy>),
     /// A large chunk has a permit.
     Chunk(Arc<LoadPlan>, Chunk, Option<OwnedSemaphorePermit>),
     Complete(TableLoad),
     BuildIndexes,
     RaiseSequences,
-    CatchUp(TableReplay, Lsn),
+    CatchUp(Box<TableReplay>, Lsn),
 }
 
 /// The result of a step that committed.
@@ -40,7 +40,7 @@ pub(super) enum LoadOutcome {
     IndexesBuilt,
     SequencesRaised,
     Replayed {
-        replay: TableReplay,
+        replay: Box<TableReplay>,
         has_caught_up: bool,
     },
 }

@@ -53,7 +53,7 @@ pub(super) async fn begin(
     session: &Session,
     context: &LoaderContext,
     row: &SyncRow,
-    copy: &TableCopy,
+    copy: &Arc<TableCopy>,
 ) -> Result<LoadOutcome, Failure> {
     let mut load = TableLoad {
         copy: copy.id,

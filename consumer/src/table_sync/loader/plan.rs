@@ -54,23 +54,20 @@ pub(super) struct LoadPlan {
     pub(super) own_rows: String,
     /// The published columns.
     pub(super) column_names: Vec<String>,
-    /// The same, quoted.
-    columns: Vec<String>,
     filter: Option<CopyFilter>,
-    /// The published definition, if the chunks are binary.
-    binary: Option<Table>,
+    /// The copy, if its chunks are binary.
+    binary: Option<Arc<TableCopy>>,
 }
 
 impl LoadPlan {
     pub(super) async fn read(
         session: &Session,
         context: &LoaderContext,
-        copy: &TableCopy,
+        copy: &Arc<TableCopy>,
     ) -> Result<Self, Failure> {
         let table = &copy.definition;
         let name = quote::qualified(&table.schema, &table.name);
         let column_names = Vec::from_iter(table.columns.iter().map(|one| one.name.clone()));
-        let columns = Vec::from_iter(column_names.iter().map(|one| quote::identifier(one)));
         let rows = session
             .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
             .await?;
@@ -86,9 +83,8 @@ impl LoadPlan {
                 name,
                 own_rows,
                 column_names,
-                columns,
                 filter: None,
-                binary: copy.is_binary.then(|| table.clone()),
+                binary: copy.is_binary.then(|| Arc::clone(copy)),
             });
         }
         if copy.is_binary {
@@ -100,17 +96,21 @@ impl LoadPlan {
             name,
             own_rows: mapped.relation().target_sql(),
             column_names,
-            columns,
             filter: CopyFilter::new(&mapped, session.server_version().major),
             binary: None,
         })
     }
 
+    fn quote_columns(&self) -> Vec<String> {
+        Vec::from_iter(self.column_names.iter().map(|one| quote::identifier(one)))
+    }
+
     /// Whether a condition of [`Self::write`] can read these quoted columns.
     pub(super) fn can_filter_by(&self, columns: &[String]) -> bool {
         let generates = |filter: &CopyFilter| filter.mapped().generates();
+        let published = self.quote_columns();
         !self.filter.as_ref().is_some_and(generates)
-            && columns.iter().all(|column| self.columns.contains(column))
+            && columns.iter().all(|column| published.contains(column))
     }
 
     /// Writes the rows that meet `condition` in the open transaction, and adds the narrowed columns
@@ -130,7 +130,7 @@ impl LoadPlan {
             let rows = rows.map_err(|error| Failure::Definite(error.stop()))?;
             return generated::insert(session, filter.mapped(), rows).await;
         }
-        if self.columns.is_empty() {
+        if self.column_names.is_empty() {
             // COPY has no syntax for an empty column list.
             let count = rows.iter().filter(|byte| **byte == b'\n').count();
             let insert = format!("INSERT INTO {name} SELECT FROM generate_series(1, {count})");
@@ -142,7 +142,8 @@ impl LoadPlan {
                 .map_err(|error| Failure::Definite(error.stop()))?
                 .into();
         }
-        let mut copy = format!("COPY {name} ({}) FROM STDIN", self.columns.join(", "));
+        let columns = self.quote_columns().join(", ");
+        let mut copy = format!("COPY {name} ({columns}) FROM STDIN");
         if self.binary.is_some() {
             copy += " (FORMAT binary)";
         }
@@ -159,7 +160,7 @@ impl LoadPlan {
             let piece = rows.split_to(rows.len().min(COPY_DATA_BYTES));
             sink.send(piece).await.map_err(redact)?;
         }
-        let Some(table) = &self.binary else {
+        let Some(table) = self.binary.as_ref().map(|one| &one.definition) else {
             return sink.finish().await.map(drop).map_err(redact);
         };
         sink.feed(binary::TRAILER.into()).await.map_err(redact)?;

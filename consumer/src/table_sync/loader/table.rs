@@ -1,6 +1,7 @@
 //! The loader's state for one table, and the choice of its next step.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
@@ -35,14 +36,14 @@ pub(super) struct SyncTable {
     /// The producer must not be asked for a copy yet.
     pub(super) awaits_horizon: bool,
     /// The producer's current copy, and its number of chunks and checksum once it is complete.
-    pub(super) offered: Option<TableCopy>,
+    pub(super) offered: Option<Arc<TableCopy>>,
     pub(super) expected: Option<(u64, u64)>,
     /// The producer's error that was last stored.
     pub(super) reported: Option<String>,
     pub(super) load: Option<TableLoad>,
     /// Sequences must be raised past the copied rows. The lanes do it for parked changes.
     needs_sequences: bool,
-    replay: Option<TableReplay>,
+    replay: Option<Box<TableReplay>>,
     /// The backlog has stopped shrinking, so the lanes must pause until it is applied.
     pub(super) is_outpaced: bool,
     postponements: u32,
@@ -107,8 +108,8 @@ impl SyncTable {
     /// The table's replay; `None` if its copy was abandoned.
     pub(super) fn replay(&mut self) -> Option<&mut TableReplay> {
         let lsn = self.row.snapshot_lsn?;
-        let new = || TableReplay::new(&self.row, lsn);
-        Some(self.replay.get_or_insert_with(new))
+        let new = || Box::new(TableReplay::new(&self.row, lsn));
+        Some(self.replay.get_or_insert_with(new).as_mut())
     }
 
     /// Makes the table catch up again after a handover that failed.
@@ -123,7 +124,7 @@ impl SyncTable {
     /// The step that begins the offered copy, unless an earlier step is still running.
     pub(super) fn begin(&self) -> Option<LoadJob> {
         let offered = self.offered.as_ref().filter(|_| self.running == 0)?;
-        Some(LoadJob::Begin(offered.clone()))
+        Some(LoadJob::Begin(Arc::clone(offered)))
     }
 
     /// The next step other than a chunk.
