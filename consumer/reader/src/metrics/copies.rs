@@ -2,18 +2,35 @@
 
 use std::time::Duration;
 
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use walbraid_schemas::metric_set;
 
 use super::label::LabelText;
 
-type CopyGauges = Family<Vec<(&'static str, LabelText)>, Gauge>;
+/// A stream and a table. The series of a table share the texts.
+#[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
+struct CopyLabels {
+    stream: LabelText,
+    table: LabelText,
+}
+
+/// The same, and the state of the table's copy.
+#[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
+struct CopyStateLabels {
+    stream: LabelText,
+    table: LabelText,
+    state: &'static str,
+}
+
+type CopyGauges = Family<CopyLabels, Gauge>;
 
 metric_set! {
     /// The gauges of the process that loads copies.
     pub struct CopyMetrics {
-        state: CopyGauges => "copy_state", "1 for the current state of a table's copy";
+        state: Family<CopyStateLabels, Gauge> => "copy_state",
+            "1 for the current state of a table's copy";
         rows: CopyGauges => "copy_rows", "Rows received for a table's copy";
         bytes: CopyGauges => "copy_bytes", "Bytes received for a table's copy";
         seconds_left: CopyGauges => "copy_seconds_left",
@@ -35,17 +52,16 @@ pub struct CopySample {
 impl CopyMetrics {
     /// Replaces all values.
     pub fn replace(&self, stream: &str, samples: impl IntoIterator<Item = CopySample>) {
-        for family in [
-            &self.state,
-            &self.rows,
-            &self.bytes,
-            &self.seconds_left,
-            &self.failures,
-        ] {
+        self.state.clear();
+        for family in [&self.rows, &self.bytes, &self.seconds_left, &self.failures] {
             family.clear();
         }
+        let stream = LabelText::from(stream);
         for sample in samples {
-            let mut labels = vec![("stream", stream.into()), ("table", sample.table.into())];
+            let labels = CopyLabels {
+                stream: stream.clone(),
+                table: sample.table.into(),
+            };
             for (family, value) in [
                 (&self.rows, Some(sample.rows)),
                 (&self.bytes, Some(sample.bytes)),
@@ -61,7 +77,11 @@ impl CopyMetrics {
                         .set(i64::try_from(value).unwrap_or(i64::MAX));
                 }
             }
-            labels.push(("state", sample.state.into()));
+            let labels = CopyStateLabels {
+                stream: labels.stream,
+                table: labels.table,
+                state: sample.state,
+            };
             self.state.get_or_create(&labels).set(1);
         }
     }

@@ -1,14 +1,15 @@
 //! Label values that come from users, such as table names.
 
 use std::fmt::{self, Write};
+use std::sync::Arc;
 
 use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
 
 /// A label value that is escaped when it is encoded. The library writes strings unchanged.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
-pub(super) struct LabelText(String);
+pub(super) struct LabelText(Arc<str>);
 
-impl<T: Into<String>> From<T> for LabelText {
+impl<T: Into<Arc<str>>> From<T> for LabelText {
     fn from(text: T) -> Self {
         Self(text.into())
     }
