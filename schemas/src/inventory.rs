@@ -14,7 +14,7 @@ mod trail;
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 pub use chunk::{HEADER, InventoryUpdate, Reassembler, chunks};
 pub use column::{ALTERED, COLUMN_KIND, ColumnHistory, MemberColumn};
@@ -174,6 +174,7 @@ pub struct Member {
     /// Each way in which it is published: a publication's OID and a hash of the catalog row
     /// versions that connect the table to it. A route found in two inventories existed throughout.
     /// An unlogged table has none.
+    #[serde(deserialize_with = "deserialize_exactly")]
     pub routes: Vec<(u32, i64)>,
     /// For a partition, a hash of its ancestors' names and of how it was attached; otherwise 0.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -199,6 +200,7 @@ pub struct Member {
     pub storage: Storage,
     /// Its published columns, without generated ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "deserialize_exactly")]
     pub columns: Vec<MemberColumn>,
     /// The highest column number, also of dropped and unpublished columns.
     #[doc(hidden)]
@@ -217,6 +219,17 @@ pub struct Member {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_zero")]
     pub first_row: RowAge,
+}
+
+/// Reads a list without spare capacity. The allocator ignores a request to shrink it by less than
+/// half, so the items are moved.
+fn deserialize_exactly<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Vec<T>, D::Error> {
+    let mut read = Vec::<T>::deserialize(deserializer)?;
+    let mut exact = Vec::with_capacity(read.len());
+    exact.append(&mut read);
+    Ok(exact)
 }
 
 fn is_zero<T: Default + PartialEq>(value: &T) -> bool {

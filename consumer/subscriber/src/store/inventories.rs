@@ -4,11 +4,14 @@
 //! the entries that replace its own. A trigger empties that column when the baseline is written.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::fmt;
 
+use bytes::{BufMut, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{ColumnHistory, Inventory, InventoryScope, Member, TableName};
 
@@ -69,6 +72,28 @@ struct BaselineChanges {
     part: Baseline,
 }
 
+/// A baseline as JSON. It is written straight into the client's buffer, to save a large copy.
+struct BaselineParameter<'a>(&'a Baseline);
+
+impl fmt::Debug for BaselineParameter<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("BaselineParameter")
+    }
+}
+
+impl ToSql for BaselineParameter<'_> {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+        serde_json::to_writer(out.writer(), self.0)?;
+        Ok(IsNull::No)
+    }
+
+    fn accepts(kind: &Type) -> bool {
+        *kind == Type::BYTEA
+    }
+
+    to_sql_checked!();
+}
+
 impl Baseline {
     pub(crate) async fn load(client: &Client, stream: &str) -> Result<Option<Self>, Failure> {
         // An earlier version of the schema has only the column `baseline`.
@@ -109,7 +134,7 @@ impl Baseline {
     pub(crate) async fn save(&self, client: &Client, stream: &str) -> Result<(), Failure> {
         let upsert = "INSERT INTO walbraid.inventories_writer (stream, baseline) VALUES ($1, $2)
                       ON CONFLICT (stream) DO UPDATE SET baseline = excluded.baseline";
-        let json = encode(self);
+        let json = BaselineParameter(self);
         client
             .query_typed(upsert, &[(&stream, Type::TEXT), (&json, Type::BYTEA)])
             .await?;
