@@ -20,7 +20,9 @@ use walbraid_catalog::{
 use walbraid_schemas::Stop;
 
 use self::outline::{CatalogOutline, EntryContext, EntryKind, hash_of};
-use self::record::{EntryFacts, EntryRecord, FindingCounts, PieceComparison, list_table_schemas};
+use self::record::{
+    EntryFacts, EntryRecord, FindingCounts, PieceComparison, list_table_schemas, push_new,
+};
 use super::reader::{self, ObjectList};
 use super::uncompared::ComparisonRemarks;
 use super::{ReductionRules, SchemaComparer, SchemaComparison, UncomparedObject};
@@ -85,8 +87,8 @@ impl<T> Default for SchemaSurvey<T> {
 /// The shared facts, with the objects sorted by the hash of their entry's name.
 #[derive(Default)]
 struct SurveyFacts {
-    needed: BTreeMap<u64, BTreeSet<ObjectId>>,
-    stored: BTreeMap<u64, BTreeSet<ObjectId>>,
+    needed: BTreeMap<u64, Vec<ObjectId>>,
+    stored: BTreeMap<u64, Vec<ObjectId>>,
     owners: BTreeSet<String>,
     reader_writes: bool,
 }
@@ -98,7 +100,7 @@ impl SurveyFacts {
             (&mut self.stored, &facts.stored),
         ] {
             for (entry, id) in own {
-                all.entry(*entry).or_default().insert(id.clone());
+                push_new(all.entry(*entry).or_default(), id.clone());
             }
         }
         self.owners.extend(facts.owners.iter().cloned());

@@ -72,7 +72,11 @@ pub(super) struct PieceComparison<'a> {
     pub(super) unattributed: Vec<(String, ObjectId)>,
 }
 
-fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+/// A survey keeps several lists for each table, and most of them have one item.
+pub(super) fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if list.is_empty() {
+        list.reserve_exact(1);
+    }
     if !list.contains(&item) {
         list.push(item);
     }
