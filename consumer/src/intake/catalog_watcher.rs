@@ -32,7 +32,7 @@ use crate::table_sync::gate::ParkedTables;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Awaits the future `$read` again after each temporary error, and yields its result. It is a
-/// macro because each attempt borrows the watcher anew.
+/// macro because each attempt needs a new mutable borrow of the watcher.
 macro_rules! retry_read {
     ($watcher:ident, $stop:ident, $read:expr) => {{
         let mut retry = ($watcher.session).start_retry("reading the subscriber's catalog");
