@@ -4,9 +4,10 @@
 //! Its next value must be one that an INSERT can use.
 
 use std::cell::Cell;
+use std::collections::HashSet;
 
 use futures_util::future::try_join_all;
-use tokio_postgres::types::Oid;
+use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Error, Row};
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::sequences::SEQUENCE_USES;
@@ -34,6 +35,13 @@ LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
     ON d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.objid = c.oid
     AND d.deptype IN ('a', 'i')
 WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl') ORDER BY 1, 2";
+
+/// NULL stands for a sequence whose `is_called` is false.
+const LAST_VALUES: &str =
+    "SELECT pg_sequence_last_value(s) FROM unnest($1) WITH ORDINALITY u (s, n) ORDER BY n";
+
+/// One statement locks this many sequences, which the default lock table allows every session.
+const SEQUENCES_PER_STATEMENT: usize = 50;
 
 pub(crate) const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and \
     USAGE on its schema, to walbraid's role on the subscriber.";
@@ -83,6 +91,7 @@ impl SequenceState {
 }
 
 /// A sequence in the catalog.
+#[derive(Clone)]
 pub(crate) struct CatalogSequence {
     pub(crate) oid: Oid,
     pub(crate) schema: String,
@@ -105,6 +114,60 @@ impl CatalogSequence {
             format!("sequence {name} {problem}"),
         )
     }
+
+    /// Brings the state up to date, if the role may read it.
+    pub(super) async fn read_again(&mut self, server: &Session) -> Result<(), Stop> {
+        if let Some(state) = &mut self.state {
+            let reading = read_state(server, (&self.schema, &self.name), state.definition);
+            *state = reading.await.or_stop(server.server())?;
+        }
+        Ok(())
+    }
+}
+
+async fn read_state(
+    sql: &Session,
+    (schema, name): (&str, &str),
+    definition: SequenceDefinition,
+) -> Result<SequenceState, Error> {
+    let name = quote::qualified(schema, name);
+    let select = format!("SELECT last_value, is_called FROM {name}");
+    let row = sql.query_typed_one(&select, &[]).await?;
+    Ok(SequenceState {
+        last_value: row.try_get(0)?,
+        is_called: row.try_get(1)?,
+        definition,
+    })
+}
+
+/// The readable sequences whose state is no longer the one that was read.
+pub(super) async fn find_moved(
+    server: &Session,
+    sequences: &[&CatalogSequence],
+) -> Result<HashSet<Oid>, Stop> {
+    let has_moved = async |sequence: &CatalogSequence, last_value: Option<i64>| {
+        let Some(known) = sequence.state else {
+            return Ok::<_, Error>(None);
+        };
+        let name = (sequence.schema.as_str(), sequence.name.as_str());
+        let is_same = match last_value {
+            Some(value) => (value, true) == (known.last_value, known.is_called),
+            None => read_state(server, name, known.definition).await? == known,
+        };
+        Ok((!is_same).then_some(sequence.oid))
+    };
+    let examine = async |chunk: &[&CatalogSequence]| {
+        let oids = Vec::from_iter(chunk.iter().map(|one| one.oid));
+        let rows = server
+            .query_typed(LAST_VALUES, &[(&oids, Type::OID_ARRAY)])
+            .await?;
+        let values = rows.iter().map(|row| row.get(0));
+        try_join_all((chunk.iter().zip(values)).map(|(one, value)| has_moved(one, value))).await
+    };
+    let readable = Vec::from_iter(sequences.iter().copied().filter(|one| one.state.is_some()));
+    let moved = try_join_all(readable.chunks(SEQUENCES_PER_STATEMENT).map(examine)).await;
+    let moved = moved.or_stop(server.server())?;
+    Ok(moved.into_iter().flatten().flatten().collect())
 }
 
 pub(crate) async fn read_sequences(
@@ -112,13 +175,11 @@ pub(crate) async fn read_sequences(
     relations: &[Oid],
 ) -> Result<Vec<CatalogSequence>, Error> {
     let sequence = async |row: &Row| -> Result<_, Error> {
-        let name = quote::qualified(row.get("nspname"), row.get("relname"));
-        let select = format!("SELECT last_value, is_called FROM {name}");
-        let states = match row.get("readable") {
-            true => sql.query_typed(&select, &[]).await?,
-            false => Vec::new(),
+        let name = (row.get("nspname"), row.get("relname"));
+        let state = match row.get("readable") {
+            true => Some(read_state(sql, name, SequenceDefinition::from_row(row)?).await?),
+            false => None,
         };
-        let definition = SequenceDefinition::from_row(row)?;
         Ok(CatalogSequence {
             oid: row.get("oid"),
             schema: row.get("nspname"),
@@ -126,11 +187,7 @@ pub(crate) async fn read_sequences(
             owner: Option::zip(row.get("owner_table"), row.get("owner_column")),
             serves_scope: row.get("serves_scope"),
             is_writable: row.get("writable"),
-            state: states.first().map(|state| SequenceState {
-                last_value: state.get(0),
-                is_called: state.get(1),
-                definition,
-            }),
+            state,
         })
     };
     let select = SEQUENCES.replace("{uses}", SEQUENCE_USES);
@@ -141,9 +198,11 @@ pub(crate) async fn read_sequences(
 /// Sets sequences, or in a rehearsal only tests that it could. The caller makes that durable.
 pub(crate) struct SequenceWriter<'a> {
     pub(crate) subscriber: &'a Session,
-    pub(crate) uses: SequenceUses,
+    pub(crate) uses: &'a SequenceUses,
     pub(crate) is_two_way: bool,
     pub(crate) is_rehearsal: bool,
+    /// Whether the stream may still apply rows, which can take one next value after another.
+    pub(crate) rows_arrive: bool,
     pub(crate) statements: Cell<usize>,
 }
 
@@ -222,7 +281,7 @@ impl SequenceWriter<'_> {
                 true,
             );
         }
-        Ok(None)
+        Ok(self.rows_arrive.then_some(position))
     }
 
     /// Returns why the sequence cannot be set, if so.

@@ -118,11 +118,13 @@ pub(super) async fn advance(
         let may_be_used = one.state.is_some() || scope.schemas.contains(&one.schema);
         one.serves_scope.unwrap_or(may_be_used) && !options.excludes(&one.schema, &one.name)
     });
+    let uses = SequenceUses::read(sql, &scope.tables).await?;
     let writer = SequenceWriter {
         subscriber: sql,
-        uses: SequenceUses::read(sql, &scope.tables).await?,
+        uses: &uses,
         is_two_way: false,
         is_rehearsal,
+        rows_arrive: is_rehearsal,
         statements: Cell::new(0),
     };
     let advance_one = |one| advance_sequence(&writer, one, margins, options.replicates_sequences);
