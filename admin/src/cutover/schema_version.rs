@@ -1,0 +1,74 @@
+//! Tells quickly whether the definitions that a cutover has compared are still the same.
+//!
+//! A running application changes the catalog all the time, with temporary tables, TRUNCATE and
+//! REFRESH. So do the other users of a partly published database. None of that counts here.
+
+use std::collections::BTreeSet;
+
+use tokio_postgres::Error;
+use walbraid_schemas::ddl::CAPTURE_SCHEMA;
+use walbraid_schemas::names::OWN_SCHEMA;
+
+use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
+use crate::session::Session;
+
+/// Sums hashes of catalog rows. A row's `xmin` stands for its contents, except in `pg_class`, whose
+/// rows also change with a table's files. Relations count in the schemas `$3`, or in all with `$2`.
+/// Types and functions count in every schema but `$1`, because a definition can use any.
+const VERSION: &str = "
+WITH schemas AS MATERIALIZED (
+    SELECT oid, xmin, $2 OR nspname = ANY ($3::text[]) AS is_in_scope FROM pg_namespace
+    WHERE nspname !~ '^pg_' AND nspname <> ALL ($1::text[])),
+relations AS MATERIALIZED (
+    SELECT c.oid, row(c.oid, relname, relnamespace, relowner, relpersistence, relrowsecurity,
+                      relforcerowsecurity, relreplident, relacl, reloptions)::text AS definition
+    FROM pg_class c JOIN schemas n ON n.oid = relnamespace
+    WHERE c.oid >= 16384 AND (is_in_scope OR relkind = 'c')),
+relation_parts (relation, version) AS (
+    SELECT attrelid, xmin FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0
+    UNION ALL SELECT adrelid, xmin FROM pg_attrdef
+    UNION ALL SELECT conrelid, xmin FROM pg_constraint
+    UNION ALL SELECT indrelid, xmin FROM pg_index
+    UNION ALL SELECT inhparent, xmin FROM pg_inherits
+    UNION ALL SELECT polrelid, xmin FROM pg_policy
+    UNION ALL SELECT ev_class, xmin FROM pg_rewrite
+    UNION ALL SELECT seqrelid, xmin FROM pg_sequence
+    UNION ALL SELECT stxrelid, xmin FROM pg_statistic_ext
+    UNION ALL SELECT tgrelid, xmin FROM pg_trigger),
+schema_parts (namespace, version) AS (
+    SELECT typnamespace, xmin FROM pg_type WHERE typrelid = 0 AND typelem = 0
+    UNION ALL SELECT connamespace, xmin FROM pg_constraint WHERE conrelid = 0
+    UNION ALL SELECT collnamespace, xmin FROM pg_collation
+    UNION ALL SELECT oprnamespace, xmin FROM pg_operator
+    UNION ALL SELECT pronamespace, xmin FROM pg_proc),
+versions (version) AS (
+    SELECT version FROM relation_parts WHERE relation IN (SELECT oid FROM relations)
+    UNION ALL SELECT version FROM schema_parts WHERE namespace IN (SELECT oid FROM schemas)
+    UNION ALL SELECT xmin FROM schemas WHERE is_in_scope
+    UNION ALL SELECT xmin FROM pg_auth_members
+    UNION ALL SELECT xmin FROM pg_cast
+    UNION ALL SELECT xmin FROM pg_default_acl
+    UNION ALL SELECT xmin FROM pg_enum
+    UNION ALL SELECT xmin FROM pg_extension
+    UNION ALL SELECT xmin FROM pg_publication
+    UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass)
+SELECT row((SELECT sum(hashtextextended(definition, 0)) FROM relations),
+           (SELECT sum(hashtextextended(version::text, 0)) FROM versions),
+           EXISTS (SELECT FROM pg_largeobject_metadata))::text";
+
+/// A value that changes with every migration of the stream's part of one database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SchemaVersion(String);
+
+impl SchemaVersion {
+    /// Reads it with one query, which locks only catalogs.
+    pub(super) async fn read(server: &Session, scope: &PublishedScope) -> Result<Self, Error> {
+        let own = vec![OWN_SCHEMA, CAPTURE_SCHEMA, REVERSE_SCHEMA];
+        let of_tables = scope.tables.iter().map(|table| &table.schema);
+        let schemas = Vec::from_iter(BTreeSet::from_iter(of_tables.chain(&scope.schemas)));
+        let row = server
+            .query_one(VERSION, &[&own, &scope.has_all_tables, &schemas])
+            .await?;
+        Ok(Self(row.try_get(0)?))
+    }
+}
