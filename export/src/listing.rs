@@ -50,8 +50,7 @@ pub(crate) fn is_skipped_work_table(config: &ExportConfig, table: &TableName) ->
     // pg-osc gives this prefix to the original table after the swap.
     let is_work = is_work_table(&table.schema, &table.name) || table.name.starts_with("pgosc_op_");
     let names_it = |pattern: &Pattern| {
-        pattern.matches_table(&table.schema, &table.name)
-            && !pattern.to_string().contains(['*', '?'])
+        pattern.matches_table(&table.schema, &table.name) && pattern.is_table_name()
     };
     is_work && !config.include_tables.iter().any(names_it)
 }

@@ -14,6 +14,7 @@ pub struct Pattern {
     column: GlobPattern,
     /// Whether every name is given, and in double quotes.
     is_quoted: bool,
+    omits_schema: bool,
 }
 
 /// Why a text is not a valid [`Pattern`].
@@ -79,7 +80,8 @@ impl Pattern {
             return Err(PatternError::TooManyNames);
         }
         is_quoted &= names.len() == names_max;
-        if names.len() == 1 {
+        let omits_schema = names.len() == 1;
+        if omits_schema {
             names.insert(0, vec![GlobToken::Any]);
         }
         let mut names = names.into_iter();
@@ -90,6 +92,7 @@ impl Pattern {
             table: next(),
             column: next(),
             is_quoted,
+            omits_schema,
         })
     }
 
@@ -117,6 +120,12 @@ impl Pattern {
         self.schema.matches_by(schema, is_same)
             && self.table.matches_by(table, is_same)
             && column.is_none_or(|name| self.column.matches_by(name, is_same))
+    }
+
+    /// Whether the table part has no wildcard, and the schema part has none or is omitted.
+    #[doc(hidden)]
+    pub fn is_table_name(&self) -> bool {
+        self.table.is_literal() && (self.omits_schema || self.schema.is_literal())
     }
 
     /// Whether the table and column parts are given, and have no wildcard.

@@ -52,7 +52,7 @@ impl WholeRowRule {
             patterns.push(json!({"effect": "include", "schema_like": "%", "table_like": "%"}));
         }
         for pattern in &export.include_tables {
-            let is_name = !pattern.to_string().contains(['*', '?']);
+            let is_name = pattern.is_table_name();
             patterns.push(describe(if is_name { "name" } else { "include" }, pattern));
         }
         let excluded = (export.exclude_tables.iter()).chain(&export.events.outbox.tables);

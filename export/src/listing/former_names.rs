@@ -15,9 +15,10 @@ const RENAME_HINT: &str =
 /// Whether `exclude_tables` has this name without wildcards. A pattern such as `tmp_*` is a naming
 /// convention, and a table that leaves it is meant to be exported.
 fn is_excluded_by_name(config: &ExportConfig, table: &TableName) -> bool {
-    config.exclude_tables.iter().any(|one| {
-        one.matches_table(&table.schema, &table.name) && !one.to_string().contains(['*', '?'])
-    })
+    config
+        .exclude_tables
+        .iter()
+        .any(|one| one.matches_table(&table.schema, &table.name) && one.is_table_name())
 }
 
 /// The earlier name of a member's rows, if its settings must not be lost.
