@@ -1,6 +1,6 @@
 //! Prepares a table for its events: finds its facts, creates its topic and registers its schemas.
 
-mod masks;
+mod hidden_columns;
 mod registration;
 mod routed_keys;
 mod subject;
@@ -19,7 +19,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, names};
 
-pub(crate) use self::masks::follow_masks;
+pub(crate) use self::hidden_columns::follow_hidden_columns;
 use self::registration::TableRegistration;
 use self::routed_keys::follow_outbox_key;
 use self::topic_keys::TopicKeyReader;
@@ -122,7 +122,7 @@ impl<'a> EncoderFactory<'a> {
         let (config, name) = (self.config, TableName::new(&table.schema, &table.name));
         (config.check_patterns((table, facts))).map_err(Failure::Definite)?;
         let encoder = TableEncoder::new(table, facts, &config.events).map_err(Failure::Definite)?;
-        follow_masks(state, config, (table, facts)).map_err(Failure::Definite)?;
+        follow_hidden_columns(state, config, (table, facts)).map_err(Failure::Definite)?;
         self.topics.prepare_topic(state, &name).await?;
         self.check_avro_name(state, &name, &encoder)
             .map_err(Failure::Definite)?;
@@ -235,7 +235,7 @@ impl<'a> EncoderFactory<'a> {
     ) -> Result<OutboxEncoder, Stop> {
         self.config.check_patterns((table, facts))?;
         let encoder = OutboxEncoder::new(table, facts, &self.config.events)?;
-        follow_masks(state, self.config, (table, facts))?;
+        follow_hidden_columns(state, self.config, (table, facts))?;
         let name = TableName::new(&table.schema, &table.name);
         state.change_table(&name).has_events = true;
         follow_outbox_key(state, &name, &encoder);

@@ -11,6 +11,7 @@ mod context;
 mod copies;
 mod encoders;
 mod event_output;
+mod exposure;
 mod letter_case;
 mod links;
 mod listing;
@@ -28,7 +29,6 @@ mod state_topic;
 mod table_topics;
 mod takeover;
 mod topics;
-mod unmasked;
 mod writer;
 
 pub use admin::{

@@ -6,8 +6,8 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Stop, StopKind, Table};
 
 use crate::config::ExportConfig;
+use crate::exposure::{require_exclusion, require_masks};
 use crate::state::ExportState;
-use crate::unmasked::{require_exclusion, require_masks};
 
 const RENAME_HINT: &str =
     "Add a pattern for the new name, exclude the table, or remove the old pattern.";

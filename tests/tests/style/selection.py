@@ -38,7 +38,7 @@ class Table(unittest.TestCase):
             ("admin/src/cutover/obstacle.rs", "cutover promotion"),
             ("admin/src/cutover_new.rs", NAMES),
             ("export/src/lib.rs", "export export/again"),
-            ("export/src/encoders/masks.rs admin/src/verify.rs", "export export/keys verify"),
+            ("export/src/encoders/hidden_columns.rs admin/src/verify.rs", "export export/keys verify"),
             ("export/debezium/src/parse/array.rs", "debezium"),
             ("export/debezium/src/tests/random.rs", ""),
             ("consumer/src/lane.rs README.md", NAMES),

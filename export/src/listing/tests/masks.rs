@@ -7,7 +7,7 @@ use walbraid_schemas::table::facts::{ColumnFacts, TableFacts};
 
 use super::{Edit, OID, TestExport, build_member, define_table, parse_pattern};
 use crate::config::ExportConfig;
-use crate::encoders::follow_masks;
+use crate::encoders::follow_hidden_columns;
 use crate::listing::check_former_name;
 
 const UNMASKED: &str = "cannot export column \"v\" of table public.u without a mask";
@@ -172,7 +172,7 @@ fn follow_names(export: &mut TestExport, table: &str, column: &str) -> Result<()
         facts.columns.push(one);
     }
     let table = define_table(table, &["id", column]);
-    follow_masks(&mut export.state, &export.config, (&table, &facts))
+    follow_hidden_columns(&mut export.state, &export.config, (&table, &facts))
 }
 
 #[test]

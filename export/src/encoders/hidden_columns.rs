@@ -5,13 +5,13 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Stop, Table};
 
 use crate::config::ExportConfig;
+use crate::exposure::{require_exclusion, require_masks};
 use crate::listing::check_former_name;
 use crate::state::ExportState;
-use crate::unmasked::{require_exclusion, require_masks};
 
 /// Fails if a column is exported in clear although its earlier name is still masked or excluded.
 /// Otherwise it records the table's masked and excluded columns.
-pub(crate) fn follow_masks(
+pub(crate) fn follow_hidden_columns(
     state: &mut ExportState,
     config: &ExportConfig,
     (table, facts): (&Table, &TableFacts),
