@@ -15,7 +15,8 @@
 //! (`initial`) or from a command of the user's (`copy`). With neither, setup warns about tables
 //! whose row counts differ. If the slot is another subscriber's, `join` replaces steps 2 to 6.
 //!
-//! A stream with an export and no subscriber is set up by `export`.
+//! A stream with an export and no subscriber is set up by `export`. A cutover's reverse stream
+//! stops after step 4, and `reversal` takes the other steps at a later position.
 //!
 //! The DDL capture (`ddl`) belongs to the publisher's database, and is installed before step 1.
 //!
@@ -33,6 +34,7 @@ mod ddl;
 mod export;
 mod initial;
 mod join;
+pub(crate) mod reversal;
 mod source;
 mod tracking;
 
@@ -106,6 +108,9 @@ async fn set_up(
     }
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
     refuse_foreign_schema(&subscriber).await?;
+    if !options.is_reversal {
+        reversal::refuse_prepared(config, &subscriber).await?;
+    }
     conflicts::refuse_before_setup(config, &subscriber).await?;
     let own_slot = slot::inspect(publisher, &config.producer.publisher.slot).await;
     let is_new = own_slot.or_stop("publisher")?.is_none()
@@ -117,6 +122,7 @@ async fn set_up(
         config,
         copy: options.copy.as_deref(),
         schema_extent: options.create_schema,
+        is_reversal: options.is_reversal,
         publisher,
         subscriber: &subscriber,
         identity,
@@ -180,6 +186,8 @@ struct SetupRun<'a> {
     /// The command that copies the rows that are there.
     copy: Option<&'a str>,
     schema_extent: Option<SchemaExtent>,
+    /// Whether a cutover prepares the stream, and gives it its start later.
+    is_reversal: bool,
     publisher: &'a Session,
     subscriber: &'a Session,
     identity: SystemIdentity,
@@ -219,6 +227,10 @@ impl SetupRun<'_> {
         self.create_schema(plan, made).await?;
         match announcement {
             Ready(stream) => self.look(&stream, made).await,
+            Unfinished(stream) if self.is_reversal => {
+                streams::record_reversal(self.subscriber, &stream.name).await?;
+                self.make(stream, made).await
+            }
             Unfinished(stream) => {
                 let outcome = self.make(stream, made).await;
                 outcome.map_err(|stop| made.left(stop, self.copy.is_some()))?;
@@ -278,22 +290,32 @@ impl SetupRun<'_> {
         inventory: Inventory,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
-        let config = &self.config.producer;
-        stream.start_lsn = self
-            .source()
-            .first_heartbeat(stream.incarnation, stream.start_lsn, made)
-            .await?;
+        if !self.is_reversal {
+            stream.start_lsn = self
+                .source()
+                .first_heartbeat(stream.incarnation, stream.start_lsn, made)
+                .await?;
+        }
         self.request_copies(&inventory, made).await?;
         if self.copy.is_some() {
             walbraid_subscriber::conflicts::mark_copied(self.subscriber, &stream.name).await?;
         }
         walbraid_subscriber::out_of_sync::set_baseline(self.subscriber, &stream.name, inventory)
             .await?;
-        let lanes = config.kafka.partitions.unsigned_abs();
-        streams::create(self.subscriber, &stream, lanes).await?;
+        if self.is_reversal {
+            // The registry must not refuse the first record, when the cutover cannot go back.
+            let (producer, options) = (&self.config.producer, &self.config.producer_options);
+            return walbraid_producer::register_envelope(producer, options).await;
+        }
+        self.make_ready(&stream, made).await
+    }
+
+    async fn make_ready(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
+        let lanes = self.config.producer.kafka.partitions.unsigned_abs();
+        streams::create(self.subscriber, stream, lanes).await?;
         let Stream {
             name, start_lsn, ..
-        } = &stream;
+        } = stream;
         made.say(true, &format!("stream \"{name}\" starting at {start_lsn}"));
         Ok(())
     }

@@ -7,33 +7,55 @@
 //!    new slot. If this or an earlier step fails, the reverse stream is removed.
 //! 3. The stream's lanes are fenced, as in a promotion, and its progress is checked once more.
 //! 4. The stream is torn down, once its processes have noticed the fence and exited.
+//!
+//! Step 1 has two halves, which follow each other here. A switch prepares the reverse stream under
+//! load, and finishes it after its pause.
 
+mod file;
+mod removal;
 mod stream;
 
-use std::time::Duration;
-
-use tokio::time::Instant;
 use walbraid_consumer::pipeline::sole::SoleConsumer;
-use walbraid_export::ExportWatch;
 use walbraid_reader::metrics::Metrics;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::Stop;
 use walbraid_subscriber::store::promotions;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 
+pub(super) use self::removal::await_export;
 pub(super) use self::stream::ReverseStream;
 use super::obstacle::CutoverObstacle;
 use super::{CutoverProcedure, is_clear, writes};
-use crate::copies::copy_targets::count;
+use crate::config::Config;
+use crate::operator::Operator;
 use crate::options::TeardownArgs;
 use crate::options::diagnosis::ObstacleKind;
-use crate::subscriber::progress::request_heartbeat;
-use crate::teardown::report::TeardownReport;
-use crate::teardown::{self, OnLoss};
-use crate::wait::export::ExportWait;
 
-/// How long the stream's processes get to exit. `walbraid run` does, but a separate producer stays.
-const EXIT_PATIENCE: Duration = Duration::from_secs(10);
-const EXIT_POLL: Duration = Duration::from_millis(250);
+/// Removes the stream after a switch, and leaves its publisher closed. Returns whether it is gone.
+pub(super) async fn remove_stream(
+    forward: &Config,
+    reverse: Option<&ReverseStream>,
+    operator: &dyn Operator,
+    found: &mut Vec<CutoverObstacle>,
+) -> Result<bool, Stop> {
+    let options = match reverse {
+        Some(_) => TeardownArgs::of_reversal(),
+        None => TeardownArgs::of_switch(),
+    };
+    let is_gone = removal::remove_ended(forward, &options, "repeat this command", operator).await;
+    if is_gone {
+        removal::report_readers(forward, reverse.is_some(), operator).await;
+    }
+    if let Some(reverse) = reverse {
+        if is_gone {
+            found.extend(removal::find_former_export(forward).await?);
+        }
+        // Until the former export is gone, the reverse stream's must not start.
+        if is_gone || forward.export.is_none() {
+            reverse.report_start(forward, operator);
+        }
+    }
+    Ok(is_gone)
+}
 
 impl CutoverProcedure<'_> {
     /// Finds what would keep the reverse stream from starting. Changes nothing.
@@ -42,24 +64,12 @@ impl CutoverProcedure<'_> {
         reverse: &ReverseStream,
     ) -> Result<Vec<CutoverObstacle>, Stop> {
         promotions::require_rights(&self.subscriber).await?;
-        let problems = reverse.rehearse(self.config, &self.publisher).await;
-        let mut found = Vec::from_iter(problems.iter().map(describe_problem));
+        let (config, publisher) = (self.config, &self.publisher);
+        let mut found = reverse.rehearse(config, publisher).await;
         if found.is_empty() {
             self.operator.report("checked   the reverse stream");
         }
-        if let Some(export) = &self.config.export {
-            let deadline = Instant::now() + self.options.timeout;
-            request_heartbeat(self.config, &self.publisher).await;
-            let wait = ExportWait::new(self.config, export, self.start, true);
-            if let marked @ 1.. = Box::pin(wait.run(Some(deadline))).await? {
-                let text = format!(
-                    "the export has marked {}, and the reverse stream's export would not know. \
-                     `walbraid status` shows the remedy.",
-                    count(marked)
-                );
-                found.push(CutoverObstacle::new(ObstacleKind::Mark, "export", text));
-            }
-        }
+        found.extend(await_export(config, publisher, self.start, self.options.timeout).await?);
         Ok(found)
     }
 
@@ -74,15 +84,13 @@ impl CutoverProcedure<'_> {
         if !is_clear(found, &self.options.accepted, &outcome) {
             return outcome.and(reverse.remove(self.operator).await);
         }
-        self.remove_stream(found).await?;
-        for variable in self.config.given.list_direction_variables() {
-            self.operator.report(&format!(
-                "note      unset {variable} for the reverse stream, whose file it would override"
-            ));
+        let (config, operator) = (self.config, self.operator);
+        let (options, remedy) = (TeardownArgs::of_reversal(), "run `walbraid teardown --yes`");
+        if removal::remove_ended(config, &options, remedy, operator).await {
+            removal::report_readers(config, true, operator).await;
         }
-        let run = reverse.name_command("run");
-        self.operator
-            .report(&format!("reversed  start the reverse stream with `{run}`"));
+        found.extend(removal::find_former_export(config).await?);
+        reverse.report_start(config, operator);
         Ok(())
     }
 
@@ -91,11 +99,13 @@ impl CutoverProcedure<'_> {
         reverse: &ReverseStream,
         found: &mut Vec<CutoverObstacle>,
     ) -> Result<(), Stop> {
-        let config = self.config;
-        let problems = reverse
-            .set_up(config, &self.publisher, self.operator)
-            .await?;
-        found.extend(problems.iter().map(describe_problem));
+        let (config, operator) = (self.config, self.operator);
+        let prepared = reverse.set_up(config, &self.publisher, self.options.timeout, operator);
+        found.extend(Box::pin(prepared).await?);
+        if is_clear(found, &self.options.accepted, &Ok(())) {
+            let start = reverse.require_slot(&self.subscriber).await?;
+            found.extend(Box::pin(reverse.finish(start, operator)).await?);
+        }
         self.drain(found).await?;
         if !is_clear(found, &self.options.accepted, &Ok(())) {
             return Ok(());
@@ -133,54 +143,4 @@ impl CutoverProcedure<'_> {
         }
         Ok(())
     }
-
-    /// The fence keeps a stream that stays from doing harm, but not its export.
-    async fn remove_stream(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
-        let (config, deadline) = (self.config, Instant::now() + EXIT_PATIENCE);
-        let (options, mut report) = (TeardownArgs::of_reversal(), TeardownReport::default());
-        let outcome = loop {
-            report.kept.clear();
-            let removal = teardown::tear_down(config, &options, OnLoss::Ignore, &mut report);
-            match Box::pin(removal).await {
-                Err(stop) if is_in_use(&stop) && Instant::now() < deadline => {}
-                outcome => break outcome,
-            }
-            tokio::time::sleep(EXIT_POLL).await;
-        };
-        let (stream, operator) = (&config.stream, self.operator);
-        match outcome {
-            Ok(()) => operator.report(&format!("removed   stream \"{stream}\"")),
-            Err(stop) => operator.report(&format!(
-                "kept      stream \"{stream}\": {}. Stop its processes and run `walbraid teardown \
-                 --yes`, or its slot retains WAL.",
-                stop.message
-            )),
-        }
-        for what in &report.kept {
-            operator.report(&format!("kept      {what}"));
-        }
-        if let Some(export) = &config.export
-            && ExportWatch::open(export).await?.is_some()
-        {
-            let text = "the former export would repeat the events of the reverse stream's. Stop \
-                        it and run `walbraid teardown --export-only --yes`. Then switch, without \
-                        another cutover.";
-            found.push(CutoverObstacle::new(ObstacleKind::Reverse, "", text));
-        }
-        Ok(())
-    }
-}
-
-fn is_in_use(stop: &Stop) -> bool {
-    matches!(
-        stop.kind,
-        StopKind::LaneOwnedElsewhere | StopKind::SlotInUse
-    )
-}
-
-fn describe_problem(stop: &Stop) -> CutoverObstacle {
-    let parts = [&stop.detail, &stop.hint].into_iter().flatten();
-    let rest = String::from_iter(parts.map(|part| format!(" {}", part.replace('\n', " "))));
-    let text = format!("the reverse stream cannot start: {}.{rest}", stop.message);
-    CutoverObstacle::new(ObstacleKind::Reverse, "", text)
 }

@@ -53,6 +53,18 @@ pub async fn first_heartbeat_with_options(
     Ok(write(config, options, identity, consistent_point).await?)
 }
 
+/// Registers the schema of the first record, without writing that record.
+#[doc(hidden)]
+pub async fn register_envelope(config: &Config, options: &Options) -> Result<(), Stop> {
+    let registry = SchemaRegistry::new(config, &options.registry)?;
+    let version = choose_version(options.lane_count(&config.kafka));
+    Ok(registry.envelope_of(version).await.map(drop)?)
+}
+
+fn choose_version(lanes: u32) -> Version {
+    if lanes > 1 { Version::V2 } else { Version::V1 }
+}
+
 /// Where the log of an incarnation starts, as its first record says. A producer may have carried
 /// more of it since, and moved the slot.
 pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn, Stop> {
@@ -113,7 +125,7 @@ async fn write(
     }
     let registry = SchemaRegistry::new(config, &options.registry)?;
     let lanes = options.lane_count(kafka);
-    let version = if lanes > 1 { Version::V2 } else { Version::V1 };
+    let version = choose_version(lanes);
     let mut writer_config =
         WriterConfig::new(config, identity, registry.envelope_of(version).await?);
     writer_config.layout = (lanes > 1).then(|| Layout::first(lanes, consistent_point));

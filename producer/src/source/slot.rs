@@ -385,7 +385,7 @@ pub fn no_room(facts: &Facts) -> Option<Stop> {
 
 const BLOCKERS: &str = "\
 select 'process ' || a.pid || ' (' || coalesce(a.usename, 'unknown') || ', '
-       || coalesce(a.state, 'unknown state') || ' since ' || a.xact_start || ')'
+       || coalesce(a.state, 'unknown state') || coalesce(' since ' || a.xact_start, '') || ')'
   from pg_catalog.pg_stat_activity a
  where a.backend_xid is not null and a.pid <> pg_catalog.pg_backend_pid()
  union all
@@ -414,7 +414,8 @@ const RELEASE_POLL: Duration = Duration::from_millis(100);
 
 /// Moves the slot on to a place up to which Kafka has everything, without reading what lies
 /// between: what it is told through its walsender otherwise.
-pub(crate) async fn advance(publisher: &Publisher, to: Lsn) -> Result<(), Error> {
+#[doc(hidden)]
+pub async fn advance(publisher: &Publisher, to: Lsn) -> Result<(), Error> {
     let sql = connect::sql(publisher).await?;
     let (to, since) = (PgLsn::from(to.0), Instant::now());
     loop {

@@ -1,39 +1,38 @@
-//! The reverse stream: its configuration file, its checks and its setup.
+//! The reverse stream: its checks, the two halves of its setup, and its removal.
 //!
 //! In its configuration and its messages, the publisher is the stream's subscriber.
 
-use std::fs::{self, File};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use walbraid_producer::source::{facts, publication as published, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::{schema, streams};
 
+use super::file::ReverseFile;
+use super::removal::tear_down_when_idle;
 use crate::check::ddl::MissingDdlPrivileges;
 use crate::config::Config;
-use crate::config::draft::ConfigDraft;
 use crate::copies::copy_targets::{self, list};
+use crate::cutover::obstacle::CutoverObstacle;
 use crate::init::request::SqlRequest;
 use crate::init::{publication, reverse};
 use crate::operator::Operator;
-use crate::options::diagnosis::CutoverArgs;
-use crate::options::{SetupArgs, TeardownArgs};
+use crate::options::TeardownArgs;
+use crate::options::diagnosis::{CutoverArgs, ObstacleKind};
 use crate::publisher::capture::CaptureDefect;
 use crate::publisher::identity_changes::SCHEMA_CHANGES;
 use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
 use crate::publisher::{capture, keyless};
 use crate::script::locks;
 use crate::session::{self, OrStop, Session};
+use crate::setup::reversal;
 use crate::subscriber::tables;
 use crate::subscriber::{self, SetUp};
 use crate::teardown::report::TeardownReport;
-use crate::teardown::{self, OnLoss};
-use crate::text::shell_word;
-use crate::{check, setup, stream_slot, writers};
+use crate::{check, stream_slot, writers};
 
 const APPLICATION: &str = "walbraid cutover";
 
@@ -53,9 +52,7 @@ WHERE nspname = $1 AND proname = $2 AND pronargs = 0 AND prosecdef AND nspowner 
 /// The stream from the subscriber back to the publisher.
 pub(in crate::cutover) struct ReverseStream {
     config: Config,
-    file: PathBuf,
-    /// The configuration file of the stream that it replaces, if that is a file.
-    forward_file: Option<PathBuf>,
+    file: ReverseFile,
 }
 
 impl ReverseStream {
@@ -74,22 +71,50 @@ impl ReverseStream {
                 "Omit --reverse.",
             ));
         }
-        let forward_file = fs::canonicalize(&options.config_file).ok();
-        let forward_file = forward_file.filter(|path| path.is_file() && path.to_str().is_some());
-        let beside = || options.config_file.with_extension("reverse.toml");
-        let file = file.clone().or(forward_file.is_some().then(beside));
+        let config_file = &options.config_file;
+        let file = file
+            .clone()
+            .or_else(|| ReverseFile::choose_path(config_file));
         let no_file = || refuse("the configuration is not a file", "Use --reverse=FILE.");
-        Ok(Some(Self {
-            config: reverse::configure(forward)?,
-            file: file.ok_or_else(no_file)?,
-            forward_file,
-        }))
+        Self::recorded(forward, config_file, file.ok_or_else(no_file)?).map(Some)
+    }
+
+    /// The reverse stream whose file is known. `config_file` is that of the `forward` stream.
+    pub(in crate::cutover) fn recorded(
+        forward: &Config,
+        config_file: &Path,
+        file: PathBuf,
+    ) -> Result<Self, Stop> {
+        let config = reverse::configure(forward)?;
+        let file = ReverseFile::new(file, config_file, (forward, &config));
+        Ok(Self { config, file })
+    }
+
+    /// The absolute path of the file, with which another process finds it.
+    pub(in crate::cutover) fn record_path(&self) -> Result<String, Stop> {
+        let absolute = std::path::absolute(&self.file.path).ok();
+        let text = absolute.and_then(|path| path.into_os_string().into_string().ok());
+        text.ok_or_else(|| {
+            let message = format!("cannot store the path \"{}\"", self.file.path.display());
+            Stop::new(StopKind::Usage, message)
+                .hint("Give --reverse=FILE an absolute path that is valid UTF-8.")
+        })
     }
 
     /// A command line for this stream.
-    pub(super) fn name_command(&self, command: &str) -> String {
-        let file = shell_word(&self.file.to_string_lossy());
-        format!("walbraid --config {file} {command}")
+    fn name_command(&self, command: &str) -> String {
+        format!("walbraid --config {} {command}", self.file.quote_path())
+    }
+
+    /// Tells the operator how to start the stream.
+    pub(super) fn report_start(&self, forward: &Config, operator: &dyn Operator) {
+        for variable in forward.given.list_direction_variables() {
+            operator.report(&format!(
+                "note      unset {variable} for the reverse stream, whose file it would override"
+            ));
+        }
+        let run = self.name_command("run");
+        operator.report(&format!("reversed  start the reverse stream with `{run}`"));
     }
 
     /// Fails if an earlier cutover has fenced the stream. Its writes can no longer be checked.
@@ -118,8 +143,8 @@ impl ReverseStream {
         )))
     }
 
-    /// Tries everything that can be rolled back, and returns the errors.
-    pub(super) async fn rehearse(&self, forward: &Config, old: &Session) -> Vec<Stop> {
+    /// Tries everything that can be rolled back.
+    pub(super) async fn rehearse(&self, forward: &Config, old: &Session) -> Vec<CutoverObstacle> {
         let mut findings = Vec::new();
         let outcome = Box::pin(self.examine(forward, old, &mut findings)).await;
         list_problems(&findings, outcome.err())
@@ -153,13 +178,14 @@ impl ReverseStream {
     }
 
     fn refuse_leftovers(&self, set_up: SetUp, has_slot: bool) -> Result<(), Stop> {
-        let file = shell_word(&self.file.to_string_lossy());
+        let file = self.file.quote_path();
         let has_stream = has_slot || !matches!(set_up, SetUp::No | SetUp::Unknown);
         let exists = format!("stream \"{}\" or its slot exists", self.config.stream);
-        let (message, hint) = match (has_stream, self.file.symlink_metadata().is_ok()) {
+        let (message, hint) = match (has_stream, self.file.exists()) {
             (false, false) => return Ok(()),
+            (false, true) if self.file.replaces_earlier => return Ok(()),
             (false, true) => (
-                format!("file \"{}\" exists", self.file.display()),
+                format!("file \"{}\" exists", self.file.path.display()),
                 "Remove it, or name another with --reverse=FILE.".to_owned(),
             ),
             (true, true) => {
@@ -196,6 +222,11 @@ impl ReverseStream {
             let message = format!("its DDL capture {}", defect.describe());
             return Err(Stop::new(StopKind::MissingRight, message));
         }
+        self.require_same_tables(&scope, new).await
+    }
+
+    async fn require_same_tables(&self, scope: &PublishedScope, new: &Session) -> Result<(), Stop> {
+        let config = &self.config;
         let tables = copy_targets::replicated(config, new).await?;
         let only_in = |one: &[TableName], other: &[TableName]| {
             let only = one
@@ -271,33 +302,30 @@ impl ReverseStream {
 
     /// Comes first, so that `teardown` can remove whatever an interrupted cutover leaves.
     pub(super) fn create_file(&self) -> Result<(), Stop> {
-        self.write_file(&self.config.given, true)
+        self.file.create()
     }
 
-    fn write_file(&self, keys: &ConfigDraft, is_new: bool) -> Result<(), Stop> {
-        let mut request = SqlRequest::default();
-        request.reverse_of.clone_from(&self.forward_file);
-        let (comment, keys) = (request.to_comment(), keys.to_toml());
-        let text = format!("# Written by walbraid cutover --reverse.\n{comment}\n{keys}");
-        let mut options = File::options();
-        options.write(true).create_new(is_new).mode(0o600);
-        let written = options.open(&self.file).and_then(|mut file| {
-            file.write_all(text.as_bytes())?;
-            file.sync_all()
-        });
-        written.map_err(|error| {
-            let message = format!("cannot write \"{}\": {error}", self.file.display());
-            Stop::new(StopKind::Usage, message).hint("Name another file with --reverse=FILE.")
-        })
+    /// Writes the file, and creates everything that can precede the stream's start. The
+    /// applications and the `forward` stream may be running.
+    pub(in crate::cutover) async fn prepare(
+        &self,
+        forward: &Config,
+        old: &Session,
+        timeout: Duration,
+        operator: &'static dyn Operator,
+    ) -> Result<Vec<CutoverObstacle>, Stop> {
+        self.create_file()?;
+        Box::pin(self.set_up(forward, old, timeout, operator)).await
     }
 
-    /// Sets the stream up, and returns the errors that `check` then finds.
+    /// The servers' part of [`Self::prepare`]. Returns the errors that `check` then finds.
     pub(super) async fn set_up(
         &self,
         forward: &Config,
         old: &Session,
+        timeout: Duration,
         operator: &'static dyn Operator,
-    ) -> Result<Vec<Stop>, Stop> {
+    ) -> Result<Vec<CutoverObstacle>, Stop> {
         let config = &self.config;
         let new = session::primary(config, APPLICATION).await?;
         self.set_identities(forward, old, &new).await?;
@@ -307,39 +335,108 @@ impl ReverseStream {
             "creating  stream \"{}\", for which the servers change places",
             config.stream
         ));
-        let options = SetupArgs {
-            is_reversal: true,
-            ..SetupArgs::default()
-        };
-        Box::pin(setup::set_up_stream(config, &options, operator)).await?;
-        let writer = session::writing_subscriber(config, APPLICATION).await?;
-        streams::record_reversal(&writer, &config.stream).await?;
-        if config.export.is_some() {
-            // With a start LSN, an export continues topics that have events.
-            let mut keys = config.given.clone();
-            let start_lsn = streams::require(old, &config.stream).await?.start_lsn;
-            keys.set("export.start_lsn", start_lsn.to_string());
-            self.write_file(&keys, false)?;
+        reversal::prepare(config, timeout, operator).await?;
+        // A path that cannot be stored is only missing from later hints.
+        if let Ok(path) = self.record_path() {
+            let writer = session::writing_subscriber(config, APPLICATION).await?;
+            streams::record_reversal_file(&writer, &config.stream, &path).await?;
         }
         let (findings, _) = Box::pin(check::examine(config)).await;
         Ok(list_problems(&findings, None))
     }
 
+    /// Follows the migrations since [`Self::prepare`]. The caller must rule out later ones.
+    pub(in crate::cutover) async fn renew_baseline(
+        &self,
+        forward: &Config,
+        old: &Session,
+    ) -> Result<Vec<CutoverObstacle>, Stop> {
+        let scope = PublishedScope::read(forward, old).await?;
+        let new = session::primary(&self.config, APPLICATION).await?;
+        match self.require_same_tables(&scope, &new).await {
+            Err(stop) if stop.kind == StopKind::Publication => {
+                return Ok(vec![describe_problem(&stop)]);
+            }
+            compared => compared?,
+        }
+        reversal::renew_baseline(&self.config).await?;
+        Ok(Vec::new())
+    }
+
+    /// The position of the prepared stream's slot. Fails if the slot has been lost.
+    pub(in crate::cutover) async fn require_slot(&self, new: &Session) -> Result<Lsn, Stop> {
+        let settings = &self.config.producer.publisher;
+        let (name, database) = (&settings.slot, settings.connect.database());
+        let found = slot::inspect(new, name).await.or_stop("subscriber")?;
+        let is_fit = slot::unfit(found.as_ref(), name, database).is_none();
+        let position = found.and_then(|slot| slot.confirmed_flush_lsn);
+        position.filter(|_| is_fit).ok_or_else(|| {
+            let message = format!("the subscriber has lost slot \"{name}\" of the reverse stream");
+            Stop::new(StopKind::SlotMissing, message)
+                .hint("Repeat the command. Under Patroni, first declare the slot on that cluster.")
+        })
+    }
+
+    /// Makes the prepared stream ready. It gets the commits after `start`, and no others. Can be
+    /// repeated.
+    pub(in crate::cutover) async fn finish(
+        &self,
+        start: Lsn,
+        operator: &'static dyn Operator,
+    ) -> Result<Vec<CutoverObstacle>, Stop> {
+        let config = &self.config;
+        self.file.complete(config.export.as_ref().map(|_| start))?;
+        let Some(mut stop) = Box::pin(reversal::finish(config, start, operator)).await? else {
+            return Ok(Vec::new());
+        };
+        let resync = self.name_command("resync --all");
+        match stop.kind {
+            StopKind::NotSetUp => {
+                let setup = self.name_command("setup");
+                stop = stop.hint(format!("For a way back, run `{setup}` and `{resync}`."));
+            }
+            StopKind::SlotMissing | StopKind::SlotInvalidated | StopKind::SlotAheadOfLog => {
+                stop = stop.hint(format!("For a way back, copy all tables with `{resync}`."));
+            }
+            _ => {}
+        }
+        Ok(vec![describe_problem(&stop)])
+    }
+
+    /// Removes whatever [`Self::prepare`] has made, unless the stream is ready. Can be repeated.
+    pub(in crate::cutover) async fn remove_prepared(
+        &self,
+        operator: &dyn Operator,
+    ) -> Result<(), Stop> {
+        let old = session::subscriber(&self.config, APPLICATION).await?;
+        match reversal::find_stream(&self.config, &old).await? {
+            Some((_, true)) => Ok(()),
+            _ => self.remove(operator).await,
+        }
+    }
+
     /// Removes the stream and its file. The publication and the capture stay for the next attempt.
     pub(super) async fn remove(&self, operator: &dyn Operator) -> Result<(), Stop> {
         let (options, mut report) = (TeardownArgs::of_reversal(), TeardownReport::default());
-        let removal = teardown::tear_down(&self.config, &options, OnLoss::Ignore, &mut report);
-        if let Err(stop) = Box::pin(removal).await {
+        if let Err(stop) = tear_down_when_idle(&self.config, &options, &mut report).await {
             let teardown = self.name_command("teardown --yes");
             operator.report(&format!(
                 "kept      the reverse stream; remove it with `{teardown}`"
             ));
             return Err(stop);
         }
-        let _ = fs::remove_file(&self.file);
-        operator.report("removed   the reverse stream again");
+        if self.file.remove() || !report.removed.is_empty() {
+            operator.report("removed   the reverse stream again");
+        }
         Ok(())
     }
+}
+
+fn describe_problem(stop: &Stop) -> CutoverObstacle {
+    let parts = [&stop.detail, &stop.hint].into_iter().flatten();
+    let rest = String::from_iter(parts.map(|part| format!(" {}", part.replace('\n', " "))));
+    let text = format!("the reverse stream cannot start: {}.{rest}", stop.message);
+    CutoverObstacle::new(ObstacleKind::Reverse, "", text)
 }
 
 /// One error for the tables that the role does not own. init's scripts change no owner.
@@ -351,7 +448,7 @@ fn merge_unowned(findings: &[Finding]) -> Option<Finding> {
 }
 
 /// The errors, with one entry for all missing privileges. Their own hints are for other commands.
-fn list_problems(findings: &[Finding], last: Option<Stop>) -> Vec<Stop> {
+fn list_problems(findings: &[Finding], last: Option<Stop>) -> Vec<CutoverObstacle> {
     let all = findings
         .iter()
         .filter_map(Finding::stop)
@@ -363,5 +460,5 @@ fn list_problems(findings: &[Finding], last: Option<Stop>) -> Vec<Stop> {
         let messages = Vec::from_iter(privileges.iter().map(|stop| &stop.message));
         problems.push(Stop::new(StopKind::MissingRight, list(&messages)).hint(ASK_ADMINISTRATOR));
     }
-    problems
+    problems.iter().map(describe_problem).collect()
 }

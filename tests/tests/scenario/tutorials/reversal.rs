@@ -1,8 +1,11 @@
-//! `cutover --reverse` beside the tutorial's path.
+//! `cutover --reverse` beside the tutorial's path, and the reverse stream of a switch.
 
 mod long {
+    use std::path::PathBuf;
+
     use walbraid_tests::bed::Bed;
     use walbraid_tests::process::{Process, run};
+    use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::ddl::replicating;
     use crate::ddl_commands::assert_has;
@@ -11,6 +14,136 @@ mod long {
     use crate::tutorials::{WORK, await_exit};
 
     const REVERSE: &str = "walbraid cutover --quiet-period 0 --reverse";
+
+    const SWITCH: [&str; 3] = ["cutover", "--switch", "--reverse"];
+    const ROWS: &str = "SELECT (SELECT string_agg(t::text, ' ' ORDER BY id) FROM t)
+        || (SELECT string_agg(log::text, ' ' ORDER BY id) FROM log)";
+
+    /// A switch that has stopped after its point of no return, before it finished the reverse
+    /// stream. The old server was written to after that stream's slot was created, and the new one
+    /// has been migrated and written to since the switch.
+    struct StoppedSwitch {
+        bed: Bed,
+        forward: Process,
+        file: PathBuf,
+        reverse_file: PathBuf,
+        slot: String,
+    }
+
+    impl StoppedSwitch {
+        async fn start() -> Self {
+            let bed = Bed::new().await;
+            bed.both(
+                "CREATE TABLE t (id serial PRIMARY KEY); CREATE TABLE log (id int);
+                 ALTER TABLE log REPLICA IDENTITY FULL",
+            )
+            .await;
+            let mut config = replicating(&bed);
+            let file = bed.write(&config, "walbraid");
+            let [pausing, paused, resumable] =
+                ["pausing", "paused", "resumable"].map(|name| file.with_extension(name));
+            let pause = format!(
+                "touch '{}'; until test -e '{}'; do sleep 0.05; done",
+                pausing.display(),
+                paused.display()
+            );
+            let resume = format!("test -e '{}'", resumable.display());
+            config
+                .text("cutover", "pause_command", &pause)
+                .text("cutover", "switch_command", "true")
+                .text("cutover", "resume_command", &resume)
+                .text("cutover", "pause_limit", "60s");
+            let pipeline = bed.set_up(&config).await;
+            let mut forward = Process::start(&file, &["run"]);
+            forward.expect_in_log("");
+            pipeline.run(&["wait"]).await.expect(0);
+
+            let reverse_file = file.with_extension("reverse.toml");
+            let last_writes = async {
+                let is_pausing = async || pausing.exists().then_some(());
+                until("the pause begins", PATIENCE, is_pausing).await;
+                let insert = "INSERT INTO t DEFAULT VALUES; INSERT INTO log VALUES (1), (2)";
+                bed.publisher().await.run(insert).await;
+                std::fs::write(&paused, "").unwrap();
+            };
+            let (stopped, ()) = tokio::join!(pipeline.run(&SWITCH), last_writes);
+            assert_has(&stopped.expect(2).stdout, &["NOT complete"]);
+            std::fs::write(resumable, "").unwrap();
+            let migration = "INSERT INTO log VALUES (3); ALTER TABLE t ADD note text;
+                INSERT INTO t (note) VALUES ('new')";
+            bed.subscriber().await.run(migration).await;
+            Self {
+                slot: format!("{}_reverse", bed.name),
+                bed,
+                forward,
+                file,
+                reverse_file,
+            }
+        }
+
+        /// Runs the reverse stream until the old server has each row once, and removes it.
+        async fn assert_way_back(mut self) {
+            assert_eq!(self.forward.end().await, 0);
+            let (file, new) = (&self.reverse_file, self.bed.subscriber().await);
+            let reverse = Process::start(file, &["run"]);
+            new.run("INSERT INTO log VALUES (4)").await;
+            run(file, &["wait", "--timeout=60"]).await.expect(0);
+            let rows = self.bed.publisher().await.value(ROWS).await;
+            assert_eq!(rows, new.value(ROWS).await);
+            assert!(rows.ends_with(",new)(1) (2) (3) (4)"), "{rows}");
+            run(file, &["status", "--strict"]).await.expect(0);
+            reverse.terminate().await;
+            new.until_free(&self.slot).await;
+            run(file, &["teardown", "--yes"]).await.expect(0);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_switch_sends_back_exactly_what_followed_it_although_the_slot_goes_back() {
+        let switch = StoppedSwitch::start().await;
+        let (file, slot) = (&switch.reverse_file, &switch.slot);
+        let refused = run(file, &["setup"]).await;
+        assert_ne!(refused.code, 0, "{}", refused.stdout);
+        let refused = run(file, &["produce"]).await;
+        assert_ne!(refused.code, 0, "{}", refused.stderr);
+        let text = std::fs::read_to_string(file).unwrap();
+        assert_has(&text, &["\"cutover.switch_command\" is left out"]);
+
+        let new = switch.bed.subscriber().await;
+        let copy = |from: &str, to: &str| {
+            format!("SELECT pg_copy_logical_replication_slot('{from}', '{to}')")
+        };
+        let drop = |name: &str| format!("SELECT pg_drop_replication_slot('{name}')");
+        let early = format!("{}_early", switch.bed.name);
+        new.run(&copy(slot, &early)).await;
+        run(&switch.file, &SWITCH).await.expect(0);
+        let is_advanced = format!(
+            "SELECT a.confirmed_flush_lsn > b.confirmed_flush_lsn
+             FROM pg_replication_slots a, pg_replication_slots b
+             WHERE (a.slot_name, b.slot_name) = ('{slot}', '{early}')"
+        );
+        assert!(new.holds(&is_advanced).await);
+        // A crash or a failover can set the slot back like this.
+        for statement in [drop(slot), copy(&early, slot), drop(&early)] {
+            new.run(&statement).await;
+        }
+        switch.assert_way_back().await;
+    }
+
+    #[tokio::test]
+    async fn a_switch_that_lost_the_reverse_slot_says_so_and_its_remedy_works() {
+        let switch = StoppedSwitch::start().await;
+        let new = switch.bed.subscriber().await;
+        let drop = format!("SELECT pg_drop_replication_slot('{}')", switch.slot);
+        new.run(&drop).await;
+        let report = run(&switch.file, &SWITCH).await.expect(8).stdout;
+        assert_has(&report, &["does not exist", "resync --all"]);
+        let slots = "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()";
+        assert_eq!(new.value(slots).await, "0");
+        let resync = ["resync", "--all", "--yes"];
+        run(&switch.reverse_file, &resync).await.expect(0);
+        switch.assert_way_back().await;
+    }
 
     #[tokio::test]
     async fn the_export_continues_through_two_reversals() {
@@ -21,8 +154,9 @@ mod long {
             reader.bed.subscriber_url.clone(),
             reader.bed.publisher_url.clone(),
         ];
-        let mut file = "walbraid.toml".to_owned();
-        for url in &urls {
+        let mut file = "walbraid.toml";
+        let next_files = ["walbraid.reverse.toml", "walbraid.reverse2.toml"];
+        for (url, next_file) in urls.iter().zip(next_files) {
             let cutover = format!("{REVERSE} --config {file}");
             reader.type_command(&cutover).await.expect(0);
             await_exit(&mut reader).await;
@@ -36,7 +170,7 @@ mod long {
             let check = format!("walbraid check --config {file}");
             let checked = reader.type_command(&check).await.stdout;
             assert_has(&checked, &["the other way"]);
-            file = file.replace(".toml", ".reverse.toml");
+            file = next_file;
             reader.open_application(url).await.run(WORK).await;
             reader.start(&format!("walbraid --config {file} run"));
             let wait = format!("walbraid wait --timeout 100 --config {file}");

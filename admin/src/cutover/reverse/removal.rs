@@ -1,0 +1,120 @@
+//! Removes the stream that a reversal or a switch has ended, once its export has caught up.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use walbraid_export::ExportWatch;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+
+use crate::config::Config;
+use crate::copies::copy_targets::count;
+use crate::cutover::obstacle::CutoverObstacle;
+use crate::export::roster_id;
+use crate::operator::Operator;
+use crate::options::TeardownArgs;
+use crate::options::diagnosis::ObstacleKind;
+use crate::session::Session;
+use crate::subscriber::fan_out;
+use crate::subscriber::progress::request_heartbeat;
+use crate::teardown::report::TeardownReport;
+use crate::teardown::{self, OnLoss};
+use crate::wait::export::ExportWait;
+
+/// How long the stream's processes get to exit. `walbraid run` does, but a separate producer stays.
+const EXIT_PATIENCE: Duration = Duration::from_secs(10);
+const EXIT_POLL: Duration = Duration::from_millis(250);
+
+/// Waits until the export, if there is one, has passed `lsn`. Its marks are an obstacle.
+pub(in crate::cutover) async fn await_export(
+    config: &Config,
+    publisher: &Session,
+    lsn: Lsn,
+    timeout: Duration,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let Some(export) = &config.export else {
+        return Ok(Vec::new());
+    };
+    let deadline = Instant::now() + timeout;
+    request_heartbeat(config, publisher).await;
+    let wait = ExportWait::new(config, export, lsn, true);
+    let marked = Box::pin(wait.run(Some(deadline))).await?;
+    let text = format!(
+        "the export has marked {}, and a later export would not know. `walbraid status` shows the \
+         remedy.",
+        count(marked)
+    );
+    let obstacle = CutoverObstacle::new(ObstacleKind::Mark, "export", text);
+    Ok(Vec::from_iter((marked > 0).then_some(obstacle)))
+}
+
+/// Tears a stream down, as soon as its processes and their sessions have ended.
+pub(super) async fn tear_down_when_idle(
+    config: &Config,
+    options: &TeardownArgs,
+    report: &mut TeardownReport,
+) -> Result<(), Stop> {
+    let deadline = Instant::now() + EXIT_PATIENCE;
+    let is_in_use = |kind| matches!(kind, StopKind::LaneOwnedElsewhere | StopKind::SlotInUse);
+    loop {
+        report.kept.clear();
+        match Box::pin(teardown::tear_down(config, options, OnLoss::Ignore, report)).await {
+            Err(stop) if is_in_use(stop.kind) && Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        tokio::time::sleep(EXIT_POLL).await;
+    }
+}
+
+/// Returns whether the stream is gone. `remedy` says what to do after stopping its processes.
+pub(super) async fn remove_ended(
+    config: &Config,
+    options: &TeardownArgs,
+    remedy: &str,
+    operator: &dyn Operator,
+) -> bool {
+    let (stream, mut report) = (&config.stream, TeardownReport::default());
+    let outcome = tear_down_when_idle(config, options, &mut report).await;
+    operator.report(&match &outcome {
+        Ok(()) => format!("removed   stream \"{stream}\""),
+        Err(stop) => format!(
+            "kept      stream \"{stream}\": {}. Stop its processes and {remedy}, or its slot \
+             retains WAL.",
+            stop.message
+        ),
+    });
+    for what in &report.kept {
+        operator.report(&format!("kept      {what}"));
+    }
+    outcome.is_ok()
+}
+
+/// Says what becomes of the other readers of a stream that this subscriber has left.
+pub(super) async fn report_readers(config: &Config, is_reversed: bool, operator: &dyn Operator) {
+    if config.export.is_some() && !is_reversed {
+        operator.report("note      the export ends here, because no stream reads the new server");
+    }
+    let export = config.export.as_ref().map(roster_id);
+    // The teardown has read the same list, and has reported whom it keeps the slot for.
+    let roster = fan_out::subscribers(config).await.unwrap_or_default();
+    let mut others = roster.iter().filter(|one| !one.has_left);
+    if others.any(|one| Some(&one.id) != export.as_ref()) {
+        operator.report(if is_reversed {
+            "note      the other subscribers follow the old publisher: keep `walbraid produce` \
+             running for them"
+        } else {
+            "note      the other subscribers follow the old publisher, which does not get the new \
+             server's changes"
+        });
+    }
+}
+
+/// The fence keeps a stream that stays from doing harm, but not its export.
+pub(super) async fn find_former_export(config: &Config) -> Result<Option<CutoverObstacle>, Stop> {
+    let Some(export) = &config.export else {
+        return Ok(None);
+    };
+    let text = "the former export would repeat the events of the reverse stream's. Stop it and \
+                run `walbraid teardown --export-only --yes`. No other cutover is needed.";
+    let state = ExportWatch::open(export).await?;
+    Ok(state.map(|_| CutoverObstacle::new(ObstacleKind::Reverse, "", text)))
+}

@@ -1,0 +1,183 @@
+//! Sets up the reverse stream of a cutover in two halves, because it starts later than its slot.
+//!
+//! The first half is an ordinary setup that ends once the slot and the baseline exist. The slot
+//! then collects the other stream's changes, which must not go back. They cannot: the topic has no
+//! first record, the stream is not ready, and a user's setup refuses to go on.
+//!
+//! The second half writes the first record at the start, and makes the stream ready there. These
+//! two decide where the stream begins. The slot is advanced only to save decoding: after a crash
+//! or a failover it may stand earlier again, and readers then drop what precedes the start.
+
+use std::time::Duration;
+
+use walbraid_producer::claim::slot_position;
+use walbraid_producer::log::{reader, topic};
+use walbraid_producer::source::slot;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::store::schema;
+use walbraid_subscriber::store::streams::{self, Stream};
+
+use super::{SetupProgress, SetupRun, set_up_stream};
+use crate::config::Config;
+use crate::operator::Operator;
+use crate::options::SetupArgs;
+use crate::session::{self, OrStop, Session};
+use crate::startup::resume;
+use crate::subscriber::out_of_sync;
+
+const APPLICATION: &str = "walbraid cutover";
+
+/// The first half. The creation of the slot waits at most `timeout` for a transaction.
+pub(crate) async fn prepare(
+    config: &Config,
+    timeout: Duration,
+    operator: &'static dyn Operator,
+) -> Result<(), Stop> {
+    let mut config = config.clone();
+    let wait_ms = &mut config.producer.publisher.slot_lock_timeout_ms;
+    *wait_ms = limit_slot_wait(*wait_ms, timeout);
+    let options = SetupArgs {
+        is_reversal: true,
+        ..SetupArgs::default()
+    };
+    match Box::pin(set_up_stream(&config, &options, operator)).await {
+        Err(stop) if stop.kind == StopKind::OpenTransactions => Err(stop.hint(
+            "End those transactions on the new server, or raise --timeout and \
+             \"publisher.slot_lock_timeout_ms\".",
+        )),
+        outcome => outcome.map(drop),
+    }
+}
+
+/// The shorter of the two limits, in milliseconds. The setting's 0 stands for no limit.
+fn limit_slot_wait(configured_ms: u32, timeout: Duration) -> u32 {
+    let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+    let timeout_ms = timeout_ms.unsigned_abs().max(1);
+    match configured_ms {
+        0 => timeout_ms,
+        _ => configured_ms.min(timeout_ms),
+    }
+}
+
+/// Replaces the baseline of a prepared stream. No migration may lie between it and the start.
+pub(crate) async fn renew_baseline(config: &Config) -> Result<(), Stop> {
+    let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+    let (stream, inventory) = (&config.stream, out_of_sync::inventory(config).await?);
+    Ok(walbraid_subscriber::out_of_sync::set_baseline(&subscriber, stream, inventory).await?)
+}
+
+/// The second half, which can be repeated. Returns the reason why the stream cannot run, if there
+/// is one. A lost slot is not replaced, so the stream is then like any other that has lost its
+/// slot.
+pub(crate) async fn finish(
+    config: &Config,
+    start: Lsn,
+    operator: &'static dyn Operator,
+) -> Result<Option<Stop>, Stop> {
+    let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+    let Some((stream, is_ready)) = find_stream(config, &subscriber).await? else {
+        let message = format!("stream \"{}\" was removed meanwhile", config.stream);
+        return Ok(Some(Stop::new(StopKind::NotSetUp, message)));
+    };
+    if !is_ready {
+        let publisher = session::primary(config, APPLICATION).await?;
+        let setup = SetupRun {
+            config,
+            copy: None,
+            schema_extent: None,
+            is_reversal: true,
+            publisher: &publisher,
+            subscriber: &subscriber,
+            identity: session::identify(config).await?,
+        };
+        let mut made = SetupProgress::new(operator);
+        Box::pin(setup.start_at(stream, start, &mut made)).await?;
+    }
+    let options = resume::producer_options(config);
+    Box::pin(slot_position::look_with_options(&config.producer, &options)).await
+}
+
+/// The stream, and whether it is ready.
+pub(crate) async fn find_stream(
+    config: &Config,
+    subscriber: &Session,
+) -> Result<Option<(Stream, bool)>, Stop> {
+    if schema::version(subscriber).await?.is_none() {
+        return Ok(None);
+    }
+    Ok(streams::find_any(subscriber, &config.stream).await?)
+}
+
+/// Fails if only a cutover may finish the stream.
+pub(super) async fn refuse_prepared(config: &Config, subscriber: &Session) -> Result<(), Stop> {
+    if !streams::is_prepared_reversal(subscriber, &config.stream).await? {
+        return Ok(());
+    }
+    let message = format!(
+        "stream \"{}\" belongs to a cutover that has not finished",
+        config.stream
+    );
+    Err(Stop::new(StopKind::Usage, message)
+        .detail("If it started now, it would send the subscriber's own changes back.")
+        .hint(
+            "Repeat that cutover, with the configuration of the stream in the other direction. If \
+             that stream is gone, remove this one with \"walbraid teardown\".",
+        ))
+}
+
+impl SetupRun<'_> {
+    async fn start_at(
+        &self,
+        mut stream: Stream,
+        start: Lsn,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
+        if let Some(stop) = stream.other_than(&self.configured()) {
+            return Err(stop);
+        }
+        let (source, producer) = (self.source(), &self.config.producer);
+        if topic::inspect(&producer.kafka).await?.is_none() {
+            let claim = async { Ok(streams::claim_topic(self.subscriber, &stream.name).await?) };
+            source.create_topic(claim, made).await?;
+        }
+        // Once the topic has its first record, a producer may hold the slot.
+        if reader::inspect(&producer.kafka).await?.newest.is_none() {
+            let found = slot::inspect(self.publisher, &stream.slot).await;
+            let found = found.or_stop("publisher")?;
+            if source.usable(found.as_ref(), &stream.slot).is_ok() {
+                // The session of a killed run may still be advancing it.
+                source.settled_slot(&stream.slot).await?;
+                let advanced = slot::advance(&producer.publisher, start).await;
+                advanced.or_stop("publisher")?;
+            }
+        }
+        stream.start_lsn = source
+            .first_heartbeat(stream.incarnation, start, made)
+            .await?;
+        if stream.start_lsn != start {
+            let (topic, first) = (&stream.topic, stream.start_lsn);
+            let message = format!("topic \"{topic}\" starts at {first} instead of {start}");
+            return Err(Stop::new(StopKind::Internal, message));
+        }
+        self.make_ready(&stream, made).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_for_the_slot_always_has_a_limit_that_postgresql_accepts() {
+        for (configured_ms, timeout_s, expected_ms) in [
+            (30_000, 60, 30_000),
+            (30_000, 2, 2_000),
+            (0, 60, 60_000),
+            (30_000, 0, 1),
+            (0, u64::MAX, 2_147_483_647),
+        ] {
+            let found = limit_slot_wait(configured_ms, Duration::from_secs(timeout_s));
+            assert_eq!(found, expected_ms, "{configured_ms} ms, {timeout_s} s");
+        }
+    }
+}
