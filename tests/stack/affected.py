@@ -32,7 +32,8 @@ _STORED_EXPORT = ("cli/tests/compatibility/stored_export.rs",)
 _COMMANDS = {
     "check": _scenarios("check.rs table_checks.rs reports.rs commands.rs keyless.rs")
     + _faults("settings.rs") + ("cli/tests/agreement.rs",),
-    "cutover": _scenarios("cutover tutorials.rs tutorials/reversal tutorials/remedies"),
+    "cutover": _scenarios("cutover tutorials.rs tutorials/reversal tutorials/remedies "
+                          "tutorials/switch"),
     "doctor": _scenarios("doctor") + _INTERFACE,
     "init": _scenarios("init_scripts first_steps keyless leaving tutorials.rs tutorials/remedies")
     + ("cli/tests/compatibility/migration.rs",),
@@ -95,6 +96,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "guides/schema-changes": "recipes/by_hand",
         "guides/sequences": "recipes/node",
         "guides/sinks": "tutorials/sinks",
+        "guides/switch": "tutorials/switch",
         "guides/two-way": "recipes/node",
         "operations/backups": "recipes/by_hand recipes/node backups",
         "operations/upgrading": "capture.rs",
@@ -113,6 +115,8 @@ TABLE: dict[str, tuple[str, ...]] = {
        for name in ("haproxy", "patroni", "prometheus", "site")},
     **{f"tests/stack/{name}": _scenarios("tutorials/sinks")
        for name in ("FlinkSql.java", "clickhouse.py", "flink-pom.xml", "flink.py")},
+    **dict.fromkeys(("tests/src/pooler", "tests/src/receipts", "tests/stack/pgbouncer.py"),
+                    _scenarios("tutorials/switch")),
     "tests/src/site": _faults("site"),
     "tests/interop": _scenarios("log"),
     **dict.fromkeys((

@@ -53,6 +53,10 @@ SITE = SERVERS + ETCD + (
     Package("prometheus", "it evaluates the alerts", "prometheus", service="prometheus"),
     Package("python3-venv", "Patroni is installed by it", module="ensurepip"),
 )
+POOLER = (
+    Package("pgbouncer", "it holds the clients during a switch", file="/usr/sbin/pgbouncer",
+            service="pgbouncer"),
+)
 ARCHIVING = (
     Package("binutils", "it strips the binary and lists its libraries", "objdump"),
 )

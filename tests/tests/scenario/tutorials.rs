@@ -7,6 +7,7 @@ mod reader;
 mod remedies;
 mod reversal;
 mod sinks;
+mod switch;
 
 use serde_json::Value;
 use walbraid_tests::log::event;

@@ -39,6 +39,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Guides", "guides", "keyless-tables"),
     page!("Guides", "guides", "sequences"),
     page!("Guides", "guides", "verify-and-cutover"),
+    page!("Guides", "guides", "switch"),
     page!("Guides", "guides", "promotion"),
     page!("Guides", "guides", "partitions"),
     page!("Guides", "guides", "fan-out"),

@@ -21,6 +21,9 @@ const TUTORIALS: [&str; 3] = [
 /// `crate::tutorials` also runs every block of this page. Its recipes write only to the sinks.
 const SINKS: &str = "docs/guides/sinks.md";
 
+/// `crate::tutorials` runs every block of this page while clients write through a pooler.
+const SWITCH: &str = "docs/guides/switch.md";
+
 const AS_TUTORIAL: &str = "a tutorial runs the same commands";
 const NEW_DATABASE: &str = "it fills a new database, which has no application; `capture` runs it";
 
@@ -149,7 +152,7 @@ fn every_recipe_that_writes_is_run_or_has_a_reason() {
         for recipe in read_recipes(&page) {
             let is_tutorial = TUTORIALS.contains(&page.as_str()) && !recipe.is_sql;
             let is_known = known.iter().any(|one| one.0 == page && one.1 == recipe);
-            if recipe.may_write() && !is_tutorial && !is_known && page != SINKS {
+            if recipe.may_write() && !is_tutorial && !is_known && page != SINKS && page != SWITCH {
                 overlooked.push(format!("{page}: {}", recipe.text));
             }
         }
