@@ -1,7 +1,7 @@
 //! `scale`: how costs grow with ten times the tables, or ten times the partitions.
 
 mod commands;
-mod deployment;
+pub(crate) mod deployment;
 mod figures;
 mod idle;
 
@@ -115,7 +115,7 @@ async fn measure_size(size: SchemaSize, measures_idle: bool) -> FigureSet {
     let mut figures = FigureSet::default();
     let mut deployment = ScaleDeployment::create(&size.list_creation_transactions()).await;
     commands::print_cost_without_capture(&deployment.application).await;
-    deployment.initialize().await;
+    deployment.initialize(&["--no-reverse"]).await;
 
     let setup = deployment.run_command(&["setup", "--create-schema=all"]);
     figures.add_cpu("setup", LINEAR, &deployment.measure(setup).await);

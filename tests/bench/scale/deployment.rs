@@ -1,6 +1,7 @@
 //! A stream with the configuration and the roles from `init`, and the application that writes.
 
 use std::fs::File;
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use tempfile::TempDir;
@@ -14,12 +15,12 @@ use walbraid_tests::workspace::walbraid;
 
 use crate::machine::{self, Reading, Usage};
 
-pub(super) struct ScaleDeployment {
+pub(crate) struct ScaleDeployment {
     /// Declared before `bed`, so that they end before their databases are dropped.
     processes: Vec<(&'static str, Child)>,
     /// A session on the publisher, as the owner of the tables.
     pub(super) application: Session,
-    pub(super) bed: Bed,
+    pub(crate) bed: Bed,
     folder: TempDir,
     /// Has `psql` and `pg_dump`.
     search_path: String,
@@ -27,7 +28,7 @@ pub(super) struct ScaleDeployment {
 
 impl ScaleDeployment {
     /// Creates the application's schema on the publisher.
-    pub(super) async fn create(schema: &[String]) -> Self {
+    pub(crate) async fn create(schema: &[String]) -> Self {
         let bed = Bed::new().await;
         let (name, owner) = (&bed.name, format!("{}_app", bed.name));
         bed.both(&format!(
@@ -55,12 +56,11 @@ impl ScaleDeployment {
     }
 
     /// Runs `init` and its scripts, which install the capture.
-    pub(super) async fn initialize(&self) {
+    pub(crate) async fn initialize(&self, options: &[&str]) {
         let (bed, name) = (&self.bed, &self.bed.name);
-        self.run_command(&[
+        let init: &[&str] = &[
             "init",
             "--goal=migration",
-            "--no-reverse",
             &format!("--stream={name}"),
             &format!("--owner={name}_app"),
             &format!("--publisher={}", with_login(&bed.publisher_url, name)),
@@ -68,8 +68,8 @@ impl ScaleDeployment {
             &format!("--kafka={}", bed.topic.kafka),
             &format!("--registry={}", bed.stack.addresses.registry_url),
             &format!("--set=publisher.slot={name}"),
-        ])
-        .await;
+        ];
+        self.run_command(&[init, options].concat()).await;
         for (url, script) in [
             (&bed.publisher_url, "walbraid.publisher.sql"),
             (&bed.subscriber_url, "walbraid.subscriber.sql"),
@@ -90,11 +90,20 @@ impl ScaleDeployment {
     }
 
     /// Runs a command of walbraid, which must succeed, without a time limit.
-    pub(super) async fn run_command(&self, arguments: &[&str]) {
-        run_to_success(self.prepare(Command::new(walbraid())).args(arguments)).await;
+    pub(crate) async fn run_command(&self, arguments: &[&str]) {
+        self.read_output(arguments).await;
     }
 
-    pub(super) async fn catch_up(&self) {
+    /// Like [`Self::run_command`], and returns its standard output.
+    pub(crate) async fn read_output(&self, arguments: &[&str]) -> String {
+        run_to_success(self.prepare(Command::new(walbraid())).args(arguments)).await
+    }
+
+    pub(crate) fn locate(&self, file: &str) -> PathBuf {
+        self.folder.path().join(file)
+    }
+
+    pub(crate) async fn catch_up(&self) {
         self.run_command(&["wait", "--timeout", "1800"]).await;
     }
 
@@ -108,11 +117,23 @@ impl ScaleDeployment {
 
     pub(super) fn start_processes(&mut self, options: &[&str]) {
         for (name, verb) in [("producer", "produce"), ("consumer", "consume")] {
-            let log = File::create(self.folder.path().join(format!("{name}.log"))).unwrap();
-            let mut command = self.prepare(Command::new(walbraid()));
-            let child = command.arg(verb).args(options).stderr(log).spawn();
-            self.processes.push((name, child.unwrap()));
+            self.start_process(name, &[&[verb], options].concat());
         }
+    }
+
+    pub(crate) fn start_process(&mut self, name: &'static str, arguments: &[&str]) {
+        let log = File::create(self.locate(&format!("{name}.log"))).unwrap();
+        let mut command = self.prepare(Command::new(walbraid()));
+        let child = command.args(arguments).stderr(log).spawn();
+        self.processes.push((name, child.unwrap()));
+    }
+
+    /// Waits until the processes have exited by themselves, without an error.
+    pub(crate) async fn await_processes(&mut self) {
+        for (name, child) in &mut self.processes {
+            assert!(child.wait().await.unwrap().success(), "the {name} failed");
+        }
+        self.processes.clear();
     }
 
     /// Returns the peak memory of each process, in megabytes.
@@ -159,7 +180,7 @@ fn with_login(url: &str, login: &str) -> String {
     format!("postgres://{login}@{}", url.rsplit_once('@').unwrap().1)
 }
 
-async fn run_to_success(command: &mut Command) {
+async fn run_to_success(command: &mut Command) -> String {
     let output = command.output().await.unwrap();
     assert!(
         output.status.success(),
@@ -167,4 +188,5 @@ async fn run_to_success(command: &mut Command) {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
+    String::from_utf8(output.stdout).unwrap()
 }
