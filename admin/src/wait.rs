@@ -15,6 +15,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use self::progress_meter::ProgressMeter;
+pub(crate) use self::subscriber::drain;
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
 use crate::operator::Operator;

@@ -4,6 +4,8 @@
 //! only the timeout ends it. A stop from before the call may be fixed already, with its process
 //! starting again: it ends the wait only if it stays for a while, or when the time is over. A
 //! server that is unreachable for a while is waited for as well.
+//!
+//! [`drain`] is the same wait for a caller that has no time for any of that.
 
 use std::time::{Duration, SystemTime};
 
@@ -22,10 +24,16 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::running::RunningSchemaChange;
 use crate::session::{self, Session};
 use crate::startup::refusal::{self, PATIENCE};
-use crate::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice, poll};
+use crate::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
 use crate::subscriber::{progress, unknown_stream};
 
-const POLL: Duration = Duration::from_millis(50);
+/// The pause between polls is a tenth of the time waited so far, within these bounds.
+const POLL_MIN: Duration = Duration::from_millis(4);
+const POLL_MAX: Duration = Duration::from_millis(50);
+/// How often a drain checks that the stream's processes run.
+const PROCESS_POLL: Duration = Duration::from_millis(250);
+/// A process may be missing at this many checks in a row, because it is reconnecting.
+const ABSENCES_MAX: u32 = 3;
 const RECONNECT: Duration = Duration::from_millis(500);
 /// How old the lane's row can be: a stop that it shows meanwhile is from before the call.
 const ROW_AGE_MS: u64 = 1_500;
@@ -54,6 +62,73 @@ pub(super) async fn catch_up(
     }
 }
 
+/// Returns the publisher's present position once every lane has flushed it. It uses only the given
+/// sessions, ignores table copies, and fails if the stream has stopped or is not running.
+pub(crate) async fn drain(
+    config: &Config,
+    stream: &Stream,
+    (publisher, subscriber): (&Session, &Session),
+) -> Result<Lsn, Stop> {
+    let wait = SubscriberWait {
+        config,
+        stream: stream.clone(),
+        target: request_present(config, (publisher, subscriber)).await?,
+        inventory: None,
+    };
+    let (mut check_at, mut absences) = (Instant::now() + PROCESS_POLL, 0);
+    poll_promptly(async || {
+        let state = wait.read_lanes(subscriber).await?;
+        if state.has_reached(&wait.target) == StreamAnswer::Yes {
+            return Ok(Some(wait.target.lsn));
+        }
+        let stops = state.list_blocking_stops(&wait.target);
+        if let Some(stop) = stops.into_iter().find_map(|row| wait.describe_stop(row)) {
+            return Err(stop);
+        }
+        if Instant::now() >= check_at {
+            let mut state = StreamState::read_consumers(subscriber, &stream.name).await?;
+            state.slot = Some(SlotState::read(config, publisher, &stream.slot).await?);
+            match state.find_stopped_process() {
+                Some(process) if absences == ABSENCES_MAX => {
+                    let message =
+                        format!("the {process} of stream \"{}\" is not running", stream.name);
+                    return Err(Stop::new(StopKind::PipelineStopped, message)
+                        .hint("Start it, and repeat the command."));
+                }
+                Some(_) => absences += 1,
+                None => absences = 0,
+            }
+            check_at = Instant::now() + PROCESS_POLL;
+        }
+        Ok(None)
+    })
+    .await
+}
+
+/// Reads the publisher's present position, and requests a heartbeat that covers it.
+async fn request_present(
+    config: &Config,
+    (publisher, subscriber): (&Session, &Session),
+) -> Result<WalTarget, Stop> {
+    let earlier = StreamState::read_lanes(subscriber, &config.stream).await?;
+    let target = WalTarget::read(publisher, &earlier).await?;
+    progress::request_heartbeat(config, publisher).await;
+    Ok(target)
+}
+
+/// Repeats `step` until it returns a value or fails. Most waits end within milliseconds.
+async fn poll_promptly<T>(
+    mut step: impl AsyncFnMut() -> Result<Option<T>, Stop>,
+) -> Result<T, Stop> {
+    let began = Instant::now();
+    loop {
+        if let Some(value) = step().await? {
+            return Ok(value);
+        }
+        tokio::time::sleep((began.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)).await;
+    }
+}
+
 struct SubscriberWait<'a> {
     config: &'a Config,
     stream: Stream,
@@ -73,10 +148,8 @@ impl<'a> SubscriberWait<'a> {
             }
             None => {
                 let inventory = copies::inventory(config).await?;
-                let earlier = StreamState::read_lanes(&subscriber, &stream.name).await?;
                 let publisher = session::primary(config, APPLICATION).await?;
-                let target = WalTarget::read(&publisher, &earlier).await?;
-                progress::request_heartbeat(config, &publisher).await;
+                let target = request_present(config, (&publisher, &subscriber)).await?;
                 (inventory, target)
             }
         };
@@ -100,7 +173,7 @@ impl<'a> SubscriberWait<'a> {
         let mut log_due = began + Duration::from_millis(OLD_STOP_MS);
         let mut may_be_asleep =
             config.producer.publisher.local_origin_only && !config.sides.publisher;
-        poll(POLL, async || {
+        poll_promptly(async || {
             let look = async {
                 let (subscriber, state) = self.read_state(open.take()).await?;
                 let is_reached = state.has_reached(&self.target) == StreamAnswer::Yes;
@@ -139,13 +212,18 @@ impl<'a> SubscriberWait<'a> {
             Some(subscriber) => subscriber,
             None => session::subscriber(self.config, APPLICATION).await?,
         };
-        let mut state = StreamState::read_lanes(&subscriber, &self.stream.name).await?;
+        let state = self.read_lanes(&subscriber).await?;
+        Ok((subscriber, state))
+    }
+
+    async fn read_lanes(&self, subscriber: &Session) -> Result<StreamState, Stop> {
+        let mut state = StreamState::read_lanes(subscriber, &self.stream.name).await?;
         if state.lanes.is_empty() {
             let message = format!("stream \"{}\" has no lanes", self.stream.name);
             return Err(Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup."));
         }
-        (state.flush_lanes(&subscriber, &self.stream, self.target.lsn)).await;
-        Ok((subscriber, state))
+        (state.flush_lanes(subscriber, &self.stream, self.target.lsn)).await;
+        Ok(state)
     }
 
     fn describe_stop(&self, row: &LaneStatus) -> Option<Stop> {

@@ -326,6 +326,7 @@ impl Epoch<'_> {
             MapperOutput::Records(records) => {
                 for mut input in records {
                     waive_earlier_prepare(&mut input.record.envelope, self.lane.stream.start_lsn);
+                    self.reporter.note_record(&input.record.envelope);
                     self.handle(Input::Record(input));
                     if self.end.is_some() || self.seek_back {
                         break;
@@ -379,7 +380,7 @@ impl Epoch<'_> {
         let status = self.engine.status();
         self.reporter.applied(status.applied_lsn, &self.pool);
         self.retained.stop_retry.note_progress(&status);
-        if self.reporter.is_due() {
+        if self.reporter.is_due(&status) {
             let reported = &mut self.retained.reported;
             self.reporter
                 .status(&mut self.engine, &mut self.reader, reported);

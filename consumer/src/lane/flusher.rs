@@ -3,8 +3,8 @@
 //! Target transactions commit without waiting for the disk. Every few milliseconds, if there is a
 //! new commit, the flusher calls `pg_replication_origin_progress(…, true)` for the origin of the
 //! last COMMIT, which flushes the WAL and returns what is durable. Without origins it uses
-//! `flush_wal`. Every second it writes the lane's row and runs the epoch's `maintenance`, and less
-//! often it deletes obsolete rows of `walbraid.progress`.
+//! `flush_wal`. It writes the lane's row when `row_schedule` says so. Every second it runs the
+//! epoch's `maintenance`, and less often it deletes obsolete rows of `walbraid.progress`.
 //!
 //! Its session holds the lane's lock (see `fence`). Any error on it ends the epoch, because a lost
 //! session may mean that the subscriber lost commits.
@@ -14,6 +14,8 @@
 //! gone. A wait for standbys can be long, so it is cancelled and repeated. At the end of an epoch
 //! that wait is brief: the row must report how the epoch ended, and a waiting session would keep
 //! the lane's lock.
+
+pub(super) mod row_schedule;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,14 +32,15 @@ use walbraid_subscriber::database::flush::flush_wal;
 use walbraid_subscriber::store::lanes::progress;
 use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState};
 
+use self::row_schedule::RowSchedule;
 use crate::lane::held_states::HeldStates;
 use crate::lane::maintenance::{Maintenance, MaintenanceTask};
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
 use crate::worker::loss::SessionErrorSlot;
 
-/// How often the lane's row is written.
-const ROW_INTERVAL_MS: u64 = 1_000;
+/// How often the epoch's maintenance runs.
+const TICK_MS: u64 = 1_000;
 
 /// How often useless rows of progress are deleted.
 const SWEEP_MS: u64 = 10_000;
@@ -70,6 +73,9 @@ pub(crate) struct AppliedCommit {
 enum FlusherWakeup {
     Applied,
     Maintenance(MaintenanceTask),
+    /// The row has passed a heartbeat.
+    Heartbeat,
+    Row,
     Time,
     /// The lane's run has ended.
     End,
@@ -91,6 +97,9 @@ pub(super) struct Flusher {
     /// The newest COMMIT that returned; closed when the lane's run ends.
     pub(super) applied: watch::Receiver<AppliedCommit>,
     pub(super) row: watch::Receiver<LaneRow>,
+    /// Changes when `row` has passed a heartbeat.
+    pub(super) heartbeats: watch::Receiver<()>,
+    pub(super) schedule: RowSchedule,
     pub(super) events: mpsc::UnboundedSender<Event>,
     pub(super) loss: SessionErrorSlot,
     /// Progress below this was deleted.
@@ -113,10 +122,11 @@ impl Flusher {
     }
 
     async fn work(&mut self) -> Result<(), Failure> {
-        let mut rows = tokio::time::interval(Duration::from_millis(ROW_INTERVAL_MS));
-        rows.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = tokio::time::interval(Duration::from_millis(TICK_MS));
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut last = Instant::now();
         let mut answered = true;
+        let mut row_timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         loop {
             let woken = tokio::select! {
                 changed = self.applied.changed() => match changed {
@@ -124,7 +134,9 @@ impl Flusher {
                     Err(_) => FlusherWakeup::End,
                 },
                 task = self.maintenance.next_task() => FlusherWakeup::Maintenance(task),
-                _ = rows.tick() => FlusherWakeup::Time,
+                Ok(()) = self.heartbeats.changed() => FlusherWakeup::Heartbeat,
+                () = &mut row_timer => FlusherWakeup::Row,
+                _ = ticks.tick() => FlusherWakeup::Time,
             };
             self.maintenance.record_conflicts(&self.session).await?;
             match woken {
@@ -151,11 +163,19 @@ impl Flusher {
                         self.write_row().await?;
                     }
                 }
+                FlusherWakeup::Heartbeat => {
+                    let due = self.schedule.note_heartbeat(Instant::now());
+                    row_timer.as_mut().reset(due.into());
+                }
+                FlusherWakeup::Row => {
+                    let due = self.schedule.note_write(Instant::now());
+                    row_timer.as_mut().reset(due.into());
+                    self.write_row().await?;
+                }
                 FlusherWakeup::Time => {
                     if !answered {
                         answered = self.acknowledge().await?;
                     }
-                    self.write_row().await?;
                     self.sweep().await?;
                     let row = self.row.borrow().clone();
                     let flushed = self.bundle.is_none().then_some(self.flushed);

@@ -10,7 +10,8 @@
 //!    time, for the disk of the spools, for what the publisher says of the subtransactions of one
 //!    that came in blocks (at its commit), and for nothing else. Reports are taken during the first
 //!    two.
-//! 2. A heartbeat waits for nothing: it is written only while nothing is open and nothing pending.
+//! 2. A heartbeat waits for nothing: it is written only while nothing is open and, unless it was
+//!    requested, nothing is pending.
 //! 3. The status task waits for none of these (`source::feedback`).
 //!
 //! While there is no room the walsender is not read; its own back-pressure stops the decoding.
@@ -462,8 +463,9 @@ impl<'a> ReplicationLoop<'a> {
             }
             Event::Message(ref message) if message.prefix == HEARTBEAT_REQUEST_PREFIX => {
                 self.requested = message.lsn;
-                self.lane.request_heartbeat(message.lsn);
-                return Ok(());
+                // No transaction is open, every earlier one has been written, and somebody waits.
+                self.lane.quiet(message.lsn);
+                return self.lane.heartbeat();
             }
             Event::Settled(ref settled) => {
                 self.received = self.received.max(settled.end_lsn);

@@ -14,8 +14,10 @@
 //! progress there, and each heartbeat gives it more to record. Such a stream therefore follows the
 //! WAL only shortly after a link, on request, or when much WAL has accumulated.
 //!
-//! Invariant, kept by the caller: a heartbeat is written only while no transaction is open and no
-//! record unacknowledged; the LSN it names is one up to which the walsender has sent everything.
+//! The caller answers a request in the WAL at once, without this schedule.
+//!
+//! Invariant, kept by the caller: a heartbeat is written only while no transaction is open; the LSN
+//! it names is one up to which the walsender has sent everything.
 
 use walbraid_schemas::Lsn;
 

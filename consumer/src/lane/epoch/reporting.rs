@@ -8,6 +8,7 @@ use walbraid_apply::protocol::action::Report;
 use walbraid_apply::schedule::retry_rule::Cause;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::{Body, Envelope};
 use walbraid_subscriber::diagnostics::explain::Statistics;
 use walbraid_subscriber::diagnostics::recording::requests::EpochRecorder;
 use walbraid_subscriber::store::lanes::state::{LaneRow, LaneState, unix_us};
@@ -34,6 +35,8 @@ const LANE_WAIT_MS: u64 = 1_000;
 pub(super) struct FlusherInputs {
     pub(super) applied: watch::Sender<AppliedCommit>,
     pub(super) row: watch::Sender<LaneRow>,
+    /// Signals that `row` has passed a heartbeat.
+    pub(super) heartbeats: watch::Sender<()>,
     pub(super) explained: watch::Sender<Statistics>,
     pub(super) recorder: EpochRecorder,
 }
@@ -48,6 +51,10 @@ pub(super) struct EpochReporter<'a> {
     explained_at: Instant,
     /// When a large transaction began, or its progress was last logged.
     large_at: Option<Instant>,
+    /// The end of the newest heartbeat that covered new WAL.
+    heartbeat_lsn: Lsn,
+    /// The end of the link before that heartbeat, until the row has passed the heartbeat.
+    link_before_heartbeat: Option<Lsn>,
 }
 
 impl<'a> EpochReporter<'a> {
@@ -59,7 +66,25 @@ impl<'a> EpochReporter<'a> {
             status_at: Instant::now(),
             explained_at: Instant::now(),
             large_at: None,
+            heartbeat_lsn: Lsn::INVALID,
+            link_before_heartbeat: None,
         }
+    }
+
+    /// Notes a heartbeat that covers new WAL. A command may be waiting to see it in the row.
+    pub(super) fn note_record(&mut self, envelope: &Envelope) {
+        if matches!(envelope.body, Body::Heartbeat(_))
+            && envelope.end_lsn > envelope.previous_end_lsn.max(self.heartbeat_lsn)
+        {
+            self.heartbeat_lsn = envelope.end_lsn;
+            self.link_before_heartbeat = Some(envelope.previous_end_lsn);
+        }
+    }
+
+    /// Whether everything before an unreported heartbeat is durable.
+    fn has_passed_heartbeat(&self, status: &Status) -> bool {
+        (self.link_before_heartbeat)
+            .is_some_and(|lsn| status.is_drained || status.flushed_lsn >= lsn)
     }
 
     /// Notes that this worker's COMMIT returned.
@@ -78,8 +103,9 @@ impl<'a> EpochReporter<'a> {
     }
 
     /// Whether it is time to call [`Self::status`].
-    pub(super) fn is_due(&self) -> bool {
-        self.status_at.elapsed() >= Duration::from_millis(STATUS_MS)
+    pub(super) fn is_due(&self, status: &Status) -> bool {
+        self.has_passed_heartbeat(status)
+            || self.status_at.elapsed() >= Duration::from_millis(STATUS_MS)
     }
 
     /// Updates the metrics, the lane's row and the diagnostics.
@@ -94,6 +120,10 @@ impl<'a> EpochReporter<'a> {
         self.report_lag(engine, &status);
         self.tell_status(&status, reader, reported);
         self.tell_lane_wait(engine, reported);
+        if self.has_passed_heartbeat(&status) {
+            self.link_before_heartbeat = None;
+            self.flusher.heartbeats.send_replace(());
+        }
         self.flusher.recorder.look(engine, self.lane.now_ms());
         if self.explained_at.elapsed() >= Duration::from_millis(EXPLAIN_MS) {
             self.explain(engine, reported);

@@ -34,6 +34,7 @@ use super::{Epoch, ORIGIN_SHORTAGES_MAX};
 use crate::intake::ddl_intake::{OwnedLanes, SettledGuard};
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
+use crate::lane::flusher::row_schedule::RowSchedule;
 use crate::lane::flusher::{AppliedCommit, Flusher};
 use crate::lane::isolation::BlockWatch;
 use crate::lane::maintenance::{Maintenance, TableCleanup};
@@ -107,6 +108,7 @@ impl<'a> Epoch<'a> {
         let offsets = OffsetCommitter::new(lane, ledger.clone());
         let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
         let (row, row_seen) = watch::channel(new_row(lane, taken));
+        let (heartbeats, heartbeats_seen) = watch::channel(());
         let (explained, explained_seen) = watch::channel(Statistics::default());
         let (recorder, recordings) = recording::requests::open();
         let flusher = Flusher {
@@ -133,6 +135,8 @@ impl<'a> Epoch<'a> {
             flushed: taken.applied_lsn,
             applied: applied_seen,
             row: row_seen,
+            heartbeats: heartbeats_seen,
+            schedule: RowSchedule::new(lane.bundle.has_peers().then_some(lane.bundle.lane_count)),
             events: tell,
             loss: loss.clone(),
             swept: Lsn::INVALID,
@@ -143,6 +147,7 @@ impl<'a> Epoch<'a> {
         let inputs = FlusherInputs {
             applied,
             row,
+            heartbeats,
             explained,
             recorder,
         };
