@@ -1,90 +1,169 @@
 //! Evidence that applications still write to the published tables.
+//!
+//! Open transactions are examined first: one that commits after that is found in the topic.
 
-use walbraid_schemas::ddl::CAPTURE_SCHEMA;
-use walbraid_schemas::names::OWN_SCHEMA;
-use walbraid_schemas::{LinkKind, Lsn, Stop, quote};
+pub(super) mod open;
+pub(super) mod topic;
+
+use std::time::Duration;
+
+use walbraid_producer::inspect;
+use walbraid_reader::log::transactions::{Piece, Start};
+use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::hold;
 use walbraid_subscriber::inspect::Published;
-use walbraid_subscriber::inspect::tail::{Start, Tail};
+use walbraid_subscriber::store::{queries, streams};
 
+use self::open::{OpenWriter, WriterWatch};
+use self::topic::TopicWatch;
+use super::obstacle::CutoverObstacle;
 use crate::config::Config;
+use crate::options::diagnosis::ObstacleKind;
 use crate::session::{OrStop, Session};
+use crate::stream_state::{BacklogFinding, SlotState, poll_within};
+use crate::subscriber::progress::request_heartbeat;
 
-/// Transactions with an ID and a write lock on a published table. Every role can read `pg_locks`.
-const UNCOMMITTED: &str = "
-WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted),
-published AS (
-    SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE (n.nspname::text, c.relname::text) IN (SELECT * FROM unnest($1::text[], $2::text[])))
-SELECT format('%s has uncommitted changes to %s',
-              coalesce('pid ' || l.pid, 'prepared transaction ' || quote_literal(min(p.gid))),
-              coalesce(min(nullif(l.relation::regclass::text, 'walbraid_ddl.shadow')),
-                       'the schema'))
-FROM locks l
-JOIN pg_database d ON d.oid = l.database AND d.datname = current_database()
-JOIN locks x ON x.virtualtransaction = l.virtualtransaction AND x.locktype = 'transactionid'
-LEFT JOIN pg_prepared_xacts p ON p.transaction = x.transactionid
-WHERE l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
-  AND NOT EXISTS (SELECT FROM pg_stat_progress_vacuum v WHERE v.pid = l.pid)
-  AND l.relation || ARRAY(SELECT pg_partition_ancestors(l.relation)::oid) && ARRAY(TABLE published)
-GROUP BY l.pid, l.virtualtransaction ORDER BY 1 LIMIT 10";
+const SLOT_POLL: Duration = Duration::from_millis(50);
+/// The longest time for which a slot is decoded.
+const PEEK_MAX: Duration = Duration::from_secs(600);
 
-/// Describes the open and prepared transactions that could still commit changes.
+/// Describes the open and prepared transactions that could still commit changes. Those that may be
+/// another tenant's get `patience` to end.
 pub(super) async fn uncommitted(
     config: &Config,
     publisher: &Session,
     tables: &[Published],
+    patience: Duration,
 ) -> Result<Vec<String>, Stop> {
-    let tables = tables.iter().map(Published::table);
-    // Every captured command writes to the capture's shadow.
-    let shadow = (config.producer_options.replicates_ddl).then_some((CAPTURE_SCHEMA, "shadow"));
-    let tables = tables.map(|one| (&*one.schema, &*one.name)).chain(shadow);
-    let (schemas, names): (Vec<_>, Vec<_>) = tables.unzip();
-    let rows = publisher
-        .fetch_all(UNCOMMITTED, &[&schemas, &names])
-        .await?;
-    Ok(rows.iter().map(|row| row.get(0)).collect())
+    let watch = WriterWatch::open(config, publisher, tables).await?;
+    let mut open = watch.list(publisher).await?;
+    if open.iter().any(|writer| writer.is_certain) {
+        open.retain(|writer| writer.is_certain);
+    } else {
+        open = watch.await_end(publisher, &open, patience).await?;
+    }
+    Ok(OpenWriter::describe_all(&open))
 }
 
 /// Describes the first transaction after `start` that changed a replicated table or the schema. The
-/// stream must be drained. Logical messages and excluded tables also move its progress, so the
-/// topic decides.
+/// stream must be drained.
 pub(super) async fn committed(
     config: &Config,
     subscriber: &Session,
     start: Lsn,
 ) -> Result<Option<String>, Stop> {
-    let progress = hold::progress(subscriber, &config.stream)
-        .await
-        .or_stop("subscriber")?;
-    let Some(applied) = progress.into_values().max().filter(|lsn| *lsn > start) else {
+    find_applied(config, subscriber, start, &mut None).await
+}
+
+/// Like [`committed`], with a reader that has not passed `start`. Without one, it opens its own.
+pub(super) async fn find_applied(
+    config: &Config,
+    subscriber: &Session,
+    start: Lsn,
+    topic: &mut Option<TopicWatch>,
+) -> Result<Option<String>, Stop> {
+    let progress = hold::progress(subscriber, &config.stream).await;
+    let newest = progress.or_stop("subscriber")?.into_values().max();
+    let Some(applied) = newest.filter(|lsn| *lsn > start) else {
         return Ok(None);
     };
-    let options = &config.consumer_options;
-    let mut tail = Tail::open(
-        &config.consumer,
-        options,
-        Start::Lsn(Lsn(start.0 + 1)),
-        false,
-    )
-    .await?;
-    while let Some(tail) = &mut tail
-        && let Some(piece) = tail.next_piece().await?
-    {
-        let mut tables = piece.tables.iter().map(|one| (&one.schema, &one.name));
-        let changed =
-            tables.find(|(schema, name)| *schema != OWN_SCHEMA && !options.excludes(schema, name));
-        if let Some((schema, name)) = changed {
-            let (table, lsn) = (quote::readable(schema, name), piece.part.commit_lsn);
-            return Ok(Some(format!("a transaction changed {table} at {lsn}")));
-        } else if piece.part.kind == LinkKind::Ddl {
-            let lsn = piece.part.commit_lsn;
-            return Ok(Some(format!("a transaction changed the schema at {lsn}")));
-        } else if piece.part.kind == LinkKind::CommitPrepared {
-            break;
-        } else if piece.end_lsn >= applied {
-            return Ok(None);
-        }
+    let topic = match topic {
+        Some(topic) => topic,
+        None => topic.insert(TopicWatch::open(config, Start::After(start)).await?),
+    };
+    let is_late = |piece: &Piece| piece.part.commit_lsn >= start;
+    topic.find_write(config, applied, is_late).await
+}
+
+/// Finds the writes after `drained` that a fenced subscriber lacks. An empty result means that
+/// there is none, and not that none could be seen.
+pub(super) async fn find_late(
+    config: &Config,
+    (publisher, subscriber): (&Session, &Session),
+    drained: Lsn,
+    limit: Duration,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let tables = Published::read(publisher, &config.producer.publisher.publications).await;
+    let watch = WriterWatch::open(config, publisher, &tables.or_stop("publisher")?).await?;
+    let open = watch.await_open(publisher, limit).await?;
+    let mut texts = Vec::from_iter(open.into_iter().map(|what| {
+        format!("on the old server, {what}. Roll that transaction back, and repeat the command.")
+    }));
+    let progress = hold::progress(subscriber, &config.stream).await;
+    let progress = progress.or_stop("subscriber")?;
+    let applied = drained.max(progress.values().min().copied().unwrap_or_default());
+    let (in_topic_until, in_slot) =
+        examine_slot(config, (publisher, subscriber), applied, limit).await?;
+    let mut written = None;
+    if in_topic_until > drained {
+        let is_late = |piece: &Piece| {
+            let applied = progress.get(&piece.lane).copied().unwrap_or_default();
+            piece.part.commit_lsn >= applied.max(drained)
+        };
+        let mut topic = TopicWatch::open(config, Start::After(drained)).await?;
+        written = topic.find_write(config, in_topic_until, is_late).await?;
     }
-    Ok(Some(format!("a transaction committed after {start}")))
+    let written = written.map(|what| {
+        format!(
+            "the old server took a write that the subscriber lacks: {what}. Stop the application \
+             that still uses it. List such writes with `walbraid tail --lsn {drained}`, and repeat \
+             them on the subscriber."
+        )
+    });
+    texts.extend(written.or(in_slot));
+    let obstacle = |text: String| CutoverObstacle::new(ObstacleKind::Writes, "", text);
+    Ok(texts.into_iter().map(obstacle).collect())
+}
+
+/// Lets the producer reach the end of the WAL, or else looks into the slot after `applied`. Returns
+/// the position up to which the topic is complete, and what speaks against an empty slot.
+async fn examine_slot(
+    config: &Config,
+    (publisher, subscriber): (&Session, &Session),
+    applied: Lsn,
+    limit: Duration,
+) -> Result<(Lsn, Option<String>), Stop> {
+    let stream = streams::require(subscriber, &config.stream).await?;
+    let end = inspect::committed_lsn(publisher).await;
+    let end = end.or_stop("publisher")?;
+    request_heartbeat(config, publisher).await;
+    let mut confirmed = Lsn::INVALID;
+    let mut finding = None;
+    poll_within(limit, SLOT_POLL, async || {
+        let slot = SlotState::read(config, publisher, &stream.slot).await?;
+        confirmed = slot.confirmed_lsn().unwrap_or_default();
+        finding = match slot.unfit.is_none() && confirmed >= end {
+            true => None,
+            false => (slot.peek(config, publisher, applied, limit.min(PEEK_MAX))).await?,
+        };
+        // A producer that runs or is starting keeps the slot from being examined.
+        let is_busy = matches!(finding, Some(BacklogFinding::SlotUnread(_)))
+            && (SlotState::read(config, publisher, &stream.slot).await?).is_read();
+        Ok((!is_busy).then_some(()))
+    })
+    .await?;
+    let unknown = |why: &str| {
+        format!(
+            "it is unknown whether the old server took writes after the switch, because {why}. \
+             Start the producer if it is not running, and repeat the command."
+        )
+    };
+    let has_prepared = queries::has_pending_prepared(subscriber, &config.stream).await;
+    let text = match finding {
+        None if confirmed < end && has_prepared.or_stop("subscriber")? => {
+            Some(unknown("the slot does not show how prepared transactions have ended"))
+        }
+        None => None,
+        Some(BacklogFinding::RowsInSlot) => Some(
+            "the old server took a write that the subscriber lacks. It is still in the slot: start \
+             the producer, and repeat the command."
+                .to_owned(),
+        ),
+        Some(BacklogFinding::SlotUnread(why)) => {
+            Some(unknown(&format!("the slot could not be examined: {why}")))
+        }
+        Some(BacklogFinding::Lost(stop)) => Some(unknown(&stop.message)),
+        Some(_) => Some(unknown("the slot holds schema changes")),
+    };
+    Ok((confirmed.min(end), text))
 }
