@@ -105,7 +105,9 @@ impl WriterWatch {
         // Every captured command writes to the capture's shadow, whichever schema it changes.
         let shadow = (CAPTURE_SCHEMA, "shadow", true);
         let shadow = config.producer_options.replicates_ddl.then_some(shadow);
-        let tables = (tables.iter()).map(|one| (&*one.table.schema, &*one.table.name, one.is_filtered));
+        let tables = tables
+            .iter()
+            .map(|one| (&*one.table.schema, &*one.table.name, one.is_filtered));
         let (schemas, names, are_shared): (Vec<&str>, Vec<&str>, Vec<bool>) =
             tables.chain(shadow).collect();
         let rows = publisher

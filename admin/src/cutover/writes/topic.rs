@@ -79,9 +79,9 @@ impl TopicWatch {
             if !is_late(&piece) {
                 continue;
             }
-            let table = piece.tables.iter().find(|one| {
-                one.schema != OWN_SCHEMA && !config.consumer_options.excludes(&one.schema, &one.name)
-            });
+            let (mut tables, options) = (piece.tables.iter(), &config.consumer_options);
+            let table = tables
+                .find(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name));
             let table = table.map(|one| quote::readable(&one.schema, &one.name));
             let ends = (piece.part.prepare_end_lsn, piece.end_lsn);
             if let Some(changed) = rule.find_changed(piece.part.kind, table, ends) {

@@ -100,11 +100,8 @@ impl<'a> Epoch<'a> {
             Err(failure) => return Err((failure, Box::new(sql))),
         };
         let peers = PeerConnection::new((tell.clone(), loss.clone()));
-        let first = AppliedCommit {
-            origin: pool.origin(WorkerId(0)),
-            lsn: taken.applied_lsn,
-        };
-        let (applied, applied_seen) = watch::channel(first);
+        let (origin, lsn) = (pool.origin(WorkerId(0)), taken.applied_lsn);
+        let (applied, applied_seen) = watch::channel(AppliedCommit { origin, lsn });
         let offsets = OffsetCommitter::new(lane, ledger.clone());
         let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
         let (row, row_seen) = watch::channel(new_row(lane, taken));
