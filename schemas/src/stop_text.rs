@@ -49,6 +49,11 @@ const RETRY_NOTE: &str = "A running consumer retries by itself, but reads its co
 /// The texts that precede a command. "The walbraid schema" is none.
 const COMMAND_LEADS: [&str; 6] = ["`", "\"", ": ", "run ", "Run ", "with "];
 
+/// The words for a script of `init` in a hint. A process that finds the file names it instead.
+pub fn name_init_script(server: &str) -> String {
+    format!("init's script for the {server}")
+}
+
 /// The circumstances in which a hint is shown.
 #[derive(Clone, Debug, Default)]
 pub struct HintContext {

@@ -1,5 +1,7 @@
 //! The frame around a server's statements, and the pieces of SQL that several of them use.
 
+pub(super) mod summary;
+
 use std::fmt::Write;
 
 use walbraid_schemas::quote::{identifier, literal};
@@ -23,6 +25,14 @@ pub(super) const IS_NEON: &str = "pg_catalog.to_regrole('neon_superuser') IS NOT
 
 /// A script for psql. It changes nothing in another database, and stops at the first error.
 pub fn for_psql(server: SqlServer, config: &Config, statements: &str) -> String {
+    frame(server, config, "", statements)
+}
+
+/// The comment that opens the statements also opens the script. `prelude` runs before them.
+fn frame(server: SqlServer, config: &Config, prelude: &str, statements: &str) -> String {
+    let lines = statements.split_inclusive('\n');
+    let comments = lines.take_while(|line| line.starts_with("--"));
+    let (summary, statements) = statements.split_at(comments.map(str::len).sum());
     let (name, database) = (
         server.name(),
         literal(connection(server, config).database()),
@@ -33,7 +43,7 @@ pub fn for_psql(server: SqlServer, config: &Config, statements: &str) -> String 
          'Connect to it, or correct {name}.url and run: walbraid init --print-sql {name}';\n\
          END IF;"
     ));
-    format!("{SETTINGS}{guard}{statements}")
+    format!("{summary}\n{SETTINGS}{guard}{prelude}{statements}")
 }
 
 /// Like [`for_psql`], and then asks for the password of each role of a migrated application that
@@ -56,7 +66,7 @@ pub fn with_prompts(server: SqlServer, config: &Config, request: &SqlRequest, sq
             );
         }
     }
-    for_psql(server, config, &(before + sql)) + &after
+    frame(server, config, &before, sql) + &after
 }
 
 pub(super) fn connection(server: SqlServer, config: &Config) -> &ConnectOptions {

@@ -16,7 +16,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
 use crate::args::GlobalArgs;
-use crate::report::hint::shell_word;
+use crate::report::hint::{locate_script, shell_word};
 use crate::report::output::{block, line};
 
 /// A stream can be reversed again and again. This many configurations are followed to the first.
@@ -54,7 +54,7 @@ fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
     for server in servers {
         let statements = grants::statements(server, &config, &request)?;
         scripts.push(NewFile {
-            path: path.with_extension(format!("{}.sql", server.name())),
+            path: locate_script(path, server),
             text: script::with_prompts(server, &config, &request, &statements),
             // With a goal, it has the hash of a password.
             mode: if has_goal { 0o600 } else { 0o644 },
@@ -200,7 +200,8 @@ fn next_steps(path: &Path, scripts: &[NewFile], options: &InitArgs) -> Vec<Strin
     };
     let mut steps = vec![
         format!("Wrote {file}, {}. Next:", scripts.join(" and ")),
-        "1. Review the files. If you change a role or a database in the configuration, use".into(),
+        "1. Review the configuration, and the list of changes at the top of each script.".into(),
+        "   If you change a role or a database in the configuration, use".into(),
         format!("   \"{walbraid} init --print-sql publisher\" (or subscriber) for the new SQL."),
         "2. Run the SQL as each server's administrator, in its database:".into(),
     ];

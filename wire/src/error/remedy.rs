@@ -8,12 +8,16 @@
 //! Which error it is stands in the SQLSTATE, and for those that share one in what the server says
 //! in every language: the name of its function, of a file.
 
+use walbraid_schemas::stop_text::name_init_script;
+
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
 use crate::error::{Error, NO_PASSWORD};
 
 /// The server's function that looks the role up.
 const ROLE_LOOKUP: &str = "InitializeSessionUserId";
+/// The server's function that checks the CONNECT privilege.
+const CONNECT_CHECK: &str = "CheckMyDatabase";
 
 impl Error {
     /// What helps, if it is known; `side` is "publisher" or "subscriber".
@@ -33,7 +37,8 @@ impl Error {
                 Some(error) => refused(error, side, url)?,
                 None if message == NO_PASSWORD => format!(
                     "Set the password in a passfile (~/.pgpass, readable by its owner only), in \
-                     PGPASSWORD, or in {url}."
+                     PGPASSWORD, or in {url}.{}",
+                    suggest_script(side)
                 ),
                 None => return None,
             },
@@ -47,6 +52,12 @@ impl Error {
 fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
     let remedy = match error.sqlstate {
         SqlState::READ_ONLY_SQL_TRANSACTION => name_primary(url),
+        SqlState::INSUFFICIENT_PRIVILEGE if error.routine.as_deref() == Some(CONNECT_CHECK) => {
+            format!(
+                "Grant CONNECT on the database to the user in {url}.{}",
+                suggest_script(side)
+            )
+        }
         SqlState::INSUFFICIENT_PRIVILEGE => {
             let function = origin_function(&error.message)?;
             format!(
@@ -55,13 +66,15 @@ fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
             )
         }
         SqlState::INVALID_PASSWORD => format!(
-            "Check the user in {url}, and the password there, in PGPASSWORD, or in the passfile."
+            "Check the user in {url}, and the password there, in PGPASSWORD, or in the passfile.{}",
+            suggest_script(side)
         ),
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION
             if error.routine.as_deref() == Some(ROLE_LOOKUP) =>
         {
             format!(
-                "Create the role, give it the LOGIN attribute, or specify another user in {url}."
+                "Create the role, give it the LOGIN attribute, or specify another user in {url}.{}",
+                suggest_script(side)
             )
         }
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION if error.message.contains("pg_hba.conf") => {
@@ -81,6 +94,18 @@ fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
         _ => return None,
     };
     Some(remedy)
+}
+
+/// The sentence that follows the remedy for a refused login to one of a stream's servers.
+fn suggest_script(side: &str) -> String {
+    if !matches!(side, "publisher" | "subscriber") {
+        return String::new();
+    }
+    format!(
+        " If this is the first login, have an administrator run {}, which prepares the role. \
+         \"walbraid init --print-sql {side}\" prints it.",
+        name_init_script(side)
+    )
 }
 
 fn name_primary(url: &str) -> String {
@@ -142,6 +167,15 @@ mod tests {
         };
         check(&server("28P01", "", None), Some("PGPASSWORD"));
         check(&refused(NO_PASSWORD), Some("passfile"));
+        for error in [
+            server("28P01", "", None),
+            server("28000", "", Some(ROLE_LOOKUP)),
+            server("42501", "", Some(CONNECT_CHECK)),
+            refused(NO_PASSWORD),
+        ] {
+            check(&error, Some("run init's script for the publisher"));
+            assert!(!error.remedy("server").unwrap().contains("init"));
+        }
         check(&refused("another method"), None);
         check(
             &server("28000", "Rolle »a« existiert nicht", Some(ROLE_LOOKUP)),
