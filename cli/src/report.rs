@@ -8,6 +8,7 @@ pub(crate) mod listener;
 pub(crate) mod log;
 pub(crate) mod output;
 pub(crate) mod page;
+mod repeats;
 pub(crate) mod switch;
 pub(crate) mod terminal;
 pub(crate) mod verdict;

@@ -11,12 +11,11 @@ use walbraid_reader::config::is_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
-use walbraid_schemas::{LinkKind, Lsn, Stop, Table};
-use walbraid_subscriber::hold;
-use walbraid_subscriber::inspect::tail::{Start, Tail};
+use walbraid_schemas::{Lsn, Stop, Table};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::config::Config;
+use crate::ddl::pending::{open_tail, read_applied, topic_holds_schema_changes};
 use crate::operator::Operator;
 use crate::schema_diff::SchemaComparer;
 use crate::session::OrStop;
@@ -59,7 +58,7 @@ impl StreamBacklog {
         if backlog.await_end(config, servers, CATCH_UP).await? {
             return Ok(backlog);
         }
-        let applied = read_applied(servers, stream).await?;
+        let applied = read_applied(&servers.subscriber, stream).await?;
         // The slot comes first: what has left it since is found in the topic.
         let slot = SlotState::read(config, &servers.publisher, &stream.slot).await?;
         let in_slot = (slot.peek(config, &servers.publisher, applied, Duration::ZERO)).await?;
@@ -128,7 +127,7 @@ pub(super) async fn may_hold_schema_changes(
     let end = inspect::committed_lsn(publisher).await;
     let (end, applied) = (
         end.or_stop("publisher")?,
-        read_applied(servers, &stream).await?,
+        read_applied(&servers.subscriber, &stream).await?,
     );
     request_heartbeat(config, publisher).await;
     // The slot comes first: what has left it since is found in the topic.
@@ -143,29 +142,7 @@ pub(super) async fn may_hold_schema_changes(
     if is_slot_clear.await? != Some(true) {
         return Ok(true);
     }
-    let mut tail = open_tail(config, applied).await?;
-    while let Some(tail) = &mut tail
-        && let Some(piece) = tail.next_piece().await?
-        && piece.part.commit_lsn <= end
-    {
-        // The PREPARE with the schema changes can precede the applied position.
-        if matches!(piece.part.kind, LinkKind::Ddl | LinkKind::CommitPrepared) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// The position up to which all lanes have applied the stream.
-async fn read_applied(servers: &SchemaComparer, stream: &Stream) -> Result<Lsn, Stop> {
-    let progress = hold::progress(&servers.subscriber, &stream.name).await;
-    let applied = progress.or_stop("subscriber")?.into_values().min();
-    Ok(applied.unwrap_or(stream.start_lsn))
-}
-
-async fn open_tail(config: &Config, after: Lsn) -> Result<Option<Tail>, Failure> {
-    let start = Start::Lsn(Lsn(after.0 + 1));
-    Tail::open(&config.consumer, &config.consumer_options, start, false).await
+    topic_holds_schema_changes(config, applied, end).await
 }
 
 async fn read_shapes(config: &Config, from: Lsn, end: Lsn) -> Result<Vec<Arc<Table>>, Failure> {

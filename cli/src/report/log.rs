@@ -18,6 +18,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::hint::qualify_commands;
 use super::last_error::LastErrorLayer;
+use super::repeats::RepeatFilter;
 use crate::args::LogFormat;
 
 /// The log target that is off unless `WALBRAID_LOG` names it.
@@ -25,6 +26,8 @@ use crate::args::LogFormat;
 /// What Kafka's clients say comes through their contexts. The wrapper's own lines are of clients
 /// that are being dropped, which is nothing to look at.
 const SILENCED: &str = "rdkafka::consumer::base_consumer=off";
+
+const ERASE_LINE: &[u8] = b"\r\x1b[2K";
 
 /// Starts logging. Called once.
 pub(crate) fn start(format: LogFormat) {
@@ -39,6 +42,13 @@ pub(crate) fn start(format: LogFormat) {
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal());
     match format {
+        LogFormat::Text if io::stderr().is_terminal() => builder
+            .with_writer(|| SharedTerminal)
+            .fmt_fields(EscapedFields)
+            .finish()
+            .with(LastErrorLayer)
+            .with(asked.is_empty().then(RepeatFilter::start).flatten())
+            .init(),
         LogFormat::Text => builder
             .fmt_fields(EscapedFields)
             .finish()
@@ -51,6 +61,21 @@ pub(crate) fn start(format: LogFormat) {
             .finish()
             .with(LastErrorLayer)
             .init(),
+    }
+}
+
+/// A terminal on which another process may show a progress bar. Each write is one log line, which
+/// takes the bar's place. The bar is then drawn again below it.
+struct SharedTerminal;
+
+impl Write for SharedTerminal {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(&[ERASE_LINE, bytes].concat())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
     }
 }
 

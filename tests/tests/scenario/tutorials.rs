@@ -8,6 +8,7 @@ mod remedies;
 mod reversal;
 mod sinks;
 mod switch;
+mod terminal;
 
 use serde_json::Value;
 use walbraid_tests::log::event;
