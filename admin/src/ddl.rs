@@ -1,5 +1,6 @@
 //! The subscriber's side of replicated DDL: what is on its way, what runs, and what was reported.
 
 pub(crate) mod catch_up;
+pub mod pending;
 pub mod reports;
 pub(crate) mod running;

@@ -90,6 +90,9 @@ pub enum CheckId {
     LaneReading,
     TableExistence,
     ColumnExistence,
+    TableMark,
+    SequenceExistence,
+    SequenceLag,
 }
 
 impl CheckId {
@@ -105,6 +108,8 @@ impl CheckId {
             Self::TopicPartitions => "kafka: partitions",
             Self::LaneReading => "kafka: reading the lane",
             Self::TableExistence | Self::ColumnExistence => "subscriber: tables",
+            Self::TableMark => "subscriber: tables in sync",
+            Self::SequenceExistence | Self::SequenceLag => "subscriber: sequences",
         }
     }
 

@@ -1,32 +1,18 @@
-//! Checks what `ddl.mode = "replicate"` needs on both servers, and that no change was missed.
-
-use std::time::Duration;
+//! Checks what `ddl.mode = "replicate"` needs on both servers.
 
 use tokio_postgres::Row;
 use walbraid_producer::capture_status;
-use walbraid_schemas::finding::{CheckId, Finding};
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 
-use super::delay::postpones_schema;
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
-use crate::copies::copy_progress::CopyProgress;
-use crate::copies::copy_targets::{self, list};
-use crate::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, catch_up};
+use crate::copies::copy_targets;
 use crate::publisher::capture::{self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT};
-use crate::schema_diff::{SchemaComparer, UncomparedObject};
 use crate::session::{self, OrStop, Session};
-use crate::stream_state::StreamState;
-use crate::subscriber::tables;
 
 const CAPTURE: &str = "publisher: DDL capture";
 const PRIVILEGES: &str = "subscriber: DDL privileges";
-const SCHEMA: &str = "subscriber: replicated schema";
-
-/// How long a running stream gets to show that a difference is only its lag.
-const CATCH_UP: Duration = Duration::from_secs(5);
-const CHECK_AGAIN: &str = "Check again once `walbraid wait` has returned.";
 
 const UNKNOWN_ROLES: &str = "
 SELECT name FROM unnest($1::text[]) name WHERE name NOT IN (SELECT rolname::text FROM pg_roles)";
@@ -81,49 +67,7 @@ pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
     };
     let found = check_privileges(config, publisher.as_ref(), &subscriber).await;
     findings.extend(found.unwrap_or_else(|cause| vec![unchecked(PRIVILEGES, &cause)]));
-    if is_set_up && !postpones_schema(config) {
-        let found = check_schema(config, &subscriber).await;
-        findings.extend(found.unwrap_or_else(|cause| vec![unchecked(SCHEMA, &cause)]));
-    }
     findings
-}
-
-/// Checks the subscriber's tables. A missing table or column is only a warning while the stream
-/// may still create it.
-pub(super) async fn check_tables(
-    config: &Config,
-    publisher: &Session,
-    subscriber: &Session,
-    is_set_up: bool,
-) -> Result<Vec<Finding>, Stop> {
-    let is_missing = |one: &Finding| {
-        matches!(
-            one.check,
-            Some(CheckId::TableExistence | CheckId::ColumnExistence)
-        )
-    };
-    let mut findings = tables::look(config, publisher).await?;
-    if !(is_set_up && config.consumer_options.replicates_ddl && findings.iter().any(is_missing)) {
-        return Ok(findings);
-    }
-    match catch_up(config, publisher, subscriber, CATCH_UP).await {
-        Ok(Some(true)) => return tables::look(config, publisher).await,
-        Ok(_) => {}
-        // Other checks report a stream whose state cannot be read.
-        Err(_) => return Ok(findings),
-    }
-    let state = StreamState::read_lanes(subscriber, &config.stream).await?;
-    if state.has_stopped_lane() {
-        return Ok(findings);
-    }
-    for finding in findings.iter_mut().filter(|one| is_missing(one)) {
-        if let Some(stop) = finding.stop() {
-            let warning = Finding::warning(&finding.subject, &stop.message, CHECK_AGAIN)
-                .detail("The stream is not caught up, so the change may still be on its way.");
-            finding.standing = warning.standing;
-        }
-    }
-    Ok(findings)
 }
 
 async fn check_publisher(
@@ -255,60 +199,4 @@ async fn check_privileges(
         findings.push(Finding::good(PRIVILEGES, note));
     }
     Ok(findings)
-}
-
-async fn check_schema(config: &Config, subscriber: &Session) -> Result<Vec<Finding>, Stop> {
-    if schema::version(subscriber).await? < Some(DDL_SCHEMA_VERSION) {
-        let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
-        let stop = Stop::new(StopKind::SubscriberShape, message).hint(UPGRADE_HINT);
-        return Ok(vec![Finding::error(SCHEMA, stop)]);
-    }
-    let mut servers = SchemaComparer::open(config, "walbraid check").await?;
-    let comparison = servers.compare_once(config).await?;
-    let mut differences = comparison.differences();
-    let uncompared = judge_uncompared(&servers.list_uncompared(&comparison).await?);
-    let copies = CopyProgress::read(subscriber, &config.stream).await?;
-    let mut is_caught_up = false;
-    // The indexes of a table that is being copied may be deferred.
-    if !differences.is_empty()
-        && copies.unfinished().is_empty()
-        && copies.statements_left() == 0
-        && let Some(settled) = SettledComparison::make(config, &mut servers, CATCH_UP).await?
-    {
-        (differences, is_caught_up) = (settled.comparison.differences(), settled.is_caught_up);
-    }
-    if differences.is_empty() {
-        let verdict = if uncompared.is_some() {
-            "the compared objects are equal"
-        } else {
-            "equal to the publisher's"
-        };
-        let finding = Finding::good(SCHEMA, verdict);
-        return Ok([finding].into_iter().chain(uncompared).collect());
-    }
-    let (state, hint) = if is_caught_up {
-        (
-            "although the stream is caught up",
-            "A command was not replicated, or the subscriber was changed. `walbraid schema diff` \
-             shows how, and `walbraid schema apply` repairs it.",
-        )
-    } else {
-        ("but the stream is not caught up", CHECK_AGAIN)
-    };
-    let objects = list(&Vec::from_iter(differences.iter().map(|one| &one.object)));
-    let message = format!("the schemas differ, {state}: {objects}");
-    let finding = Finding::warning(SCHEMA, message, hint);
-    Ok([finding].into_iter().chain(uncompared).collect())
-}
-
-/// Names the objects that the comparison leaves out, and warns if the subscriber lacks one.
-fn judge_uncompared(objects: &[UncomparedObject]) -> Option<Finding> {
-    let names = list(&Vec::from_iter(objects.iter().map(|one| &one.name)));
-    let message = format!("not compared: {names}");
-    if objects.iter().any(|one| one.is_missing) {
-        let hint = "`walbraid schema diff` shows which of them the subscriber lacks. Create those \
-                    there if the application needs them.";
-        return Some(Finding::warning(SCHEMA, message, hint));
-    }
-    (!objects.is_empty()).then(|| Finding::good(SCHEMA, message))
 }

@@ -41,6 +41,7 @@ impl CutoverObstacle {
     pub fn describe(&self, accepted: &[ObstacleWaiver]) -> String {
         let verb = match self.is_waived(accepted) {
             true => "accepted",
+            false if self.kind == ObstacleKind::Pending => "pending",
             false => "refused",
         };
         let option = match self.kind.name() {

@@ -1,9 +1,15 @@
 //! Indexes of the connected database that the planner does not use.
 
 use tokio_postgres::{Client, Error, Row};
+use walbraid_schemas::Stop;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::ResourceHolder;
+use crate::config::Config;
+use crate::ddl::pending::{PENDING_HINT, PendingWork};
+use crate::session;
+
+const INVALID_KIND: &str = "invalid_index";
 
 /// The planner skips an index with `indcheckxmin` unless its `pg_index` row is older than the
 /// snapshot's xmin. The flag itself stays set for ever, so it alone means nothing.
@@ -71,6 +77,30 @@ pub(super) async fn unusable(
     Ok(findings)
 }
 
+/// Replaces the findings about the subscriber's indexes that the stream is completing with a note.
+pub(super) async fn fold_pending(
+    config: &Config,
+    findings: &mut Vec<DoctorFinding>,
+) -> Result<(), Stop> {
+    if findings.iter().all(|one| one.kind != INVALID_KIND) {
+        return Ok(());
+    }
+    let subscriber = session::subscriber(config, "walbraid doctor").await?;
+    let mut work = PendingWork::default();
+    work.add_copies(config, &subscriber).await;
+    let unfinished = work.find_unfinished_indexes(&subscriber).await?;
+    let all = findings.len();
+    findings.retain(|one| {
+        one.kind != INVALID_KIND || unfinished.iter().all(|(_, name)| *name != one.object)
+    });
+    if let explained @ 1.. = all - findings.len() {
+        let message = format!("pending: {}", work.describe(explained));
+        let note = DoctorFinding::new(FindingLevel::Note, "pending", &config.stream, message);
+        findings.push(note.hint(PENDING_HINT));
+    }
+    Ok(())
+}
+
 /// Indexes that a failed or canceled build has left behind.
 pub(super) async fn invalid(sql: &Client) -> Result<Vec<DoctorFinding>, Error> {
     let finding = |row: &Row| {
@@ -81,7 +111,7 @@ pub(super) async fn invalid(sql: &Client) -> Result<Vec<DoctorFinding>, Error> {
             false => "Queries cannot use it, and it enforces no constraint.",
         };
         let finding =
-            DoctorFinding::new(FindingLevel::Warning, "invalid_index", index, message).cost(cost);
+            DoctorFinding::new(FindingLevel::Warning, INVALID_KIND, index, message).cost(cost);
         match (row.get("partitioned"), row.get("spare")) {
             (true, _) => finding.hint("Index each partition and run ALTER INDEX ATTACH PARTITION."),
             (false, true) => finding

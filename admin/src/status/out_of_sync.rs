@@ -1,9 +1,12 @@
 //! Shows the tables that are marked out of sync.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use walbraid_subscriber::out_of_sync::Mark;
 
 use crate::copies::copy_progress::CopyProgress;
+use crate::copies::copy_targets::list;
 use crate::text::time::rfc3339;
 
 pub(super) fn json(marks: &[Mark]) -> Value {
@@ -22,11 +25,17 @@ pub(super) fn json(marks: &[Mark]) -> Value {
     marks.iter().map(object).collect()
 }
 
-/// The hint for these marks.
-pub fn advise(marks: &[Mark], copies: &CopyProgress) -> &'static str {
+/// The marks that need a person, and one line for those whose tables are being copied.
+pub fn split_pending<'a>(
+    marks: &'a [Mark],
+    copies: &CopyProgress,
+) -> (Vec<&'a Mark>, Option<String>) {
     let unfinished = copies.unfinished();
-    let is_copied = |mark: &Mark| unfinished.iter().any(|copy| copy.table == mark.table);
-    Mark::choose_hint(marks.iter().filter(|mark| !is_copied(mark))).unwrap_or(
-        "Each marked table has a copy under way. `walbraid wait` returns when they have finished.",
-    )
+    let copied = BTreeSet::from_iter(unfinished.iter().map(|copy| &copy.table));
+    let (pending, others): (Vec<&Mark>, Vec<&Mark>) =
+        marks.iter().partition(|mark| copied.contains(&mark.table));
+    let tables = BTreeSet::from_iter(pending.iter().map(|mark| &mark.table));
+    let tables = Vec::from_iter(tables);
+    let line = format!("pending: a copy will clear the marks of {}", list(&tables));
+    (others, (!tables.is_empty()).then_some(line))
 }

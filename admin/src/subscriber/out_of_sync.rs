@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::out_of_sync::{self, Mark};
@@ -49,11 +49,9 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
     });
     let finding = |mark: &Mark| {
         let summary = format!("tables are out of sync ({})", mark.cause);
-        Finding::warning(SUBJECT, mark.to_string(), mark.hint()).grouped(
-            SUBJECT,
-            &summary,
-            mark.table.to_string(),
-        )
+        Finding::warning(SUBJECT, mark.to_string(), mark.hint())
+            .grouped(SUBJECT, &summary, mark.table.to_string())
+            .with_check(CheckId::TableMark)
     };
     match collect(config, subscriber, inventory, Duration::ZERO).await {
         Ok(Some(marks)) => findings.extend(marks.iter().map(finding)),

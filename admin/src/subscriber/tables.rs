@@ -60,7 +60,7 @@ pub async fn scanned_in_full(
     Ok(tables::scanned_in_full(subscriber, &config.consumer_options, &published).await?)
 }
 
-/// A key that is built after the first load is not missing, because no row is looked up before. A
+/// An index that is built after the first load is not missing, as no row is looked up before. A
 /// role that cannot read the deferred statements still gets the warning.
 async fn omit_late_keys(config: &Config, subscriber: &Session, published: &mut [Published]) {
     let deferred = table_sync::deferred(subscriber, &config.stream)
@@ -68,7 +68,7 @@ async fn omit_late_keys(config: &Config, subscriber: &Session, published: &mut [
         .unwrap_or_default();
     let keys = deferred
         .into_iter()
-        .filter(|one| one.is_table_key && one.error.is_none());
+        .filter(|one| one.index.is_none() && one.error.is_none());
     let late: HashSet<TableName> = keys.filter_map(|one| one.table).collect();
     for one in published {
         if late.contains(&TableName::new(&*one.table.schema, &*one.table.name)) {

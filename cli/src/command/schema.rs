@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 use walbraid_admin::config::Config;
 use walbraid_admin::copies::copy_progress::CopyProgress;
+use walbraid_admin::ddl::pending::{PENDING_HINT, PendingProbe};
 use walbraid_admin::ddl::reports;
 use walbraid_admin::schema::{apply, describe_equality};
 use walbraid_admin::schema_diff::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, StepExecutor};
@@ -37,11 +38,18 @@ pub(crate) async fn run(config: &Config, command: &SchemaCommand) -> Result<Exit
 async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
     let mut comparer = SchemaComparer::open(config, "walbraid schema diff").await?;
     let mut reports = reports::read(config, &comparer.subscriber).await?;
+    let probe = PendingProbe::start(config, &comparer.subscriber).await;
     let comparison = comparer.compare_once(config).await?;
     let differences = comparison.differences();
     let uncompared = comparer.list_uncompared(&comparison).await?;
     reports.retain(|report| !reports::is_settled(report, differences.is_empty()));
+    let sessions = (&comparer.publisher, &comparer.subscriber);
+    let work = Box::pin(probe.finish(config, sessions, !differences.is_empty())).await;
+    let explained = differences.iter().filter(|one| work.explains(one)).count();
+    let pending = (explained > 0).then(|| work.describe(explained));
+    let note = (pending.as_ref()).map(|text| format!("Pending: {text}. {PENDING_HINT}"));
     if options.sql {
+        note.iter().for_each(|text| comment(text));
         // A possible rename is never guessed, so then nothing is dropped.
         let may_be_rename = |one: &SchemaDifference| !one.possible_renames.is_empty();
         let plan = comparison.plan(!differences.iter().any(may_be_rename));
@@ -62,6 +70,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
         report["not_compared"] = objects
             .map(|one| json!({"name": one.name, "missing": one.is_missing}))
             .collect();
+        report["pending"] = json!(pending);
         print_json(&report);
     } else {
         if config.consumer_options.replicates_ddl {
@@ -72,10 +81,12 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
                 ));
             }
         }
+        note.iter().for_each(advice);
         differences.iter().for_each(line);
         uncompared.iter().for_each(line);
         reports::describe(&reports, "").iter().for_each(line);
-        match differences.len() {
+        match differences.len() - explained {
+            0 if explained > 0 => {}
             0 if reports.is_empty() && !uncompared.is_empty() => line(PARTLY_EQUAL),
             0 => line(describe_equality(&reports)),
             count => advice(format_args!(

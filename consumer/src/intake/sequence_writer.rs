@@ -5,7 +5,7 @@
 //! waits until it succeeds, or stops the lane.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -105,6 +105,14 @@ impl SequenceWriter {
             if let Body::Part(part) = &envelope.body {
                 self.rows.scan(&part.tables, &part.changes, &mut updates);
             }
+        }
+        if self.options.replicates_ddl {
+            let envelopes = records.iter().flat_map(|record| &record.envelope);
+            let parts = envelopes.filter_map(|envelope| match &envelope.body {
+                Body::Part(part) => Some(part),
+                _ => None,
+            });
+            self.polled.note_records(parts, SystemTime::now());
         }
         if !has_values && updates.is_empty() {
             return;

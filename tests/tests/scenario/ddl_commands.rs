@@ -294,7 +294,8 @@ mod long {
 
         publisher.run("ALTER TABLE t ADD pending int").await;
         let checked = pipeline.run(&["check"]).await.stdout;
-        assert_has(&checked, &["no column \"pending\"", "still be on its way"]);
+        assert_has(&checked, &["subscriber: pending", "can alter the schema"]);
+        assert!(!checked.contains("has no column"), "{checked}");
 
         let subscriber = bed.subscriber().await;
         subscriber

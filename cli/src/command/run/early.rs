@@ -10,6 +10,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use walbraid_admin::config::Config;
+use walbraid_admin::ddl::pending::await_schema_changes;
 use walbraid_admin::publisher::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
 use walbraid_admin::session::{self, OrStop, Session};
 use walbraid_admin::subscriber::tables;
@@ -24,6 +25,8 @@ const NAMED_MAX: usize = 20;
 const CONNECT_PATIENCE_MS: u64 = 10_000;
 /// How long it waits for all answers.
 const PATIENCE_MS: u64 = 60_000;
+/// How long the stream gets to apply a migration before a missing index is reported.
+const CATCH_UP_MS: u64 = 30_000;
 /// How long the checks leave the servers to the starting pipeline.
 const DELAY_MS: u64 = 500;
 
@@ -95,9 +98,13 @@ pub(crate) async fn of_publisher(config: &Config) {
 /// Warns of tables of the subscriber that are read as a whole for each row.
 pub(crate) async fn of_subscriber(config: &Config) {
     in_a_moment(async {
-        let subscriber = reached(session::subscriber(config, "walbraid consume")).await?;
-        let publisher = reached(session::publisher(config, "walbraid consume")).await?;
-        let names = tables::scanned_in_full(config, &publisher, subscriber).await?;
+        let mut names = find_scanned_tables(config).await?;
+        // A migration that is on its way may add the index.
+        if !names.is_empty() && config.consumer_options.replicates_ddl {
+            let patience = Duration::from_millis(CATCH_UP_MS);
+            Box::pin(await_schema_changes(config, "walbraid consume", patience)).await;
+            names = find_scanned_tables(config).await?;
+        }
         if !names.is_empty() {
             tracing::warn!(
                 event = "no_usable_index",
@@ -109,6 +116,12 @@ pub(crate) async fn of_subscriber(config: &Config) {
         Ok(())
     })
     .await;
+}
+
+async fn find_scanned_tables(config: &Config) -> Result<Vec<String>, Stop> {
+    let subscriber = reached(session::subscriber(config, "walbraid consume")).await?;
+    let publisher = reached(session::publisher(config, "walbraid consume")).await?;
+    tables::scanned_in_full(config, &publisher, subscriber).await
 }
 
 /// The first names, and how many more there are.

@@ -13,6 +13,7 @@ use prometheus_client::registry::Registry;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
+use walbraid_admin::ddl::pending::watch_differences;
 use walbraid_admin::drift::DriftFallback;
 use walbraid_admin::schema_diff::DifferenceWatcher;
 use walbraid_admin::signals::Interrupts;
@@ -97,10 +98,10 @@ async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration
     loop {
         board.wait_for_visit().await;
         let began = Instant::now();
-        let comparing = Box::pin(watcher.list_differences(config, "walbraid status"));
+        let comparing = Box::pin(watch_differences(config, &mut watcher, "walbraid status"));
         let compared = timeout(COMPARISON_TIME_MAX, comparing).await;
         board.publish_schemas(view::of_schemas(match &compared {
-            Ok(Ok(differences)) => Ok(differences),
+            Ok(Ok((differences, pending))) => Ok((differences.as_slice(), pending.as_deref())),
             Ok(Err(stop)) => Err(&stop.message),
             Err(_) => Err("the servers did not respond in time"),
         }));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Client, Error};
 use walbraid_reader::config::Options;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sequences::SequenceName;
 use walbraid_schemas::{Stop, StopKind, quote};
@@ -60,5 +60,7 @@ fn missing(sequence: &SequenceName) -> Finding {
     let name = quote::readable(&sequence.schema, &sequence.name);
     let message = format!("sequence {name} does not exist on the subscriber");
     let hint = "Run `walbraid schema apply`, or list the sequence in consumer.exclude_tables.";
-    Finding::warning(SUBJECT, message, hint).grouped(SUBJECT, "sequences are missing", name)
+    Finding::warning(SUBJECT, message, hint)
+        .grouped(SUBJECT, "sequences are missing", name)
+        .with_check(CheckId::SequenceExistence)
 }

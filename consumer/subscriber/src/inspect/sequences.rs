@@ -12,7 +12,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error};
 use walbraid_reader::config::Options;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::quote;
 
 use super::published::Published;
@@ -210,6 +210,7 @@ fn finding(lagging: &SequenceColumn, options: &Options) -> Finding {
     Finding::warning(SUBJECT, format!("{summary}: {name}"), hint)
         .grouped(SUBJECT, summary, name)
         .sql(lagging.remedy())
+        .with_check(CheckId::SequenceLag)
 }
 
 #[cfg(test)]

@@ -10,14 +10,14 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::join_all;
 use tokio_postgres::{Client, Statement};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::{Cause, Failure};
-use walbraid_schemas::quote;
 use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
+use walbraid_schemas::{LinkKind, Part, quote};
 
 use super::catalog::{self, LocalSequence};
 use super::rows::RowTracker;
@@ -63,6 +63,8 @@ pub struct PolledValues {
     /// How many of `settled` are still to be looked up again, and the last one that was.
     doubted_count: usize,
     last_rechecked: Option<SequenceName>,
+    /// The migration that a pending value needs may still be on its way.
+    is_behind: bool,
 }
 
 /// Whether `consumer.exclude_tables` matches the sequence or the table that owns it.
@@ -71,6 +73,14 @@ pub(crate) fn is_excluded(options: &Options, sequence: &SequenceName) -> bool {
     owner
         .chain([&sequence.name])
         .any(|name| options.excludes(&sequence.schema, name))
+}
+
+/// Whether a value that was polled [`WARNING_DELAY`] ago can still be ahead of the subscriber.
+fn is_behind(kind: LinkKind, commit_time_us: i64, now: SystemTime) -> bool {
+    let committed = u64::try_from(commit_time_us).ok().filter(|us| *us > 0);
+    let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    kind == LinkKind::Ddl
+        || committed.is_some_and(|us| Duration::from_micros(us) + WARNING_DELAY < since_epoch)
 }
 
 impl PolledValues {
@@ -100,6 +110,12 @@ impl PolledValues {
             };
             self.pending.insert(polled.sequence, pending);
         }
+    }
+
+    /// Notes the stream's latest records. While they hold a schema change or an old transaction,
+    /// the time until a warning does not run.
+    pub fn note_records<'a>(&mut self, mut parts: impl Iterator<Item = &'a Part>, now: SystemTime) {
+        self.is_behind = parts.any(|part| is_behind(part.kind, part.commit_time_us, now));
     }
 
     /// Notes that sequences may have been replaced or redefined.
@@ -188,6 +204,9 @@ impl PolledValues {
             };
             match outcome {
                 Err(reason) => {
+                    if self.is_behind {
+                        value.since = Instant::now();
+                    }
                     value.report(&name, &reason);
                     self.pending.insert(name, value);
                 }
@@ -276,6 +295,21 @@ mod tests {
             SequenceValue::new(name, 1, false)
         };
         SequenceBatch::new(starts_round, names.iter().map(value).collect())
+    }
+
+    #[test]
+    fn a_stream_is_behind_at_a_schema_change_or_an_old_transaction() {
+        let now = UNIX_EPOCH + Duration::from_secs(100);
+        for (kind, seconds, expected) in [
+            (LinkKind::Transaction, 99, false),
+            (LinkKind::Transaction, 200, false),
+            (LinkKind::Transaction, 50, true),
+            (LinkKind::Message, 0, false),
+            (LinkKind::Ddl, 99, true),
+        ] {
+            let found = is_behind(kind, seconds * 1_000_000, now);
+            assert_eq!(found, expected, "{kind:?} {seconds}");
+        }
     }
 
     #[test]

@@ -340,7 +340,7 @@ mod long {
             .await;
         assert_has(
             &cutover.expect(WAIT_TIMED_OUT).stdout,
-            &["index public.by_a is not built yet"],
+            &["pending ", "the build of index public.by_a"],
         );
         pipeline.run(&["verify"]).await.expect(0);
         assert_eq!(stream.find_stalled_build("0").await, pid);
