@@ -10,6 +10,7 @@ use crate::options::SqlServer;
 use crate::publisher::keyless;
 use crate::publisher::scope::REVERSE_SCHEMA;
 use crate::text::printable;
+use crate::write_gate::step::GATE_SCHEMA;
 
 /// The changes of one server's script, each as a noun phrase.
 pub(in crate::init) struct ScriptSummary {
@@ -56,8 +57,10 @@ impl<'a> ScopeGroup<'a> {
                 let after = format!(" on the replication origin functions for role {role}");
                 group("", what, after, None)
             }
-            // It is part of the capture's line.
-            ["FUNCTION", _, _, "walbraid_ddl"] => return None,
+            // They are part of the lines about the capture and the write gate.
+            ["FUNCTION", _, _, "walbraid_ddl"] | ["FUNCTION" | "SCHEMA", _, _, GATE_SCHEMA] => {
+                return None;
+            }
             ["SCHEMA", what, role, schema] => group(
                 "",
                 what,
@@ -142,9 +145,9 @@ impl ScriptSummary {
                  publication and its capture"
             ));
         }
-        if request.is_migration {
+        if is_publisher && request.is_migration || request.is_reversible {
             additions.push(format!(
-                "functions in {REVERSE_SCHEMA}, with which cutover --switch closes this database \
+                "a function in {GATE_SCHEMA}, with which cutover --switch closes this database \
                  to writes and reopens it"
             ));
         }
