@@ -7,3 +7,4 @@ pub mod request;
 pub(crate) mod reverse;
 pub mod script;
 mod undo;
+mod write_gate;

@@ -73,9 +73,19 @@ pub struct TeardownArgs {
     /// so the capture stays, and the report does not suggest removing the rest.
     #[arg(skip)]
     pub(crate) is_reversal: bool,
+    /// Set by `cutover --switch`, after which the publisher stays closed to writes.
+    #[arg(skip)]
+    pub(crate) is_switch: bool,
 }
 
 impl TeardownArgs {
+    pub(crate) fn of_switch() -> Self {
+        Self {
+            is_switch: true,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn of_reversal() -> Self {
         Self {
             is_reversal: true,

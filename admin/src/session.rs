@@ -108,6 +108,8 @@ const SETTINGS: &[(&str, &str)] = &[
     LOCK_LIMIT,
     ("idle_in_transaction_session_timeout", "0"),
     ("idle_session_timeout", "0"),
+    // A switch leaves the old database read-only by default.
+    ("default_transaction_read_only", "off"),
 ];
 
 fn configured(is_configured: bool, server: &str) -> Result<(), Stop> {
@@ -153,19 +155,23 @@ pub async fn subscriber(config: &Config, application: &str) -> Result<Session, S
 /// A session with the subscriber that writes where sessions are read-only by default, as those that
 /// apply do.
 pub async fn writing_subscriber(config: &Config, application: &str) -> Result<Session, Stop> {
-    let session = subscriber(config, application).await?;
-    session
-        .run("SET default_transaction_read_only = off")
-        .await?;
-    Ok(session)
+    subscriber(config, application).await
 }
 
-/// The default time zone of the subscriber's database and role, which the other sessions override.
-pub(crate) async fn subscriber_zone(config: &Config) -> Result<String, Stop> {
-    let session = Session::connect("subscriber", &config.consumer.subscriber.connect, &[]).await?;
-    let zone = session.fetch_one("SHOW TimeZone", &[]).await?.get(0);
+/// The row of a query in a session that keeps the subscriber's defaults, unlike the others.
+pub(crate) async fn query_subscriber_defaults(config: &Config, select: &str) -> Result<Row, Stop> {
+    let options = config.consumer.subscriber.connect.clone();
+    let options = options.with_default_application_name("walbraid");
+    let session = Session::connect("subscriber", &options, &[]).await?;
+    let row = session.fetch_one(select, &[]).await?;
     session.close().await?;
-    Ok(zone)
+    Ok(row)
+}
+
+/// The default time zone of the subscriber's database and role.
+pub(crate) async fn subscriber_zone(config: &Config) -> Result<String, Stop> {
+    let row = query_subscriber_defaults(config, "SHOW TimeZone").await?;
+    Ok(row.get(0))
 }
 
 /// An error of a server, in its own words.

@@ -13,6 +13,7 @@
 mod capture;
 mod export;
 mod ownership;
+mod reopening;
 pub mod report;
 mod shared;
 mod triggers;
@@ -50,7 +51,8 @@ pub enum OnLoss {
     Ignore,
 }
 
-/// Removes the stream and its export. `report` also lists the work of a teardown that fails.
+/// Removes the stream and its export, and reopens the database that its switch has closed. `report`
+/// also lists the work of a teardown that fails.
 pub async fn tear_down(
     config: &Config,
     options: &TeardownArgs,
@@ -60,6 +62,9 @@ pub async fn tear_down(
     let export = ExportTeardown::prepare(config, options, on_loss, report).await?;
     if !options.export_only && config.lone_export().is_none() {
         remove_from(config, options, on_loss, report).await?;
+        if !options.is_reversal && !options.is_switch {
+            Box::pin(reopening::reopen_databases(config, options, report)).await?;
+        }
     }
     match export {
         Some(export) => Box::pin(export.remove(options, report)).await,

@@ -65,12 +65,29 @@ pub(crate) async fn require_whole_tables(
     publisher: &Session,
     subscriber: &Session,
 ) -> Result<(), Stop> {
+    let writers = OtherWriters::read(subscriber, &config.stream, &config.consumer_options).await?;
+    let partial = list_partial(config, publisher, Some(&writers)).await?;
+    if partial.is_empty() {
+        return Ok(());
+    }
+    let message = format!("the servers share only a part of {}", list(&partial));
+    Err(Stop::new(StopKind::Publication, message)
+        .detail("Replicating back would overwrite or delete the rest on the publisher.")
+        .hint("Cut over without --reverse."))
+}
+
+/// The tables of which the stream has only a part, each with the cause. With `writers`, also those
+/// that another stream or subscription writes on the subscriber.
+pub(crate) async fn list_partial(
+    config: &Config,
+    publisher: &Session,
+    writers: Option<&OtherWriters>,
+) -> Result<Vec<String>, Stop> {
     let options = &config.consumer_options;
     let published = read_published(config, publisher).await?;
     let mut names = Vec::from_iter(published.iter().map(name_table));
     names.sort();
     let tables = read_tables(config, publisher, &names).await?;
-    let writers = OtherWriters::read(subscriber, &config.stream, options).await?;
     let mut partial = Vec::new();
     for one in &published {
         let name = name_table(one);
@@ -82,7 +99,7 @@ pub(crate) async fn require_whole_tables(
         } else if !one.is_mirrored() {
             "its publication omits INSERT, UPDATE or DELETE".to_owned()
         } else if let Some(writer) = writers
-            .find(&name, options)
+            .and_then(|writers| writers.find(&name, options))
             .filter(OtherWriter::is_replicated)
         {
             writer.to_string()
@@ -91,13 +108,7 @@ pub(crate) async fn require_whole_tables(
         };
         partial.push(format!("{name} ({why})"));
     }
-    if partial.is_empty() {
-        return Ok(());
-    }
-    let message = format!("the servers share only a part of {}", list(&partial));
-    Err(Stop::new(StopKind::Publication, message)
-        .detail("Replicating back would overwrite or delete the rest on the publisher.")
-        .hint("Cut over without --reverse."))
+    Ok(partial)
 }
 
 /// The published tables that the consumer does not skip.

@@ -210,7 +210,13 @@ fn is_carried(subject: &ChangeSubject) -> bool {
 }
 
 fn is_own_schema(name: &str) -> bool {
-    ["walbraid", CAPTURE_SCHEMA, "information_schema"].contains(&name)
+    [
+        "walbraid",
+        CAPTURE_SCHEMA,
+        "walbraid_gate",
+        "information_schema",
+    ]
+    .contains(&name)
 }
 
 /// The subject as SQL writes it after its keyword, under this schema and name.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
-use tokio_postgres::Error;
+use tokio_postgres::{Client, Error};
 use walbraid_schemas::Stop;
 use walbraid_wire::{ConnectOptions, ServerRole};
 
@@ -12,6 +12,7 @@ use super::finding::{DoctorFinding, FindingLevel};
 use super::{holders, indexes, slots, vacuum, waits};
 use crate::options::diagnosis::DoctorArgs;
 use crate::session::{self, OrStop};
+use crate::write_gate;
 
 /// Transactions and lock waits are listed only if they last this long.
 const OBSERVATION: Duration = Duration::from_secs(1);
@@ -101,6 +102,7 @@ pub(super) async fn examine(
         ("dead rows", vacuum::dead_rows(&sql, &mut holders).await),
         ("wraparound", vacuum::wraparound(&sql, &mut holders).await),
         ("settings", vacuum::old_snapshot_threshold(&sql).await),
+        ("settings", find_closure(&sql, &report.database).await),
         (
             "subtransactions",
             holders::overflow(&sql, &mut holders).await,
@@ -115,6 +117,16 @@ pub(super) async fn examine(
     }
     let _ = sql.close().await;
     Ok(report)
+}
+
+/// A note if a switch has closed the database to writes.
+async fn find_closure(client: &Client, database: &str) -> Result<Vec<DoctorFinding>, Error> {
+    let closure = write_gate::query_closure(client).await?;
+    Ok(Vec::from_iter(closure.map(|closure| {
+        let (object, message) = (format!("database {database}"), closure.describe("database"));
+        DoctorFinding::new(FindingLevel::Note, "closed", &object, message)
+            .hint("A switch back reopens it, and so does the teardown of its last stream.")
+    })))
 }
 
 impl ServerReport {

@@ -1,6 +1,7 @@
 //! The SQL that gives the configured roles their privileges.
 //!
-//! It can be run again, and contains no password, at most its hash. Names never appear in comments.
+//! It can be run again, and contains no password, at most its hash. Only its summary has names in a
+//! comment.
 //! Each statement is built together with its scope, from which [`super::undo`] knows what the
 //! script may have added.
 //!
@@ -14,15 +15,18 @@ mod objects;
 mod roles;
 
 use walbraid_schemas::Stop;
+use walbraid_schemas::quote::literal;
 
 use super::request::SqlRequest;
 use super::script::connection;
+use super::script::summary::ScriptSummary;
 use super::undo::ScriptScopes;
-use super::{publication, reverse};
+use super::{publication, reverse, write_gate};
 use crate::config::Config;
 use crate::options::SqlServer;
 use crate::publisher::scope::REVERSE_SCHEMA;
 use crate::script::do_block;
+use crate::write_gate::step::GATE_SCHEMA;
 
 const REQUIRE_WAL_LEVEL: &str = "IF current_setting('wal_level') <> 'logical'
     AND current_setting('server_version_num')::integer < 190000
@@ -40,9 +44,11 @@ pub fn statements(
     let script = GrantScript::build(server, config, request)?;
     let hash = connection(server, config).hash_password();
     let hash = hash.filter(|_| request.has_goal);
+    let summary = ScriptSummary::new(server, config, request, &script.scopes.words);
     Ok(format!(
-        "-- On the {}, as its administrator.\nBEGIN;\n{}{}COMMIT;\n{}",
+        "-- On the {}, as its administrator.\n{}BEGIN;\n{}{}COMMIT;\n{}",
         server.name(),
+        summary.describe_script(),
         script.scopes.create_role_and_record(hash.as_deref()),
         script.sql,
         script.later_sql
@@ -56,7 +62,13 @@ pub fn undo_statements(
     request: &SqlRequest,
 ) -> Result<String, Stop> {
     let script = GrantScript::build(server, config, request)?;
-    Ok(script.scopes.undo(server, config, script.reverse.as_ref()))
+    let summary = ScriptSummary::new(server, config, request, &script.scopes.words);
+    Ok(format!(
+        "-- On the {}, as its administrator. Removes what init's script added.\n{}{}",
+        server.name(),
+        summary.describe_undo(),
+        script.scopes.undo(server, config, script.reverse.as_ref())
+    ))
 }
 
 /// One server's statements after the creation of the role.
@@ -118,6 +130,9 @@ impl<'a> GrantScript<'a> {
             }
         }
         self.add_publisher_scopes(request.publication.as_ref());
+        if request.is_migration {
+            self.allow_closing("true");
+        }
         self.sql += &publication::rehearse(config, request);
         self.later_sql += &publication::publish(config, request, self.role);
     }
@@ -175,6 +190,21 @@ impl<'a> GrantScript<'a> {
         let usage = ["SCHEMA", "USAGE", self.role, REVERSE_SCHEMA];
         self.scopes.add_local(&usage);
         self.sql += &reverse::create_function(reverse, self.request);
+        // That function is not called again on a server that publishes already.
+        let slot = literal(&reverse.producer.publisher.slot);
+        self.allow_closing(&format!(
+            "{slot} IN (SELECT slot_name FROM pg_catalog.pg_replication_slots)"
+        ));
+    }
+
+    /// Lets the role close the database in a switch, if the SQL `condition` holds.
+    fn allow_closing(&mut self, condition: &str) {
+        let role = self.role;
+        self.scopes
+            .add_local(&["SCHEMA", "USAGE", role, GATE_SCHEMA]);
+        self.scopes
+            .add_local(&["FUNCTION", "EXECUTE", role, GATE_SCHEMA]);
+        self.sql += &write_gate::create_function(role, condition);
     }
 
     fn add_publisher_scopes(&mut self, publication: Option<&String>) {

@@ -2,13 +2,14 @@
 //!
 //! A publication and event triggers need an administrator, but cannot exist on the subscriber while
 //! its tables are being created and copied. The administrator therefore leaves a SECURITY DEFINER
-//! function, which has no arguments and does nothing else.
+//! function, which has no arguments and does nothing else. It also creates the function that closes
+//! the database on the way back, which a restored dump of the publisher would otherwise run into.
 
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::{identifier, qualified};
 
-use super::publication;
 use super::request::SqlRequest;
+use super::{publication, write_gate};
 use crate::config::Config;
 use crate::publisher::scope::REVERSE_SCHEMA;
 use crate::script::dollar_quote;
@@ -28,6 +29,7 @@ pub(super) fn create_function(reverse: &Config, request: &SqlRequest) -> String 
     let user = reverse.producer.publisher.connect.user();
     let name = reverse.producer.publisher.publications.first();
     let statements = publication::statements(reverse, request, name)
+        + &write_gate::create_function(user, "true")
         + &publication::install_capture(reverse, user);
     let body = format!(" BEGIN EXECUTE {}; END ", dollar_quote(&statements));
     let (function, role) = (name_function(reverse), identifier(user));

@@ -14,6 +14,7 @@ use walbraid_subscriber::store::streams;
 
 use super::reverse::name_function;
 use super::script::IS_NEON;
+use super::write_gate;
 use crate::config::Config;
 use crate::options::SqlServer;
 use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
@@ -37,6 +38,8 @@ pub(super) struct ScriptScopes {
     /// Those that all databases of the server share.
     shared: Vec<String>,
     local: Vec<String>,
+    /// The words of all scopes, for the script's summary.
+    pub(super) words: Vec<Vec<String>>,
 }
 
 impl ScriptScopes {
@@ -46,17 +49,22 @@ impl ScriptScopes {
             script_name: format!("{} {stream}", server.name()),
             shared: vec![format!("ROLE {role}")],
             local: Vec::new(),
+            words: vec![vec!["ROLE".to_owned(), role.to_owned()]],
         }
     }
 
     /// Adds a scope of the whole server, in the words of `undo/additions.sql`.
     pub(super) fn add_shared(&mut self, words: &[&str]) {
         self.shared.push(words.join(" "));
+        self.words
+            .push(words.iter().map(|one| (*one).to_owned()).collect());
     }
 
     /// Adds a scope of the database.
     pub(super) fn add_local(&mut self, words: &[&str]) {
         self.local.push(words.join(" "));
+        self.words
+            .push(words.iter().map(|one| (*one).to_owned()).collect());
     }
 
     /// The first statement of the script. A new role gets the password that `hash` stands for.
@@ -96,6 +104,7 @@ impl ScriptScopes {
                     last += &locks::procedure(&rule.set_identities());
                 }
                 last += &keyless::restore_identities();
+                last += &write_gate::undo(&config.stream);
             }
         }
         if let (SqlServer::Subscriber, Some(reverse)) = (server, reverse) {
@@ -122,11 +131,7 @@ END;",
             self.with_record(&removal),
             locks::commit()
         );
-        format!(
-            "-- On the {}, as its administrator. Removes what init's script added.\n{}{last}",
-            server.name(),
-            locks::procedure(&removal)
-        )
+        locks::procedure(&removal) + &last
     }
 
     /// A block that reads the record and the additions, runs `body`, and stores the record.

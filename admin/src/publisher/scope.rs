@@ -8,6 +8,7 @@ use walbraid_schemas::names::OWN_SCHEMA;
 use crate::config::Config;
 use crate::copies::copy_targets;
 use crate::session::Session;
+use crate::write_gate::step::GATE_SCHEMA;
 
 /// Holds the functions that prepare a subscriber as the publisher of a reverse stream.
 pub(crate) const REVERSE_SCHEMA: &str = "walbraid_reverse";
@@ -53,6 +54,7 @@ impl PublishedScope {
                 OWN_SCHEMA,
                 CAPTURE_SCHEMA,
                 REVERSE_SCHEMA,
+                GATE_SCHEMA,
             ]
             .contains(&schema);
         !is_system && (self.has_all_tables || self.schemas.iter().any(|name| name == schema))

@@ -206,10 +206,5 @@ pub(crate) fn procedure(body: &str) -> String {
 
 /// Runs a block that commits. If the role lacks a privilege, the result is the server's message.
 pub(crate) async fn run_procedure(publisher: &Session, body: &str) -> Result<Option<String>, Stop> {
-    publisher
-        .run("SET default_transaction_read_only = off")
-        .await?;
-    let refusal = read_refusal(publisher.batch_execute(&do_block(body)).await)?;
-    publisher.run("RESET default_transaction_read_only").await?;
-    Ok(refusal)
+    read_refusal(publisher.batch_execute(&do_block(body)).await)
 }

@@ -15,6 +15,8 @@ use crate::session::{OrStop, Session};
 pub struct TeardownReport {
     pub removed: Vec<String>,
     pub kept: Vec<String>,
+    /// The servers that a switch had closed to writes.
+    pub reopened: Vec<&'static str>,
     /// The statements that the publisher's role may not run.
     pub for_superuser: Option<&'static str>,
 }

@@ -24,6 +24,9 @@ pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), S
     let outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
     print(&report);
     outcome?;
+    if !report.reopened.is_empty() {
+        return Ok(());
+    }
     if report.removed.is_empty() && has_subscriber {
         line(format_args!(
             "-- nothing to remove: stream \"{}\" does not exist on this subscriber",
@@ -38,6 +41,9 @@ pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), S
 fn print(report: &TeardownReport) {
     for what in &report.removed {
         line(format_args!("-- removed {what}"));
+    }
+    for server in &report.reopened {
+        line(format_args!("-- reopened the {server} to writes"));
     }
     for what in &report.kept {
         advice(format_args!("-- kept {what}"));

@@ -9,6 +9,7 @@ mod reversal;
 mod sinks;
 mod switch;
 mod terminal;
+mod write_gate;
 
 use serde_json::Value;
 use walbraid_tests::log::event;

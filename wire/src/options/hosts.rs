@@ -29,6 +29,16 @@ impl ConnectOptions {
         self
     }
 
+    /// Takes `target_session_attrs=read-write` for `primary`, so that a database whose sessions are
+    /// only read-only by default stays reachable.
+    #[doc(hidden)]
+    pub fn with_primary_for_read_write(mut self) -> ConnectOptions {
+        if self.target == SessionTarget::ReadWrite {
+            self.target = SessionTarget::Primary;
+        }
+        self
+    }
+
     /// Each host's name and port, with options that connect to it alone, be it primary or standby.
     #[doc(hidden)]
     pub fn split_hosts(&self) -> Vec<(String, ConnectOptions)> {

@@ -8,7 +8,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     FROM pg_class WHERE relacl IS NOT NULL
     UNION ALL SELECT 'FUNCTION', oid::regprocedure::text, oid, pronamespace, proowner, proacl, NULL
     FROM pg_proc WHERE starts_with(proname, 'pg_replication_origin_')
-        OR pronamespace = to_regnamespace('walbraid_ddl')
+        OR pronamespace IN (to_regnamespace('walbraid_ddl'), to_regnamespace('walbraid_gate'))
     UNION ALL SELECT CASE defaclobjtype WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, NULL,
         nullif(defaclnamespace, 0), n.oid, 0, defaclacl,
         format('ALTER DEFAULT PRIVILEGES FOR ROLE %s IN SCHEMA %I ', defaclrole::regrole, nspname)

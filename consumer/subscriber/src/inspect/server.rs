@@ -45,22 +45,13 @@ pub async fn check_for_setup(session: &Sql) -> Result<Vec<Finding>, Error> {
 
 async fn writable(session: &Sql) -> Result<Finding, Error> {
     const SUBJECT: &str = "subscriber: writable";
-    let sql = "SELECT pg_catalog.pg_is_in_recovery(),
-                      pg_catalog.current_setting('default_transaction_read_only')::bool";
+    let sql = "SELECT pg_catalog.pg_is_in_recovery()";
     let row = session.query_one(sql, &[]).await?;
     if row.get(0) {
         let stop = Stop::new(StopKind::SubscriberReadOnly, "subscriber is a standby").hint(
             "Connect to the primary, or list all hosts with target_session_attrs=read-write.",
         );
         return Ok(Finding::error(SUBJECT, stop));
-    }
-    if row.get(1) {
-        // An apply session sets it off for itself; a person who set it may not want that.
-        return Ok(Finding::warning(
-            SUBJECT,
-            "default_transaction_read_only is on for this role or database",
-            "Setup and consumer turn it off for their own sessions.",
-        ));
     }
     Ok(Finding::good(SUBJECT, ""))
 }

@@ -1,0 +1,245 @@
+//! Rehearses closing the publisher to writes, and checks that the subscriber can take them.
+//!
+//! A database is closed only if the stream moves all of it. Otherwise the applications that stay
+//! there must keep writing.
+
+use walbraid_reader::config::is_skipped_work_table;
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::quote::identifier;
+use walbraid_subscriber::store::schema;
+use walbraid_subscriber::store::streams::copies::list_others;
+
+use super::obstacle::CutoverObstacle;
+use crate::config::Config;
+use crate::copies::copy_targets::{self, list};
+use crate::init::reverse;
+use crate::operator::Operator;
+use crate::options::SqlServer;
+use crate::options::diagnosis::ObstacleKind;
+use crate::session::{self, OrStop, Session};
+use crate::write_gate::step::GateStep;
+use crate::write_gate::{self, GateState, OtherSession, WriteGate};
+use crate::writers;
+
+/// The application's logged tables that are neither listed nor partitions of a listed table.
+const OUTSIDE_TABLES: &str = "
+WITH listed AS MATERIALIZED (
+    SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE ARRAY[nspname::text, relname::text] IN (
+        SELECT ARRAY[space, name] FROM unnest($1::text[], $2::text[]) t (space, name)))
+SELECT nspname::text, relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+WHERE c.oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
+  AND nspname NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
+  AND NOT EXISTS (SELECT FROM listed l WHERE l.oid = c.oid)
+  AND NOT (relispartition AND EXISTS (
+      SELECT FROM pg_partition_ancestors(c.oid) WHERE (relid::oid IN (TABLE listed)) IS TRUE))
+  AND NOT EXISTS (
+      SELECT FROM pg_depend
+      WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e')
+         OR (classid, objid, deptype) = (n.tableoid, n.oid, 'e'))
+ORDER BY 1, 2";
+
+/// The logins whose own setting overrides the database's, and whether it is for this database.
+const EXEMPT_ROLES: &str = "
+SELECT role, is_local FROM (
+    SELECT DISTINCT ON (rolname) rolname::text AS role, setdatabase <> 0 AS is_local,
+        split_part(one, '=', 2)::boolean AS is_read_only
+    FROM pg_db_role_setting JOIN pg_roles r ON r.oid = setrole
+    JOIN pg_database d ON datname = current_database() AND setdatabase IN (0, d.oid),
+        unnest(setconfig) one
+    WHERE starts_with(one, 'default_transaction_read_only=') AND rolcanlogin
+      AND has_database_privilege(r.oid, d.oid, 'CONNECT')
+    ORDER BY rolname, setdatabase DESC) s
+WHERE NOT is_read_only ORDER BY 1";
+
+/// The database, its enabled subscriptions, and its job schedulers.
+const BACKGROUND_WRITERS: &str = "
+SELECT datname::text,
+    ARRAY(SELECT subname::text FROM pg_subscription WHERE subdbid = d.oid AND subenabled ORDER BY 1),
+    ARRAY(SELECT extname::text FROM pg_extension
+          WHERE extname IN ('pg_cron', 'pgagent', 'pg_partman', 'timescaledb') ORDER BY 1)
+FROM pg_database d WHERE datname = current_database()";
+
+/// The result of the rehearsal.
+pub(crate) struct GatePlan {
+    /// The database is wholly published, and walbraid may close it.
+    pub(crate) closes_publisher: bool,
+    pub(crate) obstacles: Vec<CutoverObstacle>,
+}
+
+/// Finds out whether the switch closes the publisher, and who could still write. Changes nothing.
+pub(crate) async fn rehearse(
+    config: &Config,
+    publisher: &Session,
+    has_pause_command: bool,
+    operator: &dyn Operator,
+) -> Result<GatePlan, Stop> {
+    let stay_open = |obstacles| {
+        Ok(GatePlan {
+            closes_publisher: false,
+            obstacles,
+        })
+    };
+    let refuse = |text| stay_open(vec![CutoverObstacle::new(ObstacleKind::Writes, "", text)]);
+    if let Some(closure) = write_gate::read_closure(publisher).await? {
+        return refuse(format!(
+            "{}, so its clients are on another server. Switch back first, or reopen it with \
+             `walbraid teardown` for that stream.",
+            closure.describe("publisher")
+        ));
+    }
+    if let Some(cause) = find_unpublished(config, publisher).await? {
+        if !has_pause_command {
+            return refuse(format!(
+                "nothing would stop the clients' writes. The publisher must stay open, because \
+                 {cause}. Set \"cutover.pause_command\"."
+            ));
+        }
+        operator.report(&format!(
+            "note      the switch will not close the publisher to writes, because {cause}"
+        ));
+        return stay_open(Vec::new());
+    }
+    let mut gate = WriteGate::new(config, SqlServer::Publisher);
+    if let Some(refusal) = gate.find_refusal(GateStep::Close, &config.stream).await? {
+        let text = describe_refusal(refusal);
+        if !has_pause_command {
+            return refuse(text + " Otherwise set \"cutover.pause_command\".");
+        }
+        let text = text + " If you accept this, the publisher stays open.";
+        let obstacle = CutoverObstacle::new(ObstacleKind::Writer, "publisher", text);
+        return stay_open(vec![obstacle]);
+    }
+    let mut others = gate.list_sessions().await?;
+    others.retain(|one| !one.can_be_ended);
+    others.dedup_by(|one, other| one.role == other.role);
+    let mut obstacles = Vec::from_iter(others.iter().map(describe_session));
+    obstacles.extend(find_other_writers(config, publisher, operator).await?);
+    operator.report("checked   that the publisher can be closed to writes");
+    Ok(GatePlan {
+        closes_publisher: true,
+        obstacles,
+    })
+}
+
+/// Finds what would keep the subscriber read-only after a cutover or a promotion.
+pub(crate) async fn check_target(config: &Config) -> Result<Vec<CutoverObstacle>, Stop> {
+    let subscriber = Box::pin(session::subscriber(config, "walbraid cutover")).await?;
+    let state = GateState::read(&subscriber).await.or_stop("subscriber")?;
+    let mut texts = Vec::new();
+    if write_gate::is_subscriber_read_only(config, &state).await? {
+        let database = identifier(config.consumer.subscriber.connect.database());
+        texts.push(format!(
+            "the subscriber's sessions are read-only by default, so the application could not \
+             write. Run ALTER DATABASE {database} SET default_transaction_read_only = off there."
+        ));
+    }
+    if let Some(record) = &state.record {
+        let mut gate = WriteGate::new(config, SqlServer::Subscriber);
+        let refusal = gate.find_refusal(GateStep::Open, &record.stream).await?;
+        texts.extend(refusal.map(describe_refusal));
+    }
+    let describe = |text: String| CutoverObstacle::new(ObstacleKind::ReadOnly, "", text);
+    Ok(texts.into_iter().map(describe).collect())
+}
+
+/// Names the data of the database that the stream does not move.
+async fn find_unpublished(config: &Config, publisher: &Session) -> Result<Option<String>, Stop> {
+    let partial = writers::list_partial(config, publisher, None).await?;
+    if !partial.is_empty() {
+        let tables = list(&partial);
+        return Ok(Some(format!("the stream has only a part of {tables}")));
+    }
+    let tables = copy_targets::replicated(config, publisher).await?;
+    let schemas = Vec::from_iter(tables.iter().map(|table| table.schema.as_str()));
+    let names = Vec::from_iter(tables.iter().map(|table| table.name.as_str()));
+    let rows = (publisher.fetch_all(OUTSIDE_TABLES, &[&schemas, &names])).await?;
+    let outside = (rows.iter())
+        .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)))
+        .filter(|one| !is_skipped_work_table(&config.consumer_options, &one.schema, &one.name));
+    let outside = Vec::from_iter(outside);
+    Ok((!outside.is_empty()).then(|| format!("the stream does not replicate {}", list(&outside))))
+}
+
+/// Finds the writers that the database's default does not stop.
+async fn find_other_writers(
+    config: &Config,
+    publisher: &Session,
+    operator: &dyn Operator,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let row = publisher.fetch_one(BACKGROUND_WRITERS, &[]).await?;
+    let (database, subscriptions, schedulers): (&str, Vec<&str>, Vec<&str>) =
+        (row.get(0), row.get(1), row.get(2));
+    let mut found = Vec::new();
+    let mut add = |name: &str, text: String| {
+        found.push(CutoverObstacle::new(ObstacleKind::Writer, name, text));
+    };
+    for exempt in publisher.fetch_all(EXEMPT_ROLES, &[]).await? {
+        let role = identifier(exempt.get(0));
+        let place = match exempt.get(1) {
+            true => format!(" IN DATABASE {}", identifier(database)),
+            false => String::new(),
+        };
+        let text = format!(
+            "role {role} could write to the closed publisher, because of its own setting. Run \
+             ALTER ROLE {role}{place} RESET default_transaction_read_only there."
+        );
+        add(exempt.get(0), text);
+    }
+    for name in subscriptions {
+        let quoted = identifier(name);
+        let text = format!(
+            "subscription {quoted} would go on writing to the closed publisher. Run ALTER \
+             SUBSCRIPTION {quoted} DISABLE there, and subscribe again on the new server."
+        );
+        add(name, text);
+    }
+    for name in list_incoming_streams(config, publisher).await {
+        let text = format!(
+            "stream \"{name}\" would go on writing to the closed publisher. Remove it with \
+             `walbraid teardown` and its own configuration, and set it up for the new server."
+        );
+        add(&name, text);
+    }
+    if !schedulers.is_empty() {
+        operator.report(&format!(
+            "note      jobs of {} that write will fail on the closed publisher; schedule them on \
+             the subscriber",
+            list(&schedulers)
+        ));
+    }
+    Ok(found)
+}
+
+/// The streams that apply to the publisher, apart from the reverse stream. A role that may not read
+/// them finds none here, but the drain still finds their writes.
+async fn list_incoming_streams(config: &Config, publisher: &Session) -> Vec<String> {
+    let (Ok(Some(_)), Ok(back)) = (schema::version(publisher).await, reverse::configure(config))
+    else {
+        return Vec::new();
+    };
+    let streams = list_others(publisher, &back.stream).await;
+    streams.unwrap_or_default()
+}
+
+fn describe_refusal(refusal: Stop) -> String {
+    format!("{}. {}", refusal.message, refusal.hint.unwrap_or_default())
+}
+
+fn describe_session(session: &OtherSession) -> CutoverObstacle {
+    let remedy = match session.is_superuser {
+        true => "Only a superuser can end it. Disconnect it, or accept it if it does not write.",
+        false => {
+            "Grant pg_signal_backend to the role that ran init's script, or without one to \
+             walbraid's role."
+        }
+    };
+    let text = format!(
+        "the switch cannot end session {} of role {}, which could then write to the closed \
+         publisher. {remedy}",
+        session.pid,
+        identifier(&session.role)
+    );
+    CutoverObstacle::new(ObstacleKind::Writer, &session.role, text)
+}

@@ -1,0 +1,57 @@
+//! The SQL that closes and opens a database, as the body of init's function or as a DO statement.
+//!
+//! Each step is a transaction of its own, because only sessions that log in after its commit have
+//! the new setting. The arguments are compared or stored as JSON, and never become SQL.
+
+use walbraid_schemas::quote::literal;
+
+use super::closure::STATE;
+use super::sessions::OTHER_SESSIONS;
+
+/// Holds the function that `init` leaves.
+pub(crate) const GATE_SCHEMA: &str = "walbraid_gate";
+pub(crate) const GATE_FUNCTION: &str = "run_step";
+
+/// Orders the steps of all sessions.
+pub(super) const LOCK: &str = "pg_advisory_xact_lock(hashtext('walbraid'), hashtext('write gate'))";
+
+/// One step. Only `Close` has an effect unless the stream's switch has closed the database.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum GateStep {
+    /// Makes new sessions read-only, and stores the record.
+    Close,
+    /// Restores the setting. The record stays until the read-only sessions have been ended.
+    Open,
+    /// Signals the sessions that have the previous setting. It follows each of the others.
+    EndSessions,
+}
+
+impl GateStep {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Close => "close",
+            Self::Open => "open",
+            Self::EndSessions => "end sessions",
+        }
+    }
+
+    /// A statement that calls init's function.
+    pub(super) fn build_call(self, stream: &str) -> String {
+        let (step, stream) = (self.name(), literal(stream));
+        format!("SELECT {GATE_SCHEMA}.{GATE_FUNCTION}('{step}'::text, {stream}::text)")
+    }
+
+    /// A PL/pgSQL block that runs with the session's privileges. It needs a safe search path.
+    pub(crate) fn build_block(self, stream: &str) -> String {
+        let (step, stream, body) = (self.name(), literal(stream), build_body());
+        format!("DECLARE step text := '{step}'; stream_name text := {stream};\nBEGIN\n{body}END;")
+    }
+}
+
+/// A PL/pgSQL block that reads the variables `step` and `stream_name`.
+pub(crate) fn build_body() -> String {
+    include_str!("step.sql")
+        .replace("{lock}", LOCK)
+        .replace("{state}", STATE.trim_end())
+        .replace("{sessions}", OTHER_SESSIONS.trim_end())
+}
