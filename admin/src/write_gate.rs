@@ -11,6 +11,7 @@ mod closure;
 mod sessions;
 pub(crate) mod step;
 
+use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
 use walbraid_schemas::quote::literal;
@@ -186,7 +187,7 @@ impl GateSession {
         };
         let (server, batch) = (self.session.server(), format!("{BEGIN}; {statement}"));
         let outcome = self.session.batch_execute(&batch).await;
-        let error = outcome.as_ref().err().and_then(|error| error.as_db_error());
+        let error = outcome.as_ref().err().and_then(Error::as_db_error);
         let Some(refusal) = error.filter(|one| *one.code() == SqlState::INSUFFICIENT_PRIVILEGE)
         else {
             return outcome.or_stop(server);

@@ -56,7 +56,8 @@ WHERE NOT is_read_only ORDER BY 1";
 /// The database, its enabled subscriptions, and its job schedulers.
 const BACKGROUND_WRITERS: &str = "
 SELECT datname::text,
-    ARRAY(SELECT subname::text FROM pg_subscription WHERE subdbid = d.oid AND subenabled ORDER BY 1),
+    ARRAY(SELECT subname::text FROM pg_subscription
+          WHERE subdbid = d.oid AND subenabled ORDER BY 1),
     ARRAY(SELECT extname::text FROM pg_extension
           WHERE extname IN ('pg_cron', 'pgagent', 'pg_partman', 'timescaledb') ORDER BY 1)
 FROM pg_database d WHERE datname = current_database()";

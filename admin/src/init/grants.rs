@@ -1,9 +1,8 @@
 //! The SQL that gives the configured roles their privileges.
 //!
 //! It can be run again, and contains no password, at most its hash. Only its summary has names in a
-//! comment.
-//! Each statement is built together with its scope, from which [`super::undo`] knows what the
-//! script may have added.
+//! comment. Each statement is built together with its scope, from which [`super::undo`] knows what
+//! the script may have added.
 //!
 //! A script starts with one transaction, which locks no table and holds every refusal that can be
 //! foreseen. The steps after it change one table at a time, and publish last.

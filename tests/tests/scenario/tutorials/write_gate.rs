@@ -38,8 +38,10 @@ mod long {
         let check = format!("{SWITCH} --check");
         let refused = reader.type_command(&check).await.expect(8).stdout;
         let reset = "ALTER ROLE \"app\" RESET default_transaction_read_only";
-        let waivers = ["--accept writer:postgres", "--accept read-only"];
-        assert_has(&refused, &[&[reset], &waivers[..]].concat());
+        assert_has(
+            &refused,
+            &[reset, "--accept writer:postgres", "--accept read-only"],
+        );
         superuser.run(reset).await;
         new.run(&read_only.replace("= on", "TO DEFAULT")).await;
 
