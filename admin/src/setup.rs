@@ -61,7 +61,7 @@ use crate::signals::Interrupts;
 use crate::startup::{resume, reversed};
 use crate::stream_slot;
 use crate::subscriber::refuse_foreign_schema;
-use crate::subscriber::{conflicts, fan_out, out_of_sync};
+use crate::subscriber::{conflicts, fan_out, out_of_sync, statistics};
 
 /// The schema holds row values, so its tables cannot be readable for every role that takes backups.
 const BACKUP_NOTE: &str = "to back up the subscriber, run pg_dump as a superuser or a member of \
@@ -129,6 +129,7 @@ async fn set_up(
     };
     let stream = setup.configured();
     let joinable = setup.look_before(&stream).await?;
+    setup.warn_of_locale(operator).await;
     let mut plan = setup.plan_schema().await?;
 
     let mut made = SetupProgress::new(operator);
@@ -307,7 +308,11 @@ impl SetupRun<'_> {
             let (producer, options) = (&self.config.producer, &self.config.producer_options);
             return walbraid_producer::register_envelope(producer, options).await;
         }
-        self.make_ready(&stream, made).await
+        self.make_ready(&stream, made).await?;
+        if self.copy.is_some() {
+            statistics::collect_copied(self.subscriber, self.config, made.operator).await?;
+        }
+        Ok(())
     }
 
     async fn make_ready(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
