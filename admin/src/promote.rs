@@ -24,16 +24,22 @@ use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::promotions::{self, AppliedHistory};
 use walbraid_subscriber::store::streams::{self, StreamEnd};
+use walbraid_subscriber::store::switches;
 
 use self::history::{HistoryAudit, SubscriberStream};
 use self::scope::PromotionScope;
 use self::sequences::SequenceMargins;
 use crate::config::Config;
+use crate::cutover::gate;
 use crate::cutover::materialized_views::{self, ViewList};
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
+use crate::options::SqlServer;
 use crate::options::promotion::PromoteArgs;
 use crate::startup::refusal::PATIENCE;
+use crate::subscriber::statistics;
+use crate::switch_state::{GuardedCommand, UnfinishedSwitch};
+use crate::write_gate::{self, WriteGate};
 
 const APPLICATION: &str = "walbraid promote";
 
@@ -53,6 +59,8 @@ struct PromoteCommand<'a> {
     options: &'a PromoteArgs,
     /// `--until`, or that of an interrupted promotion.
     target: Option<ApplyLimit>,
+    /// `--until` is known to exclude no transaction below this LSN.
+    checked_lsn: Lsn,
     operator: &'a dyn Operator,
 }
 
@@ -77,6 +85,7 @@ pub async fn promote(
             stream,
             options,
             target: options.until,
+            checked_lsn: Lsn::INVALID,
             operator,
         };
         command.run(report).await
@@ -98,13 +107,15 @@ impl PromoteCommand<'_> {
     async fn run(&mut self, report: &mut PromotionReport) -> Result<(), Stop> {
         let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
         promotions::require_rights(sql).await?;
+        self.admit_beside_switch().await?;
         let mut sealed = promotions::read(sql, name).await?;
         if sealed.is_none() {
-            self.check_start().await?;
+            self.checked_lsn = self.check_start().await?;
         }
         if !self.options.check {
             self.set_synchronous_commit("on").await?;
             promotions::begin(sql, name).await?;
+            self.give_up_switch().await?;
             // Another promotion may have ended before this one got the lock.
             sealed = promotions::read(sql, name).await?;
             if sealed.is_none() {
@@ -118,7 +129,9 @@ impl PromoteCommand<'_> {
         if let Some(sealed) = &sealed {
             self.operator
                 .report("sealed    earlier, so the topic is not read again");
-            target::refuse_sealed_past(&sealed.history, self.options.until)?;
+            if let Some(limit) = self.options.until {
+                target::refuse_sealed_past(&self.stream, sealed, limit).await?;
+            }
             report.history = Some(sealed.history);
         }
         if self.options.check || sealed.as_ref().is_some_and(|one| one.is_finished) {
@@ -134,11 +147,50 @@ impl PromoteCommand<'_> {
         let outcome = self.complete(&mut consumer, report).await;
         let is_safe = crate::cutover::is_clear(&report.obstacles, &self.options.accepted, &outcome);
         outcome?;
+        if is_safe
+            && WriteGate::new(config, SqlServer::Subscriber)
+                .reopen()
+                .await?
+        {
+            self.operator.report(write_gate::OPENED_SUBSCRIBER);
+        }
         Ok(promotions::finish(sql, name, is_safe).await?)
     }
 
-    /// Makes every refusal that is possible before the fence.
-    async fn check_start(&self) -> Result<(), Stop> {
+    /// Returns the unfinished switch, or fails if the promotion would contradict it.
+    async fn admit_beside_switch(&self) -> Result<Option<UnfinishedSwitch>, Stop> {
+        let switch = UnfinishedSwitch::read(&self.stream.config, &self.stream.sql).await?;
+        if let Some(switch) = &switch {
+            let force = self.options.force;
+            switch.admit(GuardedCommand::Promote { force })?;
+        }
+        Ok(switch)
+    }
+
+    /// Removes the record of an interrupted switch, and reports its leftovers. Needs the lock.
+    async fn give_up_switch(&self) -> Result<(), Stop> {
+        let Some(switch) = self.admit_beside_switch().await? else {
+            return Ok(());
+        };
+        let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
+        if let Some(record) = switches::read(sql, name).await? {
+            record.attempt.clear(sql).await?;
+        }
+        self.operator.report(if switch.phase.may_be_paused() {
+            "note      the interrupted switch is given up; its clients may still be paused"
+        } else {
+            "note      the interrupted switch is given up"
+        });
+        if let Some(slot) = &switch.reverse_slot {
+            self.operator.report(&format!(
+                "note      drop its slot \"{slot}\" on the subscriber, which retains WAL"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Makes every refusal that is possible before the fence. Returns `checked_lsn`.
+    async fn check_start(&self) -> Result<Lsn, Stop> {
         let (stream, options) = (&self.stream, self.options);
         let end = streams::read_end(&stream.sql, &stream.config.stream).await?;
         let needs_lost_publisher =
@@ -147,7 +199,7 @@ impl PromoteCommand<'_> {
             publisher::refuse_reachable(&stream.config, self.operator).await?;
         }
         if options.without_kafka {
-            return Ok(());
+            return Ok(Lsn::INVALID);
         }
         let ends = inspect_all(&stream.config.producer.kafka, PATIENCE).await;
         let ends = ends.map_err(offer_applied)?;
@@ -155,10 +207,10 @@ impl PromoteCommand<'_> {
             publisher::await_last_record(&stream.config, ends).await?;
         }
         let Some(limit) = options.until else {
-            return Ok(());
+            return Ok(Lsn::INVALID);
         };
         target::refuse_future(&stream.config, limit).await?;
-        target::refuse_past(stream, limit).await
+        target::refuse_past(stream, limit, Lsn::INVALID).await
     }
 
     /// Everything after the fence.
@@ -205,7 +257,7 @@ impl PromoteCommand<'_> {
         };
         if let Some(limit) = self.target {
             // A consumer may have passed the target since the first check.
-            target::refuse_past(stream, limit).await?;
+            target::refuse_past(stream, limit, self.checked_lsn).await?;
             rule.limit = target::bound_by_publisher(&stream.config, limit).await;
         }
         let (never, mut readings) = (CancellationToken::new(), 0);
@@ -243,6 +295,7 @@ impl PromoteCommand<'_> {
         found.extend(report.history.iter().flat_map(obstacles::describe_gaps));
         found.extend(prepared::list_obstacles(stream, self.options, self.target.is_some()).await?);
         let (config, sql) = (&stream.config, &stream.sql);
+        found.extend(gate::check_target(config).await?);
         let scope = PromotionScope::read(stream).await?;
         let views = ViewList::of_subscriber(sql, &scope.relations).await?;
         let copies = report.history.is_some().then_some(copies);
@@ -270,6 +323,11 @@ impl PromoteCommand<'_> {
         };
         found.extend(sequences::advance(stream, &scope, &margins, is_rehearsal, operator).await?);
         self.set_synchronous_commit("on").await?;
+        operator.report(
+            "note      the roles, the encoding and the locale were not compared with the \
+             publisher's",
+        );
+        statistics::collect(sql, &scope.relations, is_rehearsal, operator).await?;
         found
             .extend(materialized_views::refresh(config, sql, views, is_rehearsal, operator).await?);
         Ok(())

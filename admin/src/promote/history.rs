@@ -24,7 +24,7 @@ pub(super) struct SubscriberStream {
     /// It names the topic that `setup` recorded, which is the one that a consumer reads.
     pub(super) config: Config,
     pub(super) sql: Session,
-    stream: Stream,
+    pub(super) stream: Stream,
 }
 
 /// The lanes' rows, with the progress that is visible now.
@@ -52,6 +52,12 @@ impl LanePositions {
         self.0.iter().map(find_reached).min().unwrap_or_default()
     }
 
+    /// The latest commit time in the rows. An applied transaction can have a later one.
+    pub(super) fn find_latest_time(&self) -> Option<SystemTime> {
+        let times = self.0.iter().filter_map(|lane| lane.applied_commit_time);
+        times.max()
+    }
+
     /// The lane that has the newest transaction.
     pub(super) fn find_newest(&self) -> Option<&LaneStatus> {
         self.0.iter().max_by_key(|lane| lane.applied_lsn)
@@ -68,9 +74,10 @@ impl LanePositions {
             .0
             .iter()
             .filter(|lane| lane.applied_lsn <= complete_lsn);
+        let last = earlier.max_by_key(|lane| lane.applied_lsn);
         AppliedHistory {
             complete_lsn,
-            complete_time: earlier.filter_map(|lane| lane.applied_commit_time).max(),
+            complete_time: last.and_then(|lane| lane.applied_commit_time),
             reached_lsn: floor.max(complete_lsn),
             transactions_beyond: is_prefix.then_some(0),
             is_short_of_target: false,
@@ -114,7 +121,7 @@ impl SubscriberStream {
     }
 
     /// The commit time of the lane's newest transaction. The row's own can be a second older.
-    pub(super) async fn find_time(&self, lane: &LaneStatus) -> Result<Option<SystemTime>, Stop> {
+    async fn find_time(&self, lane: &LaneStatus) -> Result<Option<SystemTime>, Stop> {
         let (survey, lsn) = (self.survey_topic(1), lane.applied_lsn);
         let time = survey.find_commit_time(lane.lane, lsn..=lsn).await?;
         Ok(time.or(lane.applied_commit_time))

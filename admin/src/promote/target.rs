@@ -1,15 +1,19 @@
 //! The target of `--until`, and `walbraid consume --until`.
+//!
+//! A time excludes the first transaction, in LSN order, that has this commit time or a later one,
+//! and all that follow it. Commit times need not ascend, so the last applied one proves nothing.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio_util::sync::CancellationToken;
 use walbraid_consumer::pipeline::sole::SoleConsumer;
 use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::log::release::{ApplyLimit, ReleaseRule};
+use walbraid_reader::log::transactions::survey::TimeSearchOutcome;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::store::promotions::AppliedHistory;
+use walbraid_subscriber::store::promotions::SealedPromotion;
 
 use super::history::SubscriberStream;
 use crate::config::Config;
@@ -33,7 +37,7 @@ pub async fn consume_until(
     let mut consumer = SoleConsumer::open(&config.consumer, options, metrics).await?;
     consumer.require_alone().await?;
     inspect_all(&config.producer.kafka, PATIENCE).await?;
-    refuse_past(&stream, limit).await?;
+    refuse_past(&stream, limit, Lsn::INVALID).await?;
     let rule = ReleaseRule {
         limit: bound_by_publisher(config, limit).await,
         complete_lsn: stream.read_positions().await?.find_floor(),
@@ -82,38 +86,83 @@ pub(super) async fn refuse_future(config: &Config, limit: ApplyLimit) -> Result<
     Err(stop.hint("Check its date and time zone, or take its LSN from \"walbraid tail\"."))
 }
 
-/// Fails if the subscriber has applied a transaction that the target excludes.
-pub(super) async fn refuse_past(stream: &SubscriberStream, limit: ApplyLimit) -> Result<(), Stop> {
+/// Fails if the subscriber has applied a transaction that the target excludes, or if that cannot be
+/// known. An earlier call has checked up to `checked_lsn`. Returns how far this one has.
+pub(super) async fn refuse_past(
+    stream: &SubscriberStream,
+    limit: ApplyLimit,
+    checked_lsn: Lsn,
+) -> Result<Lsn, Stop> {
     let positions = stream.read_positions().await?;
-    let Some(newest) = positions.find_newest() else {
-        return Ok(());
+    let Some(applied) = positions.find_newest().map(|lane| lane.applied_lsn) else {
+        return Ok(checked_lsn);
     };
-    let history = AppliedHistory {
-        complete_lsn: newest.applied_lsn,
-        complete_time: stream.find_time(newest).await?,
-        ..AppliedHistory::default()
+    refuse_recorded(applied, positions.find_latest_time(), limit)?;
+    let Some(time_us) = limit.time_us else {
+        return Ok(applied);
     };
-    refuse_sealed_past(&history, Some(limit))
+    // A lane that is behind counts too: its late transaction excludes the others' later ones.
+    let survey = stream.survey_topic(positions.count());
+    let search = survey.search_time(time_us, checked_lsn..applied, stream.stream.start_lsn);
+    match Box::pin(search).await? {
+        TimeSearchOutcome::AllOlder => Ok(applied),
+        TimeSearchOutcome::Found {
+            commit_lsn,
+            time_us,
+        } => {
+            let time = rfc3339(UNIX_EPOCH + Duration::from_micros(time_us.unsigned_abs()));
+            Err(describe_past(format!(
+                "The transaction at {commit_lsn} committed at {time}, and the subscriber has \
+                 applied transactions up to {applied}."
+            )))
+        }
+        TimeSearchOutcome::Expired => {
+            let message = "cannot tell whether the subscriber is already past the target";
+            Err(Stop::new(StopKind::Usage, message)
+                .detail(
+                    "Commit times can go backwards, and the topic no longer has all applied \
+                     transactions that may have committed after that time.",
+                )
+                .hint("Give the target as the commit_lsn that \"walbraid tail\" shows."))
+        }
+    }
 }
 
-/// Fails if the history ends with a transaction that the target excludes.
-pub(super) fn refuse_sealed_past(
-    history: &AppliedHistory,
-    limit: Option<ApplyLimit>,
+/// Like [`refuse_past`], for a sealed promotion. The topic is not needed for its own target.
+pub(super) async fn refuse_sealed_past(
+    stream: &SubscriberStream,
+    sealed: &SealedPromotion,
+    limit: ApplyLimit,
 ) -> Result<(), Stop> {
-    let ApplyLimit { lsn, time_us } = limit.unwrap_or_default();
-    let (applied, time) = (history.complete_lsn, history.complete_time);
-    let is_later = |(limit_us, time)| count_micros(time) >= limit_us;
-    if lsn.is_none_or(|lsn| applied <= lsn) && !time_us.zip(time).is_some_and(is_later) {
-        return Ok(());
+    let history = &sealed.history;
+    refuse_recorded(history.complete_lsn, history.complete_time, limit)?;
+    let is_implied = |time_us| sealed.target_time_us.is_some_and(|own| own <= time_us);
+    if !limit.time_us.is_none_or(is_implied) {
+        refuse_past(stream, limit, Lsn::INVALID).await?;
     }
-    let time = time.map(|time| format!(", which committed at {}", rfc3339(time)));
-    let time = time.unwrap_or_default();
-    let detail = format!("It has applied the transaction that ends at {applied}{time}.");
+    Ok(())
+}
+
+/// Fails if the target excludes an applied position, or the commit time of an applied transaction.
+fn refuse_recorded(applied: Lsn, time: Option<SystemTime>, limit: ApplyLimit) -> Result<(), Stop> {
+    if limit.lsn.is_some_and(|lsn| applied > lsn) {
+        let detail = format!("It has applied the transaction that ends at {applied}.");
+        return Err(describe_past(detail));
+    }
+    match limit.time_us.zip(time) {
+        Some((limit_us, time)) if count_micros(time) >= limit_us => Err(describe_past(format!(
+            "It has applied a transaction that committed at {}.",
+            rfc3339(time)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn describe_past(detail: String) -> Stop {
     let hint = "Applied transactions cannot be undone. Use a subscriber with a longer delay, or a \
                 backup.";
     let stop = Stop::new(StopKind::Usage, "the subscriber is already past the target");
-    Err(stop.detail(detail).hint(hint))
+    stop.detail(detail).hint(hint)
 }
 
 /// Only a later commit shows that a time has passed, and an idle publisher has none. Its present
@@ -138,17 +187,11 @@ pub(super) async fn bound_by_publisher(config: &Config, mut limit: ApplyLimit) -
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
-
     use super::*;
 
     #[test]
     fn a_subscriber_is_past_a_target_that_excludes_its_last_transaction() {
-        let history = AppliedHistory {
-            complete_lsn: Lsn(50),
-            complete_time: Some(UNIX_EPOCH + Duration::from_micros(7)),
-            ..AppliedHistory::default()
-        };
+        let time = Some(UNIX_EPOCH + Duration::from_micros(7));
         for (lsn, time_us, is_past) in [
             (Some(50), None, false),
             (Some(49), None, true),
@@ -156,7 +199,7 @@ mod tests {
             (None, Some(7), true),
         ] {
             let lsn = lsn.map(Lsn);
-            let refused = refuse_sealed_past(&history, Some(ApplyLimit { lsn, time_us }));
+            let refused = refuse_recorded(Lsn(50), time, ApplyLimit { lsn, time_us });
             assert_eq!(refused.is_err(), is_past, "{lsn:?} {time_us:?}");
         }
     }

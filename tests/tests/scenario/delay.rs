@@ -248,6 +248,46 @@ mod long {
         assert!(refusal.contains("not at the target: public.t"), "{refusal}");
     }
 
+    #[tokio::test]
+    async fn a_forwarded_transaction_with_an_old_time_does_not_hide_an_applied_mistake() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let mut pipeline = bed.pipeline_with(&bed.config()).await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        let before = publisher.value("SELECT clock_timestamp()").await;
+        publisher.run("DELETE FROM t").await;
+        let (forwarder, origin) = (bed.publisher().await, &bed.name);
+        for statement in [
+            format!("SELECT pg_replication_origin_create('{origin}')"),
+            format!("SELECT pg_replication_origin_session_setup('{origin}')"),
+            "BEGIN; SELECT pg_replication_origin_xact_setup('1/1', now() - interval '2 days');
+             INSERT INTO t VALUES (2); COMMIT"
+                .to_owned(),
+            "SELECT pg_replication_origin_session_reset()".to_owned(),
+            format!("SELECT pg_replication_origin_drop('{origin}')"),
+        ] {
+            forwarder.run(&statement).await;
+        }
+        pipeline.catch_up().await;
+        let after = publisher.value("SELECT clock_timestamp()").await;
+        pipeline.consumer.take().unwrap().terminate().await;
+        publisher.run("INSERT INTO t VALUES (3)").await;
+        stop_when_read(&bed, &mut pipeline).await;
+
+        let assert_past = async |command: &str| {
+            let refusal = pipeline.run(&[command, "--until", &before]).await.stops(2);
+            assert!(refusal.contains("already past the target"), "{refusal}");
+        };
+        assert_past("consume").await;
+        assert_past("promote").await;
+        let promote = ["promote", "--until", &after];
+        pipeline.run(&promote).await.expect(0);
+        assert_eq!(subscriber.value("SELECT array_agg(id) FROM t").await, "{2}");
+        // A sealed promotion is checked too.
+        assert_past("promote").await;
+    }
+
     async fn stop_when_read(bed: &Bed, pipeline: &mut Pipeline) {
         await_topic(bed).await;
         pipeline.terminate().await;

@@ -15,8 +15,9 @@ use crate::store::lanes::reason::Reason;
 use crate::store::schema::{self, SchemaFeature, UPGRADE_HINT};
 use crate::store::streams::StreamEnd;
 
-/// The first half of the lock that one promotion holds ("walP"). The second is the stream's hash.
-const LOCK_CLASS: i32 = 0x7761_6c50;
+/// The first half of the lock that one promotion or switch holds ("walP"). The second is the
+/// stream's hash.
+pub(super) const LOCK_CLASS: i32 = 0x7761_6c50;
 
 /// The row id of lane 0 of stream `$1`.
 const LEADER: &str = "(SELECT id FROM walbraid.lanes WHERE stream = $1 AND lane = 0)";
@@ -42,6 +43,8 @@ pub struct SealedPromotion {
     pub history: AppliedHistory,
     /// Whether it was called safe. The application may be running, so a repetition only looks.
     pub is_finished: bool,
+    /// The time that was its target, in microseconds since 1970.
+    pub target_time_us: Option<i64>,
 }
 
 /// Fails unless this role can record a promotion.
@@ -63,11 +66,17 @@ pub async fn require_rights(client: &Client) -> Result<(), Failure> {
     ))))
 }
 
-/// Keeps other promotions of the stream out until the session ends.
-pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
+/// Takes the stream's lock until the session ends. False if another session has it.
+pub(super) async fn try_lock(client: &Client, stream: &str) -> Result<bool, Failure> {
     let lock = "SELECT WHERE pg_try_advisory_lock($1, hashtext($2))";
-    if client.execute(lock, &[&LOCK_CLASS, &stream]).await? == 0 {
-        let message = format!("another \"walbraid promote\" is running for stream \"{stream}\"");
+    Ok(client.execute(lock, &[&LOCK_CLASS, &stream]).await? > 0)
+}
+
+/// Keeps other promotions and switches of the stream out until the session ends.
+pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
+    if !try_lock(client, stream).await? {
+        let message =
+            format!("another \"walbraid promote\" or a switch is running for stream \"{stream}\"");
         let stop = Stop::new(StopKind::LaneOwnedElsewhere, message);
         return Err(Failure::Definite(stop.hint("Wait for it, or stop it.")));
     }
@@ -101,6 +110,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SealedPromotio
             is_short_of_target: row.try_get("is_short_of_target")?,
         },
         is_finished: row.try_get("is_finished")?,
+        target_time_us: row.try_get("target_time_us")?,
     }))
 }
 

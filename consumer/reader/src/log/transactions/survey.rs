@@ -1,5 +1,7 @@
 //! Answers questions about single lanes, without merging them or reading schemas.
 
+mod time_search;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -7,12 +9,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::{Body, Incarnation, LinkKind, Lsn, Part};
 
+pub use self::time_search::TimeSearchOutcome;
 use super::build_clients;
 use super::partition::{PartitionReader, PartitionRecord, SEARCH_RECORDS_MIN};
 use crate::config::Config;
 use crate::error::Failure;
 
-/// No commit time is this much later than that of a later commit, unless a clock was set back.
+/// No commit time is this much later than its record's timestamp, unless a clock is wrong.
 const DISORDER_MAX_US: i64 = 60_000_000;
 
 /// Rates are measured over this time, unless that takes more records than the last window has.
@@ -84,7 +87,8 @@ impl<'a> TopicSurvey<'a> {
         Ok(found)
     }
 
-    /// The LSN and time of the first commit shortly after `offset`.
+    /// The LSN and time of the first commit shortly after `offset`. A commit time can be older than
+    /// those before it, so the record's timestamp counts if that is later.
     async fn find_commit(
         &self,
         lane: &mut PartitionReader,
@@ -98,7 +102,8 @@ impl<'a> TopicSurvey<'a> {
                 && record.envelope.incarnation == self.incarnation
                 && part.commit_time_us != 0
             {
-                return Ok(Some((part.commit_lsn, part.commit_time_us)));
+                let written_us = record.written_ms.saturating_mul(1_000);
+                return Ok(Some((part.commit_lsn, part.commit_time_us.max(written_us))));
             }
         }
         Ok(None)
