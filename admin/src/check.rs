@@ -9,10 +9,12 @@ mod backlog;
 mod copies;
 pub(crate) mod ddl;
 mod delay;
+mod differences;
 mod export;
 mod routing;
 mod sequences;
 mod size;
+mod write_gate;
 
 use std::collections::HashSet;
 
@@ -27,14 +29,18 @@ use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
+use crate::ddl::pending::PendingProbe;
 use crate::session::{self, OrStop};
 use crate::startup::{refusal, resume, reversed, same_database};
 use crate::stream_slot;
 use crate::subscriber::{self, SetUp};
-use crate::subscriber::{conflicts, fan_out, out_of_sync, tables};
+use crate::subscriber::{conflicts, fan_out, locale, out_of_sync, tables};
+use crate::switch_state::UnfinishedSwitch;
 
 /// What is said of a thing that is to come.
 const NOT_THERE: &str = "does not exist yet; `walbraid setup` creates it";
+
+const SWITCH: &str = "subscriber: switch";
 
 /// Checks everything. Also returns whether the stream is set up.
 pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
@@ -57,14 +63,18 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
         findings.extend(inspect::spool_finding(&producer).await);
     }
     findings.push(CheckId::RegistryConnection.report(config.reach_registry().await.err()));
+    let mut probe = None;
     let set_up = match config.sides.subscriber {
-        true => subscriber(config, &mut findings).await,
+        true => subscriber(config, &mut probe, &mut findings).await,
         false => set_up_by_producer_side(config).await,
     };
     findings.extend(owners(config, &findings).await);
     let is_current = set_up == SetUp::Yes && !delay::postpones_schema(config);
     findings.extend(sequences::findings(config, is_current).await);
     findings.extend(ddl::findings(config, set_up == SetUp::Yes).await);
+    if let Some(probe) = probe {
+        Box::pin(differences::check(config, probe, &mut findings)).await;
+    }
     findings.extend(delay::findings(config).await);
     let side = config.sides.omitted();
     findings.extend(side.filter(|_| config.lone_export().is_none()).map(omitted));
@@ -107,7 +117,19 @@ async fn check_failover(config: &Config) -> Vec<Finding> {
 
 async fn find_end(config: &Config) -> Option<Finding> {
     let sql = session::subscriber(config, "walbraid check").await.ok()?;
+    if let Some(switch) = UnfinishedSwitch::read(config, &sql).await.ok()? {
+        let stop = switch.to_stop();
+        return Some(if switch.needs_repetition() {
+            Finding::error(SWITCH, stop)
+        } else {
+            Finding::warning(SWITCH, stop.message, stop.hint.unwrap_or_default())
+                .detail(stop.detail.unwrap_or_default())
+        });
+    }
     Some(match streams::read_end(&sql, &config.stream).await.ok()?? {
+        end @ (StreamEnd::Switching | StreamEnd::Switched) => {
+            Finding::error(SWITCH, end.describe(&config.stream))
+        }
         StreamEnd::Promoted => Finding::warning(
             "subscriber: promotion",
             "the subscriber has been promoted, so nothing is replicated to it",
@@ -153,7 +175,7 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     }
 }
 
-/// Checks the owners on the servers that `earlier` found reachable.
+/// Checks the owners and the write gates on the servers that `earlier` found reachable.
 async fn owners(config: &Config, earlier: &[Finding]) -> Vec<Finding> {
     let (mut publisher, mut subscriber) = (None, None);
     if has_passed(earlier, CheckId::PublisherConnection) {
@@ -162,8 +184,13 @@ async fn owners(config: &Config, earlier: &[Finding]) -> Vec<Finding> {
     if has_passed(earlier, CheckId::SubscriberConnection) {
         subscriber = session::subscriber(config, "walbraid check").await.ok();
     }
-    let findings = tables::owners(config, publisher.as_ref(), subscriber.as_ref()).await;
-    findings.unwrap_or_else(|cause| vec![unchecked("subscriber: owners", &cause)])
+    let (publisher, subscriber) = (publisher.as_ref(), subscriber.as_ref());
+    let findings = tables::owners(config, publisher, subscriber).await;
+    let mut findings =
+        findings.unwrap_or_else(|cause| vec![unchecked("subscriber: owners", &cause)]);
+    let gates = write_gate::findings(config, publisher, subscriber).await;
+    findings.extend(gates.unwrap_or_else(|cause| vec![unchecked("subscriber: read-only", &cause)]));
+    findings
 }
 
 fn omitted(side: &str) -> Finding {
@@ -201,7 +228,12 @@ async fn set_up_by_producer_side(config: &Config) -> SetUp {
     }
 }
 
-async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
+/// Starts the probe if the stream is set up.
+async fn subscriber(
+    config: &Config,
+    probe: &mut Option<PendingProbe>,
+    findings: &mut Vec<Finding>,
+) -> SetUp {
     let session = match session::subscriber(config, "walbraid check").await {
         Ok(session) => session,
         Err(stop) => {
@@ -218,6 +250,7 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
         }
     };
     if set_up == SetUp::Yes {
+        *probe = Some(differences::start_probe(config, &session).await);
         findings.extend(out_of_sync::findings(config, &session).await);
         // Other checks report a schema that cannot be read.
         findings.extend(trust::check_schema(&session).await.ok().flatten());
@@ -233,18 +266,12 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
         if let Err(stop) = same_database::refuse(&publisher, &session).await {
             findings.push(Finding::error("subscriber: database", stop));
         }
+        findings.extend(locale::check(&publisher, &session).await);
         if set_up == SetUp::Yes && delay::postpones_schema(config) {
             findings.push(delay::describe_uncompared());
             return set_up;
         }
-        match Box::pin(ddl::check_tables(
-            config,
-            &publisher,
-            &session,
-            set_up == SetUp::Yes,
-        ))
-        .await
-        {
+        match Box::pin(tables::look(config, &publisher)).await {
             Ok(tables) => findings.extend(tables),
             Err(stop) => findings.push(Finding::error("subscriber: tables", stop)),
         }

@@ -8,6 +8,7 @@ mod holders;
 mod indexes;
 mod server;
 mod slots;
+mod switch;
 mod vacuum;
 mod waits;
 
@@ -40,7 +41,15 @@ pub async fn examine_configured(config: &Config, options: &DoctorArgs) -> Doctor
     if config.sides.subscriber {
         targets.push(("subscriber", &config.consumer.subscriber.connect, None));
     }
-    examine_all(&targets, options).await
+    let mut reports = examine_all(&targets, options).await;
+    if let Some(("subscriber", Ok(report))) = reports.last_mut() {
+        // The findings stay if the stream's state cannot be read.
+        let folding = Box::pin(indexes::fold_pending(config, &mut report.findings));
+        let _ = tokio::time::timeout(TIMEOUT, folding).await;
+        let adding = Box::pin(switch::add_finding(config, &mut report.findings));
+        let _ = tokio::time::timeout(TIMEOUT, adding).await;
+    }
+    reports
 }
 
 /// Examines one server without a configuration.

@@ -33,6 +33,7 @@ fn describe_discarded(end: StreamEnd) -> String {
         StreamEnd::Reversing => "was stopped by a reversal that has not finished",
         StreamEnd::Reversed => "has taken the publisher's place in a reversal",
         StreamEnd::ReversalFailed => "was stopped by a reversal that failed",
+        StreamEnd::Switching | StreamEnd::Switched => "has taken the publisher's place in a switch",
     };
     format!(
         "This subscriber {event}. ALL WRITES THAT IT HAS TAKEN SINCE ARE DISCARDED, and it follows \

@@ -39,10 +39,12 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
 use crate::drift::is_watched;
-use crate::session::{self, OrStop};
+use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
 use crate::subscriber::{progress, unknown_stream};
+use crate::switch_state::UnfinishedSwitch;
+use crate::write_gate::read_closure;
 use export::ExportReport;
 use failover::FailoverReport;
 use lane::LaneReport;
@@ -58,6 +60,8 @@ pub struct PublisherStatus {
     /// The time up to which the producer reports that everything is in the topic.
     watermark: Option<SystemTime>,
     stall: StallFacts,
+    /// Says that a switch has closed the database to writes, if one has.
+    pub closure: Option<String>,
 }
 
 /// The subscriber's record of the stream.
@@ -75,6 +79,9 @@ pub struct SubscriberStatus {
     pub schema_change: Option<RunningSchemaChange>,
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
+    switch: Option<UnfinishedSwitch>,
+    /// Says that a switch has closed the database to writes, if one has.
+    pub closure: Option<String>,
 }
 
 /// Queries the servers. Fails only if the stream is not set up.
@@ -292,11 +299,18 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
+        switch: UnfinishedSwitch::read(config, &session).await?,
+        closure: describe_closure(&session).await?,
         marks,
         prepared,
         stream,
     };
     Ok((status, state))
+}
+
+async fn describe_closure(session: &Session) -> Result<Option<String>, Stop> {
+    let closure = read_closure(session).await?;
+    Ok(closure.map(|closure| closure.describe(session.server())))
 }
 
 async fn ask_export(config: &Config) -> Result<Option<ExportReport>, Stop> {
@@ -337,6 +351,7 @@ async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, 
         prepared,
         watermark: watermark.or_stop("publisher")?,
         stall,
+        closure: describe_closure(&publisher).await?,
     };
     Ok((status, slot))
 }

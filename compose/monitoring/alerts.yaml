@@ -142,6 +142,14 @@ groups:
           summary: >-
             Stream {{ $labels.stream }} is not known to be healthy. The status page and
             `walbraid status` list its problems.
+      - alert: WalbraidSwitchInterrupted
+        expr: max by (stream) (walbraid_stream_switch_interrupted) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A switch of stream {{ $labels.stream }} was interrupted, so its clients may be paused.
+            Run `walbraid status` for the command that finishes it.
 
       - alert: WalbraidBehind
         expr: max by (stream) (walbraid_consumer_lag_milliseconds) / 1000 > 60

@@ -219,6 +219,19 @@ tests:
           - {labels: '{alertname="WalbraidExportStalled", stream="stalled"}', value: 1}
           - {labels: '{alertname="WalbraidExportMarked", stream="marked"}', value: 1}
 
+  - name: an interrupted switch
+    interval: 1m
+    input_series:
+      - series: walbraid_stream_switch_interrupted{stream="killed"}
+        values: 0 1x9
+      - series: walbraid_stream_switch_interrupted{stream="finished"}
+        values: 0 1 0x8
+    promql_expr_test:
+      - expr: count by (alertname, stream) (ALERTS{alertstate="firing", alertname=~".*Switch.*"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WalbraidSwitchInterrupted", stream="killed"}', value: 1}
+
   - name: committed work that waits for a stage
     interval: 1m
     input_series:

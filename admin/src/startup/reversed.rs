@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use walbraid_producer::source::slot;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::schema;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, Session};
+use crate::switch_state::has_opposite_slot;
 
 /// An unresponsive subscriber delays the exit of a failed `run` by this much.
 const PATIENCE_MS: u64 = 5_000;
@@ -43,12 +43,11 @@ impl StreamTrace {
         Ok(Self::Absent { has_opposite_slot })
     }
 
-    /// The other direction of a two-way stream replaces nothing.
-    fn shows_reversal(self, may_be_two_way: bool) -> bool {
+    fn shows_reversal(self) -> bool {
         match self {
             Self::Open => false,
-            Self::Ended(end) => end == StreamEnd::Reversed,
-            Self::Absent { has_opposite_slot } => has_opposite_slot && !may_be_two_way,
+            Self::Ended(end) => matches!(end, StreamEnd::Reversed | StreamEnd::Switched),
+            Self::Absent { has_opposite_slot } => has_opposite_slot,
         }
     }
 }
@@ -64,19 +63,12 @@ pub async fn is_reversed(config: &Config) -> bool {
         }
     });
     let trace = tokio::time::timeout(Duration::from_millis(PATIENCE_MS), read).await;
-    let may_be_two_way = config.consumer_options.may_be_two_way();
-    matches!(trace, Ok(Ok(trace)) if trace.shows_reversal(may_be_two_way))
-}
-
-async fn has_opposite_slot(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
-    let opposite = reverse_name(&config.producer.publisher.slot);
-    let found = slot::inspect(subscriber, &opposite).await;
-    Ok(found.or_stop("subscriber")?.is_some())
+    matches!(trace, Ok(Ok(trace)) if trace.shows_reversal())
 }
 
 /// Fails if the subscriber has the slot of the reverse stream.
 pub(crate) async fn refuse_loop(config: &Config, subscriber: &Session) -> Result<(), Stop> {
-    if !has_opposite_slot(config, subscriber).await? || config.consumer_options.may_be_two_way() {
+    if !has_opposite_slot(config, subscriber).await? {
         return Ok(());
     }
     let opposite = reverse_name(&config.producer.publisher.slot);
@@ -96,18 +88,18 @@ mod tests {
     #[test]
     fn only_a_stream_that_a_reverse_stream_replaced_counts_as_reversed() {
         let absent = |has_opposite_slot| StreamTrace::Absent { has_opposite_slot };
-        for (trace, may_be_two_way, is_reversed) in [
-            (StreamTrace::Open, false, false),
-            (StreamTrace::Ended(StreamEnd::Reversed), false, true),
-            (StreamTrace::Ended(StreamEnd::Promoted), false, false),
-            (StreamTrace::Ended(StreamEnd::ReversalFailed), false, false),
-            (StreamTrace::Ended(StreamEnd::Reversing), false, false),
-            (absent(true), false, true),
-            (absent(true), true, false),
-            (absent(false), false, false),
+        for (trace, is_reversed) in [
+            (StreamTrace::Open, false),
+            (StreamTrace::Ended(StreamEnd::Reversed), true),
+            (StreamTrace::Ended(StreamEnd::Switched), true),
+            (StreamTrace::Ended(StreamEnd::Promoted), false),
+            (StreamTrace::Ended(StreamEnd::ReversalFailed), false),
+            (StreamTrace::Ended(StreamEnd::Reversing), false),
+            (StreamTrace::Ended(StreamEnd::Switching), false),
+            (absent(true), true),
+            (absent(false), false),
         ] {
-            let found = trace.shows_reversal(may_be_two_way);
-            assert_eq!(found, is_reversed, "{trace:?}, two-way: {may_be_two_way}");
+            assert_eq!(trace.shows_reversal(), is_reversed, "{trace:?}");
         }
     }
 }

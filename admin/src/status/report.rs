@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
 use crate::stream_state::{StreamAnswer, StreamState};
+use crate::switch_state::UnfinishedSwitch;
 
 /// The answers of all servers. A server that is not configured or not reachable has no part.
 pub struct StreamReport<'a> {
@@ -52,6 +53,11 @@ impl StreamReport<'_> {
         } else {
             None
         }
+    }
+
+    /// The switch that is running or was interrupted, if the subscriber has answered.
+    pub fn switch(&self) -> Option<&UnfinishedSwitch> {
+        self.subscriber.as_ref()?.switch.as_ref()
     }
 
     /// The end of the last transaction in the topic.
@@ -147,6 +153,7 @@ impl StreamReport<'_> {
             "schema_change": schema_change.map(RunningSchemaChange::to_json),
             "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
             "failover": self.failover.to_json(),
+            "switch": self.switch().map(|switch| switch.to_json(render_hint)),
             "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),
             "not_configured": self.config.sides.omitted().as_slice(),
         })

@@ -8,6 +8,7 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::stops::StoppedLane;
+use walbraid_subscriber::store::switches::SwitchPhase;
 
 use super::lane::{LaneReport, describe_time};
 use super::report::StreamReport;
@@ -28,9 +29,13 @@ const CONSUMER_HINT: &str = "Run \"walbraid explain\" to see why transactions wa
 const EXPORT_HINT: &str = "Check the exporter's log and the load of Kafka, and whether the lag \
     shrinks.";
 
+const SWITCH_HINT: &str = "Only the subscriber has its record. Run \"walbraid status\" where the \
+    subscriber is reachable.";
+
 /// The kinds of problems, the most urgent first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum ProblemKind {
+    Switch,
     Stopped,
     Unreachable,
     Down,
@@ -90,6 +95,12 @@ pub struct StreamVerdict {
 impl StreamVerdict {
     pub fn judge(report: &StreamReport<'_>) -> Self {
         let mut verdict = Self::default();
+        verdict.judge_switch(report);
+        // The consumer is stopped for good, so the usual remedies would be wrong.
+        if report.switch().is_some_and(|one| one.phase.is_decided()) {
+            verdict.judge_servers(report);
+            return verdict;
+        }
         verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
         if let Some(subscriber) = &report.subscriber {
             verdict.note_causes(&subscriber.stopped);
@@ -152,6 +163,33 @@ impl StreamVerdict {
             reason,
             cause: None,
         });
+    }
+
+    fn judge_switch(&mut self, report: &StreamReport<'_>) {
+        if let Some(switch) = report.switch() {
+            if switch.phase != SwitchPhase::Preparing || switch.needs_repetition() {
+                let reason = Reason::from(&switch.describe());
+                self.add(ProblemKind::Switch, "a switch is unfinished", Some(reason));
+            } else {
+                let advice = switch.describe().hint.unwrap_or_default();
+                let advice = advice.trim_end_matches('.');
+                self.remarks.push(format!(
+                    "an unfinished switch has paused no client. {advice}"
+                ));
+            }
+        } else if let Some(closed) = (report.publisher.as_ref()).and_then(|one| one.closure.clone())
+        {
+            if report.subscriber.is_some() {
+                return self.remarks.push(closed);
+            }
+            let mut reason = Reason::of(closed);
+            reason.hint = Some(SWITCH_HINT.to_owned());
+            self.add(
+                ProblemKind::Switch,
+                "a switch may be unfinished",
+                Some(reason),
+            );
+        }
     }
 
     /// Gives the problems of lanes that stopped at a transaction their causes.

@@ -11,14 +11,25 @@ use walbraid_subscriber::store::{queries, schema};
 
 use crate::config::Config;
 use crate::session::Session;
+use crate::switch_state::explain_absence;
 
-/// The configured stream, or an error that names the stream that was probably meant.
+/// The configured stream, or an error that names the stream that has replaced it or was probably
+/// meant.
 pub async fn require(config: &Config, subscriber: &Session) -> Result<Stream, Stop> {
-    schema::require(subscriber).await?;
-    let found = streams::require(subscriber, &config.stream).await;
+    let installed = schema::require(subscriber).await;
+    let has_schema = installed.is_ok();
+    let found = match installed {
+        Ok(()) => streams::require(subscriber, &config.stream).await,
+        Err(failure) => Err(failure),
+    };
     match found.map_err(Stop::from) {
         Err(mut stop) if stop.kind == StopKind::NotSetUp => {
-            stop.hint = suggestion(config, subscriber).await.or(stop.hint);
+            if let Some(reason) = Box::pin(explain_absence(config, subscriber)).await {
+                return Err(reason);
+            }
+            if has_schema {
+                stop.hint = suggestion(config, subscriber).await.or(stop.hint);
+            }
             Err(stop)
         }
         found => found,

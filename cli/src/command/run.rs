@@ -20,7 +20,8 @@ use walbraid_admin::export::require_export;
 use walbraid_admin::promote::target::consume_until;
 use walbraid_admin::session::as_producer;
 use walbraid_admin::signals::listen;
-use walbraid_admin::startup::{resume, reversed};
+use walbraid_admin::startup::{resume, reversed, switched};
+use walbraid_admin::switch_state;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -59,7 +60,8 @@ pub(crate) async fn export(config: Config) -> Result<(), Stop> {
 }
 
 /// Runs every configured part. When the producer or the consumer stops, the others finish their
-/// work and stop too. The export's error ends only the export. A reversal is no error.
+/// work and stop too. The export's error ends only the export. A switch or a reversal is
+/// no error.
 pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
     let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
     let mut parts = vec![producer(config.clone(), &mut registry, shutdown.clone()).boxed_local()];
@@ -83,15 +85,22 @@ pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
     run(role, &config, registry, shutdown.clone(), pipeline).await
 }
 
-/// Ends without an error if the stream has been reversed. The error itself does not show that:
-/// the consumer may find the fence, or either part may find that the stream has been removed.
+/// Ends without an error if the stream has been reversed or switched. The error itself does not
+/// show that: the consumer may find the fence, or either part may find the stream removed.
 async fn accept_reversal(
     config: &Config,
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
     let ended = pipeline.await;
-    if ended.is_ok() || !reversed::is_reversed(config).await {
+    if ended.is_ok() {
         return ended;
+    }
+    if !reversed::is_reversed(config).await {
+        if !Box::pin(switch_state::is_switched(config)).await {
+            return ended;
+        }
+        switched::log_switched(config);
+        return Ok(());
     }
     tracing::info!(
         event = "stream_reversed",
@@ -155,10 +164,18 @@ fn consumer(
         config.consumer,
         config.consumer_options,
         metrics,
-        shutdown,
+        shutdown.clone(),
     );
     let pipeline = drift::watch_beside(watched, drifted, pipeline);
-    async move { early::alongside(early::of_subscriber(&early), pipeline).await }
+    async move {
+        match early::alongside(early::of_subscriber(&early), pipeline).await {
+            Ok(()) => Ok(()),
+            Err(stop) => {
+                let stop = Box::pin(switch_state::explain_error(&early, stop)).await;
+                Box::pin(switched::outlast_switch(&early, stop, &shutdown)).await
+            }
+        }
+    }
 }
 
 async fn run(

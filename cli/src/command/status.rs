@@ -46,5 +46,8 @@ async fn print_report(
     if options.strict {
         monitor::require_health(&StreamVerdict::judge(&report))?;
     }
+    if options.check {
+        monitor::refuse_interrupted_switch(&report)?;
+    }
     monitor::check(options, &report.lanes, report.export.as_ref())
 }

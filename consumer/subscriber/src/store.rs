@@ -17,6 +17,7 @@ pub mod renamed;
 pub mod reports;
 pub mod schema;
 pub mod streams;
+pub mod switches;
 pub mod table_sync;
 pub mod tracking;
 pub mod watermarks;

@@ -15,6 +15,7 @@ type StageLabels = [(&'static str, &'static str); 1];
 #[derive(Default)]
 pub(super) struct StreamMetrics {
     healthy: Gauge,
+    switch_interrupted: Gauge,
     lag_seconds: Family<StageLabels, Gauge<f64, AtomicU64>>,
 }
 
@@ -26,6 +27,12 @@ impl StreamMetrics {
             .sub_registry_with_label(("stream".into(), stream.to_owned().into()));
         let help = "1 if the verdict of status is healthy, otherwise 0";
         registry.register("healthy", help, metrics.healthy.clone());
+        let help = "1 if a switch was interrupted and must be finished, otherwise 0";
+        registry.register(
+            "switch_interrupted",
+            help,
+            metrics.switch_interrupted.clone(),
+        );
         let help = "Time for which committed work has waited for the stage; absent if unknown";
         registry.register("lag_seconds", help, metrics.lag_seconds.clone());
         metrics
@@ -35,6 +42,12 @@ impl StreamMetrics {
     pub(super) fn update(&self, report: Option<&StreamReport<'_>>) {
         let health = report.map(|report| StreamVerdict::judge(report).health());
         (self.healthy).set(i64::from(health == Some(StreamHealth::Healthy)));
+        // An unreachable subscriber has not finished the switch, so the last value stays.
+        if report.is_none_or(|report| report.subscriber.is_some()) {
+            let switch = report.and_then(StreamReport::switch);
+            let is_interrupted = switch.is_some_and(|one| one.needs_repetition());
+            self.switch_interrupted.set(i64::from(is_interrupted));
+        }
         let Some(report) = report else {
             return self.lag_seconds.clear();
         };

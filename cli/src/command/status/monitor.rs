@@ -7,6 +7,7 @@ use walbraid_admin::signals::Interrupts;
 use walbraid_admin::status::export::ExportReport;
 use walbraid_admin::status::health::StreamHealth;
 use walbraid_admin::status::lane::LaneReport;
+use walbraid_admin::status::report::StreamReport;
 use walbraid_admin::status::verdict::StreamVerdict;
 use walbraid_admin::text::time;
 use walbraid_schemas::{Stop, StopKind};
@@ -69,6 +70,15 @@ pub(super) fn check(
         }
         _ => Ok(()),
     }
+}
+
+/// Fails if someone must finish a switch.
+pub(super) fn refuse_interrupted_switch(report: &StreamReport<'_>) -> Result<(), Stop> {
+    if report.switch().is_some_and(|one| one.needs_repetition()) {
+        let stop = Stop::new(StopKind::PipelineStopped, "a switch is unfinished");
+        return Err(stop.hint("The report shows how to finish it."));
+    }
+    Ok(())
 }
 
 /// Fails unless the verdict is "healthy".

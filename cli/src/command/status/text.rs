@@ -27,7 +27,7 @@ const MARK_LINES_MAX: usize = 50;
 
 pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     let verdict = StreamVerdict::judge(report);
-    line(verdict.headline(report));
+    advice(verdict.headline(report));
     line("");
     // Without a subscriber, a lane has nothing to show but the trouble of its producer.
     let has_lanes = report.config.lone_export().is_none();
@@ -45,6 +45,9 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
         print_paragraph(&paragraph);
     }
     line(format_args!("producer: {}", report.describe_producer()));
+    if let Some(closed) = (report.subscriber.as_ref()).and_then(|one| one.closure.as_ref()) {
+        line(format_args!("closed: {closed}"));
+    }
     if let Some(state) = report.failover.describe() {
         line(format_args!("failover: {state}"));
         for reason in report.failover.list_reasons() {
@@ -140,16 +143,15 @@ fn print_copies(progress: &CopyProgress) {
 }
 
 fn print_marks(marks: &[Mark], copies: &CopyProgress) {
+    let (marks, pending) = out_of_sync::split_pending(marks, copies);
+    pending.iter().for_each(line);
     for mark in marks.iter().take(MARK_LINES_MAX) {
         line(format_args!("{mark} (since {})", rfc3339(mark.since)));
     }
     if let more @ 1.. = marks.len().saturating_sub(MARK_LINES_MAX) {
         line(format_args!("and {more} more; --json lists all"));
     }
-    if !marks.is_empty() {
-        advice(format_args!(
-            "HINT:  {}",
-            out_of_sync::advise(marks, copies)
-        ));
+    if let Some(hint) = Mark::choose_hint(marks.iter().copied()) {
+        advice(format_args!("HINT:  {hint}"));
     }
 }

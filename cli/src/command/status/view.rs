@@ -10,7 +10,7 @@ use walbraid_admin::status::health::StreamHealth;
 use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport};
 use walbraid_admin::status::report::StreamReport;
 use walbraid_admin::status::verdict::{StreamVerdict, describe_activity};
-use walbraid_admin::status::{SubscriberStatus, copies};
+use walbraid_admin::status::{SubscriberStatus, copies, out_of_sync};
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;
@@ -97,8 +97,8 @@ pub(super) fn of_failure(stop: &Stop) -> StreamView {
     }
 }
 
-/// The result of a comparison, or why there is none.
-pub(super) fn of_schemas(compared: Result<&Vec<SchemaDifference>, &str>) -> PagePanel {
+/// The differences and the pending work, or why there was no comparison.
+pub(super) fn of_schemas(compared: Result<(&[SchemaDifference], Option<&str>), &str>) -> PagePanel {
     let describe = |one: &SchemaDifference| {
         let facts = Vec::from_iter(one.facts.iter().map(|(fact, ..)| fact.as_str()));
         let difference = match one.kind {
@@ -108,16 +108,21 @@ pub(super) fn of_schemas(compared: Result<&Vec<SchemaDifference>, &str>) -> Page
         };
         [one.object.to_string(), difference]
     };
-    match compared {
-        Err(why) => PagePanel::with_note(format!("Not compared: {why}.")),
-        Ok(differences) if differences.is_empty() => PagePanel::with_note("None."),
-        Ok(differences) => PagePanel::default()
-            .table(["Object", "Difference"], differences.iter().map(describe))
-            .hint(
-                "`walbraid schema diff` shows the details, and `walbraid schema apply` changes \
-                 the subscriber. A change that is still being replicated is listed too.",
-            ),
+    let (differences, pending) = match compared {
+        Err(why) => return PagePanel::with_note(format!("Not compared: {why}.")),
+        Ok(([], None)) => return PagePanel::with_note("None."),
+        Ok(compared) => compared,
+    };
+    let panel = PagePanel::with_notes(pending.map(|text| format!("Pending: {text}.")));
+    if differences.is_empty() {
+        return panel;
     }
+    panel
+        .table(["Object", "Difference"], differences.iter().map(describe))
+        .hint(
+            "`walbraid schema diff` shows the details, and `walbraid schema apply` changes the \
+             subscriber.",
+        )
 }
 
 fn explain(title: &str, reason: Option<Reason>) -> PageProblem {
@@ -176,8 +181,14 @@ fn describe_marks(marks: &[Mark], copies: &CopyProgress) -> PagePanel {
         let reason = format!("{}{}", mark.reason, withheld.unwrap_or_default());
         [mark.table.to_string(), reason]
     };
-    let panel = PagePanel::default().table(["Table", "Reason"], marks.iter().map(describe));
-    panel.hint(walbraid_admin::status::out_of_sync::advise(marks, copies))
+    let (marks, pending) = out_of_sync::split_pending(marks, copies);
+    let panel = PagePanel::with_notes(pending);
+    match Mark::choose_hint(marks.iter().copied()) {
+        Some(hint) => panel
+            .table(["Table", "Reason"], marks.into_iter().map(describe))
+            .hint(hint),
+        None => panel,
+    }
 }
 
 fn describe_reports(subscriber: &SubscriberStatus) -> PagePanel {

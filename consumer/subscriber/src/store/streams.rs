@@ -21,7 +21,11 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::quote::literal;
 
-pub use self::ends::{StreamEnd, is_reversal, read_end, record_end, record_reversal, refuse_ended};
+pub(super) use self::ends::may_read;
+pub use self::ends::{
+    StreamEnd, is_prepared_reversal, is_reversal, read_end, read_reversal_file, record_end,
+    record_reversal, record_reversal_file, refuse_ended,
+};
 use crate::database::origin::LaneOrigins;
 use crate::store::schema::finish;
 

@@ -29,6 +29,10 @@ pub enum StreamEnd {
     Reversed,
     /// `cutover --reverse` failed after the fence, and removed the reverse stream again.
     ReversalFailed,
+    /// `cutover --switch` has passed its point of no return, and still needs the producer.
+    Switching,
+    /// `cutover --switch` has only to remove the stream.
+    Switched,
 }
 
 impl StreamEnd {
@@ -39,6 +43,8 @@ impl StreamEnd {
             Self::Reversing => "reversing",
             Self::Reversed => "reversed",
             Self::ReversalFailed => "reversal_failed",
+            Self::Switching => "switching",
+            Self::Switched => "switched",
         }
     }
 
@@ -49,6 +55,8 @@ impl StreamEnd {
             Self::Reversing,
             Self::Reversed,
             Self::ReversalFailed,
+            Self::Switching,
+            Self::Switched,
         ];
         let found = known.into_iter().find(|end| end.name() == name);
         found.unwrap_or(Self::Promoted)
@@ -89,6 +97,17 @@ impl StreamEnd {
                 format!("the reversal of stream \"{stream}\" failed after stopping it"),
                 "The publisher may have writes that the subscriber lacks.",
                 "To follow the publisher again, run \"walbraid resync --all\".",
+            ),
+            Self::Switching => (
+                format!("stream \"{stream}\" has been stopped by a switch"),
+                "\"walbraid cutover --switch\" is still running, or was interrupted.",
+                "Run \"walbraid status\", which shows the phase and the command that finishes it.",
+            ),
+            Self::Switched => (
+                format!("stream \"{stream}\" has been switched"),
+                "Its subscriber takes the writes now, so no consumer may apply the publisher's.",
+                "Stop this stream's processes, and run \"walbraid cutover --switch\" again to \
+                 remove it.",
             ),
         };
         Stop::new(StopKind::LaneOwnedElsewhere, message)
@@ -142,7 +161,10 @@ async fn find_promotion(client: &Client, stream: &str) -> Result<Option<bool>, F
 }
 
 /// Whether the role may read one of the schema's tables; `None` if the table does not exist.
-async fn may_read(client: &Client, table: &str) -> Result<Option<bool>, Failure> {
+pub(in crate::store) async fn may_read(
+    client: &Client,
+    table: &str,
+) -> Result<Option<bool>, Failure> {
     let row = client.query_opt(MAY_READ, &[&table]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
@@ -152,6 +174,36 @@ pub async fn record_reversal(client: &Client, stream: &str) -> Result<(), Failur
     let update = "UPDATE walbraid.streams SET is_reversal = true WHERE stream = $1";
     client.execute(update, &[&stream]).await?;
     Ok(())
+}
+
+/// Records the absolute path of a reverse stream's configuration file.
+pub async fn record_reversal_file(
+    client: &Client,
+    stream: &str,
+    path: &str,
+) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.streams SET reversal_file = $2 WHERE stream = $1";
+    client.execute(update, &[&stream, &path]).await?;
+    Ok(())
+}
+
+/// The path that [`record_reversal_file`] has stored, if the role may read it.
+pub async fn read_reversal_file(client: &Client, stream: &str) -> Result<Option<String>, Failure> {
+    let select = "SELECT to_jsonb(s) ->> 'reversal_file' FROM walbraid.streams s WHERE stream = $1";
+    if may_read(client, "streams").await? == Some(true)
+        && let Some(row) = client.query_opt(select, &[&stream]).await?
+    {
+        return Ok(row.try_get(0)?);
+    }
+    Ok(None)
+}
+
+/// Whether a cutover has announced the stream as a reversal, and has not given it a start yet.
+pub async fn is_prepared_reversal(client: &Client, stream: &str) -> Result<bool, Failure> {
+    let select = "SELECT FROM walbraid.streams s WHERE stream = $1 AND state = 'creating'
+                  AND (to_jsonb(s) ->> 'is_reversal')::boolean";
+    Ok(may_read(client, "streams").await? == Some(true)
+        && client.execute(select, &[&stream]).await? > 0)
 }
 
 /// Whether the stream replaced one in the other direction. Without a record, its name decides: the
@@ -179,6 +231,8 @@ mod tests {
             ("reversing", StreamEnd::Reversing),
             ("reversed", StreamEnd::Reversed),
             ("reversal_failed", StreamEnd::ReversalFailed),
+            ("switching", StreamEnd::Switching),
+            ("switched", StreamEnd::Switched),
         ] {
             assert_eq!((end.name(), StreamEnd::parse(name)), (name, end));
         }

@@ -27,7 +27,8 @@ COMMENT ON TABLE walbraid.promotions IS
 ALTER TABLE walbraid.streams ADD COLUMN stream_end text, ADD COLUMN is_reversal boolean;
 
 COMMENT ON COLUMN walbraid.streams.stream_end IS
-    'promoted, reversing, reversed or reversal_failed; valid while a lane has the highest epoch';
+    'promoted, reversing, reversed, reversal_failed, switching or switched; '
+    'valid while a lane has the highest epoch';
 COMMENT ON COLUMN walbraid.streams.is_reversal IS
     'true if cutover --reverse created the stream; null if that is unknown';
 
