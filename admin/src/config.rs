@@ -26,7 +26,7 @@ use walbraid_wire::{ConnectOptions, Environment};
 
 pub use sides::ServerSides;
 pub use validated::Config;
-pub(crate) use validated::KeylessTables;
+pub(crate) use validated::{ClientCommand, KeylessTables, TARGET_VARIABLES};
 
 /// One thing that is wrong with what was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -325,6 +325,15 @@ url = "postgres://subscriber/shop"
         check("producer.record_bytes_max=1024", "at least 16384");
         check("metrics.listen=9187", "key \"metrics.listen\"");
         check("sequences.mode=on", "off or replicate");
+        check("cutover.pause_command=x", "cutover.resume_command");
+        check("cutover.pause_limit=0", "a duration from 1ms");
+    }
+
+    #[test]
+    fn a_command_is_never_shown() {
+        let config = with(&["cutover.switch_command=PGPASSWORD=hidden psql"]).expect("valid");
+        assert!(config.cutover.switch.is_some());
+        assert!(!format!("{config:?}").contains("hidden"));
     }
 
     #[test]

@@ -1,16 +1,22 @@
 //! `walbraid cutover`: drains the stream, prepares the subscriber, and lists all obstacles.
 //!
-//! Only `--reverse` changes the publisher. The command checks for writes again after the slow
-//! steps. If the stream cannot be drained, the remaining steps are only rehearsed.
+//! Only `--reverse` and [`switch`] change the publisher. The command checks for writes again after
+//! the slow steps. If the stream cannot be drained, the remaining steps are only rehearsed.
 
+mod database;
+mod drain;
+pub(crate) mod gate;
 pub(crate) mod materialized_views;
 pub mod obstacle;
+mod pending;
 mod relations;
 mod reverse;
 mod roles;
 mod schema;
+mod schema_version;
 pub(crate) mod sequence_writer;
 mod sequences;
+pub mod switch;
 pub(crate) mod unfinished;
 pub(crate) mod unreplicated;
 mod writes;
@@ -24,75 +30,80 @@ use self::materialized_views::ViewList;
 use self::obstacle::CutoverObstacle;
 use self::relations::CutoverScope;
 use self::reverse::ReverseStream;
+use self::sequences::SequencePlan;
 use super::verify::{self, UnequalTable};
 use super::wait;
 use crate::config::Config;
+use crate::ddl::pending::PendingProbe;
 use crate::ddl::reports;
 use crate::operator::Operator;
+use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::schema_diff::SchemaComparer;
 use crate::session::{self, OrStop, Session};
-use crate::subscriber::{delay, unknown_stream};
+use crate::subscriber::{delay, statistics, unknown_stream};
+use crate::switch_state;
 use crate::verify::outcome::VerifyReport;
+use crate::write_gate::{OPENED_SUBSCRIBER, WriteGate};
+
+const APPLICATION: &str = "walbraid cutover";
 
 const STOP_WRITES: &str = "Stop the applications that write to the publisher, and try again.";
 const LOCKED: &str = "an open or prepared transaction holds an exclusive lock on a published \
     table. \"walbraid doctor\" names it.";
 
+/// Shows the result of `--verify`.
+pub type ShowRows<'a> = &'a dyn Fn(&VerifyReport<'_>, &VerifyArgs);
+
+/// How the subscriber's sequences and materialized views are treated.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum PreparationMode {
+    /// Nothing is changed.
+    Rehearsal,
+    /// The publisher's writes have stopped.
+    Cutover,
+    /// The publisher still takes writes, and the reverse stream is prepared.
+    Switch,
+}
+
 struct CutoverProcedure<'a> {
     config: &'a Config,
     options: &'a CutoverArgs,
     operator: &'static dyn Operator,
-    show_rows: &'a dyn Fn(&VerifyReport<'_>, &VerifyArgs),
+    show_rows: ShowRows<'a>,
     publisher: Session,
     subscriber: Session,
     tables: Vec<Published>,
-    /// The end of the publisher's WAL when the command started.
+    /// The end of the publisher's WAL when the tables were read.
     start: Lsn,
     reverse: Option<ReverseStream>,
 }
 
-/// Returns the obstacles, and the error of a step that failed. `show_rows` gets the result of
-/// `--verify`.
+/// Returns the obstacles, and the error of a step that failed. With `--switch`, this only
+/// rehearses; [`switch::switch_clients`] does the rest.
 pub async fn cut_over(
     config: &Config,
     options: &CutoverArgs,
     operator: &'static dyn Operator,
-    show_rows: &dyn Fn(&VerifyReport<'_>, &VerifyArgs),
+    show_rows: ShowRows<'_>,
 ) -> Result<(Vec<CutoverObstacle>, Result<(), Stop>), Stop> {
-    delay::refuse_delayed(config, "cut over to", "It lacks the newest transactions.")?;
-    let publisher = session::primary(config, "walbraid cutover").await?;
-    let subscriber = session::writing_subscriber(config, "walbraid cutover").await?;
-    let reverse = ReverseStream::plan(config, options)?;
-    if let Some(reverse) = &reverse {
-        reverse.refuse_repetition(config, &subscriber).await?;
-    }
-    unknown_stream::require(config, &subscriber).await?;
-    let publications = &config.producer.publisher.publications;
-    let tables = match Published::read(&publisher, publications).await {
-        Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
-            let locked = CutoverObstacle::new(ObstacleKind::Writes, "", LOCKED);
-            return Ok((vec![locked], Ok(())));
-        }
-        tables => tables.or_stop("publisher")?,
-    };
-    let start = inspect::committed_lsn(&publisher)
-        .await
-        .or_stop("publisher")?;
-    let procedure = CutoverProcedure {
-        config,
-        options,
-        operator,
-        show_rows,
-        publisher,
-        subscriber,
-        tables,
-        start,
-        reverse,
-    };
+    refuse_settings(config, options)?;
+    Box::pin(switch_state::refuse_unfinished(config, "cutover")).await?;
+    let mut procedure = CutoverProcedure::open(config, options, operator, show_rows).await?;
     let mut obstacles = Vec::new();
-    let outcome = procedure.run(&mut obstacles).await;
+    let outcome = match procedure.read_tables(&mut obstacles).await? {
+        true => Box::pin(procedure.run(&mut obstacles)).await,
+        false => Ok(()),
+    };
     Ok((obstacles, outcome))
+}
+
+fn refuse_settings(config: &Config, options: &CutoverArgs) -> Result<(), Stop> {
+    delay::refuse_delayed(config, "cut over to", "It lacks the newest transactions.")?;
+    match options.switch {
+        true => switch::require_settings(config),
+        false => Ok(()),
+    }
 }
 
 /// Whether every step has run, and every obstacle is waived.
@@ -104,55 +115,122 @@ pub fn is_clear(
     outcome.is_ok() && found.iter().all(|one| one.is_waived(accepted))
 }
 
-impl CutoverProcedure<'_> {
+impl<'a> CutoverProcedure<'a> {
+    /// Connects. [`Self::read_tables`] must follow.
+    async fn open(
+        config: &'a Config,
+        options: &'a CutoverArgs,
+        operator: &'static dyn Operator,
+        show_rows: ShowRows<'a>,
+    ) -> Result<Self, Stop> {
+        let publisher = session::primary(config, APPLICATION).await?;
+        let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+        let reverse = ReverseStream::plan(config, options)?;
+        if let Some(reverse) = &reverse {
+            reverse.refuse_repetition(config, &subscriber).await?;
+        }
+        Box::pin(unknown_stream::require(config, &subscriber)).await?;
+        Ok(Self {
+            config,
+            options,
+            operator,
+            show_rows,
+            publisher,
+            subscriber,
+            tables: Vec::new(),
+            start: Lsn::INVALID,
+            reverse,
+        })
+    }
+
+    /// Returns false, with an obstacle, if a lock hides the published tables.
+    async fn read_tables(&mut self, found: &mut Vec<CutoverObstacle>) -> Result<bool, Stop> {
+        let publications = &self.config.producer.publisher.publications;
+        self.tables = match Published::read(&self.publisher, publications).await {
+            Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+                found.push(CutoverObstacle::new(ObstacleKind::Writes, "", LOCKED));
+                return Ok(false);
+            }
+            tables => tables.or_stop("publisher")?,
+        };
+        self.start = (inspect::committed_lsn(&self.publisher).await).or_stop("publisher")?;
+        Ok(true)
+    }
+
     /// Adds the obstacles to `found`, where they stay if a later step fails.
     async fn run(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
-        let is_rehearsal = self.options.check;
-        if is_rehearsal {
-            self.operator.report("waiting   for the stream to catch up");
+        if !Box::pin(self.await_stream(found)).await? {
+            return Ok(());
+        }
+        // This comes first, because it clears the marks of equal tables.
+        self.compare_rows(found).await?;
+        if self.expects_writes() {
+            Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
+            if self.options.switch {
+                Box::pin(self.rehearse_switch(found)).await?;
+            }
+            return Ok(());
+        }
+        Box::pin(self.prepare(found, PreparationMode::Cutover)).await?;
+        self.drain(found).await?;
+        if let Some(reverse) = self.reverse.as_ref().filter(|_| self.is_clear(found)) {
+            Box::pin(self.switch_direction(reverse, found)).await?;
+        }
+        let mut gate = WriteGate::new(self.config, SqlServer::Subscriber);
+        if self.is_clear(found) && Box::pin(gate.reopen()).await? {
+            self.operator.report(OPENED_SUBSCRIBER);
+        }
+        Ok(())
+    }
+
+    /// Whether the applications may be writing to the publisher.
+    fn expects_writes(&self) -> bool {
+        self.options.check || self.options.switch
+    }
+
+    fn is_clear(&self, found: &[CutoverObstacle]) -> bool {
+        is_clear(found, &self.options.accepted, &Ok(()))
+    }
+
+    /// The first drain. If that fails, this lists the other obstacles, and does not return true.
+    async fn await_stream(&self, found: &mut Vec<CutoverObstacle>) -> Result<bool, Stop> {
+        let operator = self.operator;
+        if self.expects_writes() {
+            operator.report("waiting   for the stream to catch up");
         } else {
             let seconds = self.options.quiet_period.as_secs_f64();
-            self.operator.report(&format!(
+            operator.report(&format!(
                 "waiting   for {seconds} s without writes, and for the stream to drain"
             ));
             tokio::time::sleep(self.options.quiet_period).await;
         }
         let drained = self.drain(found).await;
+        if let Err(stop) = &drained {
+            operator.report(&format!("failed    {}", stop.message));
+        }
         if drained.is_err() || !found.is_empty() {
-            if let Err(stop) = self.prepare(found, true).await {
-                self.operator
-                    .report(&format!("skipped   further checks: {}", stop.message));
+            if let Err(stop) = Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await {
+                operator.report(&format!("skipped   further checks: {}", stop.message));
             }
-            return drained;
+            return drained.map(|()| false);
         }
-        if !is_rehearsal {
-            self.operator
-                .report("drained   the subscriber has flushed every transaction");
+        if !self.expects_writes() {
+            operator.report("drained   the subscriber has flushed every transaction");
         }
-        // This comes first, because it clears the marks of equal tables.
-        self.compare_rows(found).await?;
-        self.prepare(found, is_rehearsal).await?;
-        if is_rehearsal {
-            return Ok(());
-        }
-        self.drain(found).await?;
-        match &self.reverse {
-            Some(reverse) if is_clear(found, &self.options.accepted, &Ok(())) => {
-                Box::pin(self.switch_direction(reverse, found)).await
-            }
-            _ => Ok(()),
-        }
+        Ok(true)
     }
 
     /// Open transactions come first: one that commits after that check is found in the topic.
     async fn drain(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
         let timeout = Some(self.options.timeout);
-        if self.options.check {
+        if self.expects_writes() {
             return wait::wait(self.config, None, timeout, self.operator)
                 .await
                 .map(drop);
         }
-        let mut writes = writes::uncommitted(self.config, &self.publisher, &self.tables).await?;
+        let (publisher, patience) = (&self.publisher, self.options.timeout);
+        let mut writes =
+            writes::uncommitted(self.config, publisher, &self.tables, patience).await?;
         if writes.is_empty() {
             wait::wait(self.config, None, timeout, self.operator).await?;
             writes.extend(writes::committed(self.config, &self.subscriber, self.start).await?);
@@ -164,15 +242,18 @@ impl CutoverProcedure<'_> {
         Ok(())
     }
 
-    /// Examines both catalogs, sets the sequences and refreshes the materialized views.
+    /// Examines both catalogs, sets the sequences and refreshes the materialized views. For a
+    /// switch, it returns the plan with which to set the sequences again.
     async fn prepare(
         &self,
         found: &mut Vec<CutoverObstacle>,
-        is_rehearsal: bool,
-    ) -> Result<(), Stop> {
+        mode: PreparationMode,
+    ) -> Result<Option<SequencePlan>, Stop> {
         let (config, publisher, subscriber) = (self.config, &self.publisher, &self.subscriber);
         let (sessions, operator) = ((publisher, subscriber), self.operator);
-        let mut servers = SchemaComparer::open(config, "walbraid cutover").await?;
+        let is_rehearsal = mode == PreparationMode::Rehearsal;
+        let probe = PendingProbe::start(config, subscriber).await;
+        let mut servers = SchemaComparer::open(config, APPLICATION).await?;
         let reports = reports::read(config, subscriber).await?;
         let comparison = servers.compare_once(config).await?;
         let scope = CutoverScope::read(&servers, &comparison).await?;
@@ -181,15 +262,33 @@ impl CutoverProcedure<'_> {
         let unreplicated = unreplicated::obstacles(publisher, &scope).await;
         found.extend(unreplicated.or_stop("publisher")?);
         let tables = (&self.tables[..], &scope);
-        found.extend(sequences::advance(config, sessions, tables, is_rehearsal, operator).await?);
+        let (plan, obstacles) = if mode == PreparationMode::Switch {
+            let (plan, obstacles) =
+                SequencePlan::prepare(config, sessions, tables, operator).await?;
+            (Some(plan), obstacles)
+        } else {
+            let advancing = sequences::advance(config, sessions, tables, is_rehearsal, operator);
+            (None, advancing.await?)
+        };
+        found.extend(obstacles);
+        statistics::collect(subscriber, &scope.on_subscriber, is_rehearsal, operator).await?;
         let views = ViewList::of_publisher(publisher, &scope.on_publisher).await?;
         found.extend(
             materialized_views::refresh(config, subscriber, views, is_rehearsal, operator).await?,
         );
-        if let Some(reverse) = &self.reverse {
-            found.extend(Box::pin(self.rehearse_reverse(reverse)).await?);
+        found.extend(Box::pin(gate::check_target(config)).await?);
+        let accepted = &self.options.accepted;
+        let folding = pending::fold(config, probe, sessions, &comparison, accepted, found);
+        let awaits_schema = Box::pin(folding).await?;
+        match &self.reverse {
+            Some(_) if mode == PreparationMode::Switch => {}
+            Some(_) if awaits_schema => {
+                operator.report("skipped   the check of the reverse stream");
+            }
+            Some(reverse) => found.extend(Box::pin(self.rehearse_reverse(reverse)).await?),
+            None => {}
         }
-        Ok(())
+        Ok(plan)
     }
 
     async fn compare_rows(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {

@@ -112,6 +112,14 @@ impl Sql {
         self.pid
     }
 
+    /// The host and port by which this session reached its server. The host is a name, an address
+    /// or the directory of a socket.
+    #[doc(hidden)]
+    pub fn server_address(&self) -> (String, u16) {
+        let endpoint = &self.cancel.endpoint;
+        (endpoint.name_host(), endpoint.host.port)
+    }
+
     /// What cancels the statement that runs on this session, from anywhere.
     pub fn cancel_token(&self) -> CancelToken {
         self.cancel.clone()

@@ -8,9 +8,9 @@ use walbraid_wire::Environment;
 
 use super::key::{self, SECTIONS};
 use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
-use super::{Config, ServerSides, validated};
+use super::{Config, ServerSides, TARGET_VARIABLES, validated};
 
-const REVERSE_SUFFIX: &str = "_reverse";
+pub(crate) const REVERSE_SUFFIX: &str = "_reverse";
 
 /// Each stream needs its own value of these keys.
 const NAMES: [&str; 4] = [
@@ -111,6 +111,11 @@ impl ConfigDraft {
             reverse.set("export.snapshot", "never");
             reverse.0.remove("export.start_lsn");
         }
+        // Any other command would leave the clients on the server that the way back closes.
+        let switch_command = read("cutover.switch_command");
+        if !(TARGET_VARIABLES.iter()).any(|name| switch_command.contains(name)) {
+            reverse.0.remove("cutover.switch_command");
+        }
         reverse
     }
 
@@ -187,6 +192,16 @@ mod tests {
             Vec::from_iter(all.into_iter().map(|(key, one)| (key, one.raw)))
         };
         assert_eq!(values(read.entries), values(expected));
+    }
+
+    #[test]
+    fn the_way_back_keeps_only_a_switch_command_that_uses_the_target() {
+        for (text, is_kept) in [("./point db2", false), ("./point ${TARGET_PORT}", true)] {
+            let mut draft = ConfigDraft::of(&raw::read(SMALLEST, [], []).entries);
+            draft.set("cutover.switch_command", text);
+            let kept = draft.reverse().get("cutover.switch_command");
+            assert_eq!(kept.as_deref(), is_kept.then_some(text));
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! these, with the same defaults and units; a test compares them. What a value means is said there;
 //! what is done with it is in [`super`]. Properties of librdkafka are in [`super::kafka`].
 
+mod cutover;
 mod export;
 
 /// One key.
@@ -129,12 +130,13 @@ pub(crate) const SECTIONS: &[&str] = &[
     "lanes",
     "conflicts",
     "metrics",
+    "cutover",
     "export",
 ];
 
 /// All keys, in the order of the documentation.
 pub(crate) fn list_keys() -> impl Iterator<Item = &'static ConfigKey> + Clone {
-    KEYS.iter().chain(export::KEYS)
+    KEYS.iter().chain(cutover::KEYS).chain(export::KEYS)
 }
 
 const KEYS: &[ConfigKey] = &[

@@ -7,6 +7,7 @@
 //! never leaves [`validate`].
 
 mod conflicts;
+mod cutover;
 mod export;
 mod registry;
 mod replication;
@@ -24,6 +25,8 @@ use walbraid_reader::config::{self as consumer, Pattern, PatternError};
 use walbraid_schemas::Stop;
 use walbraid_wire::{ConnectOptions, Environment};
 
+use self::cutover::CutoverSettings;
+pub(crate) use self::cutover::{ClientCommand, TARGET_VARIABLES};
 pub(crate) use self::replication::KeylessTables;
 use super::ConfigViolation;
 use super::draft::ConfigDraft;
@@ -63,6 +66,8 @@ pub struct Config {
     pub listen: Option<SocketAddr>,
     /// Whether `setup` requests a copy of every table.
     pub(crate) has_first_copy: bool,
+    /// The settings of `--switch`.
+    pub(crate) cutover: CutoverSettings,
     /// The keys as they were given.
     pub(crate) given: ConfigDraft,
 }
@@ -114,6 +119,7 @@ pub(crate) fn validate(
     replication::read_modes(&mut check, &mut consumer_options);
     let keyless_tables = replication::read_keyless_tables(&mut check);
     let listen = check.listen();
+    let cutover = cutover::read_section(&mut check);
     let mut producer_options = producer::Options::default();
     producer_options.snapshot = consumer_options.snapshot.clone();
     producer_options.replicates_ddl = consumer_options.replicates_ddl;
@@ -162,6 +168,7 @@ pub(crate) fn validate(
         keyless_tables,
         export: None,
         listen,
+        cutover,
     };
     if let Some(routing) = &mut config.producer_options.routing {
         routing.consumer_group = Some(config.consumer.group_id());
@@ -197,7 +204,10 @@ impl ConfigValidator {
             return None;
         }
         match ConnectOptions::parse(&url, surroundings) {
-            Ok(options) => Some(options.with_default_primary().with_failover_watch()),
+            Ok(options) => {
+                let options = options.with_default_primary().with_primary_for_read_write();
+                Some(options.with_failover_watch())
+            }
             Err(error) => {
                 let message = format!("key \"{name}\": {error}");
                 self.refuse(Some(name), message, error.hint());

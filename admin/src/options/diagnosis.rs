@@ -89,13 +89,17 @@ pub struct CutoverArgs {
     /// [default: walbraid.reverse.toml for walbraid.toml]
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true)]
     pub reverse: Option<Option<PathBuf>>,
+    /// Pauses the clients, moves them to the subscriber and resumes them, with the commands in
+    /// the configuration's cutover section
+    #[arg(long)]
+    pub switch: bool,
     /// The configuration file of the stream.
     #[arg(skip)]
     pub config_file: PathBuf,
     /// Waives the obstacles of a kind, or one of them; may be repeated
     #[arg(long = "accept", value_name = "KIND[:NAME]", value_parser = ObstacleWaiver::parse)]
     pub accepted: Vec<ObstacleWaiver>,
-    /// How long the publisher must be without writes
+    /// How long the publisher must be without writes; not used with --switch
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub(crate) quiet_period: Duration,
     /// Exits with code 3 if the stream does not drain within this time
@@ -121,6 +125,9 @@ pub enum ObstacleKind {
     Report,
     Copy,
     Gap,
+    Writer,
+    ReadOnly,
+    LateWrites,
     /// Cannot be waived.
     #[value(skip)]
     Writes,
@@ -130,6 +137,9 @@ pub enum ObstacleKind {
     /// Cannot be waived.
     #[value(skip)]
     Reverse,
+    /// Cannot be waived.
+    #[value(skip)]
+    Pending,
 }
 
 impl ObstacleKind {
@@ -144,6 +154,7 @@ impl ObstacleKind {
             Self::Writes => "writes".to_owned(),
             Self::Prepared => "prepared".to_owned(),
             Self::Reverse => "reverse".to_owned(),
+            Self::Pending => "pending".to_owned(),
             _ => self.name().unwrap_or_default(),
         }
     }

@@ -18,6 +18,9 @@ pub struct PromoteArgs {
     /// Lists the obstacles, and changes nothing
     #[arg(long)]
     pub check: bool,
+    /// Once it is safe, runs "cutover.switch_command" and "cutover.resume_command"
+    #[arg(long)]
+    pub switch: bool,
     /// Waives the obstacles of a kind, or one of them; may be repeated
     #[arg(long = "accept", value_name = "KIND[:NAME]", value_parser = ObstacleWaiver::parse)]
     pub accepted: Vec<ObstacleWaiver>,

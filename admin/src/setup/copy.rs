@@ -13,10 +13,8 @@
 //! A run that is cut off leaves the slot, whose snapshot is gone, and with the announcement that it
 //! was copying: the next run refuses to make a stream of half a copy.
 
-use std::io::IsTerminal;
 use std::time::Duration;
 
-use tokio::process::Command;
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams;
@@ -25,6 +23,7 @@ use super::SetupRun;
 use crate::copies::copied;
 use crate::operator::Operator;
 use crate::session::{self, OrStop};
+use crate::shell::ShellProcess;
 use crate::signals::Interrupts;
 use crate::stream_slot;
 
@@ -110,17 +109,10 @@ async fn run(command: &str, snapshot: &str, interrupts: &mut Interrupts) -> Resu
              rows are copied.",
         )
     };
-    let mut shell = Command::new("sh");
-    shell.args(["-c", command]).env(SNAPSHOT, snapshot);
-    // At a terminal it may ask for a password, which only the group in front can; and what is typed
-    // there reaches it without us.
-    let is_apart = !std::io::stdin().is_terminal();
-    if is_apart {
-        shell.process_group(0);
-    }
-    let mut shell = shell.spawn().map_err(|error| failed(error.to_string()))?;
-    let group = shell.id().filter(|_| is_apart);
-    let ended = tokio::select! {
+    let shell = ShellProcess::start(command, &[(SNAPSHOT, snapshot)]);
+    let mut shell = shell.map_err(|error| failed(error.to_string()))?;
+    let has_own_group = shell.has_own_group();
+    tokio::select! {
         // What is typed at a terminal ends the command too: it must not pass for a later one.
         biased;
         () = interrupts.next() => {
@@ -129,31 +121,15 @@ async fn run(command: &str, snapshot: &str, interrupts: &mut Interrupts) -> Resu
                 event = "copy_command_awaited",
                 "interrupted: waiting for the --copy command to exit"
             );
-            send("TERM", group).await;
+            shell.signal("TERM").await;
             tokio::select! {
                 _ = shell.wait() => {}
                 // At a terminal whoever waits for it can end it: its rows must not follow our end.
-                () = interrupts.next(), if is_apart => send("KILL", group).await,
+                () = interrupts.next(), if has_own_group => shell.signal("KILL").await,
             }
-            return Err(failed("it was interrupted".to_owned()));
+            Err(failed("it was interrupted".to_owned()))
         }
-        ended = shell.wait() => ended,
-    };
-    match ended {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(failed(status.to_string())),
-        Err(error) => Err(failed(error.to_string())),
-    }
-}
-
-/// Sends a signal to a group of processes, if there is one of that name.
-async fn send(signal: &str, group: Option<u32>) {
-    let Some(group) = group else { return };
-    // The shell's own kill, since a program of that name is not on every machine.
-    let command = format!("kill -{signal} -{group}");
-    let sent = Command::new("sh").args(["-c", &command]).status().await;
-    if let Err(error) = sent {
-        tracing::debug!(%error, "cannot start a shell to send the signal");
+        ended = shell.wait() => ended.map_err(failed),
     }
 }
 

@@ -60,6 +60,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("cutover --check", "Rehearse while the applications still write"),
     ("cutover --verify", "After stopping the applications, find out whether switching is safe"),
     ("cutover --verify --reverse", "Also replace the stream with one in the other direction"),
+    ("cutover --switch --verify --reverse", "Move running applications, with a short pause"),
     ("promote", "After losing the publisher, find out whether the subscriber can take writes"),
     ("promote --until 0/5A3C1ED8", "Promote a delayed subscriber just before that transaction"),
     ("resync public.orders", "Copy one table again, while the others keep replicating"),

@@ -4,6 +4,9 @@ use std::process::ExitCode;
 
 use serde_json::json;
 use walbraid_admin::config::Config;
+use walbraid_admin::cutover::is_clear;
+use walbraid_admin::cutover::switch::progress::{ClientLocation, SwitchProgress};
+use walbraid_admin::cutover::switch::{redirect_promoted, require_switch_command};
 use walbraid_admin::options::promotion::PromoteArgs;
 use walbraid_admin::promote::{PromotionReport, find_first_lost, promote};
 use walbraid_admin::text::time::rfc3339;
@@ -15,8 +18,8 @@ use crate::report::output::{self, line};
 use crate::report::switch::{SwitchReport, choose_operator};
 
 pub(crate) async fn run(config: &Config, options: &PromoteArgs) -> Result<ExitCode, Stop> {
-    let mut found = PromotionReport::default();
-    let outcome = promote(config, options, choose_operator(options.json), &mut found).await;
+    let (mut found, mut progress) = (PromotionReport::default(), SwitchProgress::default());
+    let outcome = promote_and_redirect(config, options, &mut found, &mut progress).await;
     let report = SwitchReport {
         obstacles: &found.obstacles,
         accepted: &options.accepted,
@@ -29,13 +32,38 @@ pub(crate) async fn run(config: &Config, options: &PromoteArgs) -> Result<ExitCo
         value["complete_lsn"] = json!(history.map(|one| one.complete_lsn));
         value["complete_time"] = json!(history.and_then(|one| one.complete_time).map(rfc3339));
         value["transactions_beyond"] = json!(history.and_then(|one| one.transactions_beyond));
+        if options.switch {
+            value["switch"] = progress.to_json();
+        }
         output::json(&value);
     } else {
         report.print_obstacles();
         history.into_iter().for_each(print_history);
-        line(describe_verdict(options.check, report.is_clear()));
+        line(match progress.clients {
+            Some(ClientLocation::Paused) => {
+                "The subscriber is promoted, but the clients may NOT have moved to it."
+            }
+            _ => describe_verdict(options.check, report.is_clear()),
+        });
     }
     report.conclude()
+}
+
+async fn promote_and_redirect(
+    config: &Config,
+    options: &PromoteArgs,
+    found: &mut PromotionReport,
+    progress: &mut SwitchProgress,
+) -> Result<(), Stop> {
+    let operator = choose_operator(options.json);
+    if options.switch {
+        require_switch_command(config)?;
+    }
+    promote(config, options, operator, found).await?;
+    if options.switch && !options.check && is_clear(&found.obstacles, &options.accepted, &Ok(())) {
+        Box::pin(redirect_promoted(config, options, operator, progress)).await?;
+    }
+    Ok(())
 }
 
 fn print_history(history: &AppliedHistory) {

@@ -38,6 +38,8 @@ pub struct SoleConsumer {
     metrics: Metrics,
     role: BundleRole,
     owner: Uuid,
+    /// The session that the next fence uses, if it was opened in advance.
+    fence_session: Option<Sql>,
 }
 
 impl SoleConsumer {
@@ -55,6 +57,7 @@ impl SoleConsumer {
             metrics,
             role: BundleRole::Sole,
             owner: Uuid::new_v4(),
+            fence_session: None,
         })
     }
 
@@ -75,10 +78,21 @@ impl SoleConsumer {
         Ok(sql.close().await?)
     }
 
+    /// Saves the next [`Self::fence_lanes`] the time to connect.
+    #[doc(hidden)]
+    pub async fn prepare_fence(&mut self) -> Result<(), Failure> {
+        self.fence_session = Some(self.connect().await?);
+        Ok(())
+    }
+
     /// Records the stream's end, takes the lanes from all present and future consumers, and ends
     /// their sessions.
     pub async fn fence_lanes(&mut self, end: StreamEnd) -> Result<(), Failure> {
-        let (sql, known) = (self.connect().await?, &mut self.known);
+        let sql = match self.fence_session.take() {
+            Some(sql) => sql,
+            None => self.connect().await?,
+        };
+        let known = &mut self.known;
         streams::record_end(&sql, &known.stream.name, end).await?;
         let origins = streams::origins(known.database_oid, &known.stream, 0);
         let (limit, never) = (

@@ -22,6 +22,17 @@ impl ServerEndpoint {
         }
     }
 
+    /// A value for libpq's `host` that leads to this server.
+    pub(crate) fn name_host(&self) -> String {
+        match &self.address {
+            SocketTarget::Unix(path) => path.parent().unwrap_or(path).display().to_string(),
+            SocketTarget::Tcp(to) if self.host.address.is_some() || self.host.name.is_empty() => {
+                to.ip().to_string()
+            }
+            SocketTarget::Tcp(_) => self.host.name.clone(),
+        }
+    }
+
     pub(crate) fn unreachable(&self, source: io::Error) -> Error {
         Error::Unreachable {
             server: self.name(),

@@ -64,7 +64,8 @@ pub const LOCK_CLASS: i32 = 0x7761_6c62;
 #[doc(hidden)]
 pub const PROMOTED_EPOCH: i64 = i64::MAX;
 
-/// Pause between two rounds of ending the sessions of the previous owner.
+/// The longest pause between two rounds of ending the sessions of the previous owner. The first
+/// pauses are shorter, because clients wait for the fence of a switch.
 const ROUND_MS: u64 = 50;
 
 /// Rounds after which the log says who does not end.
@@ -257,8 +258,9 @@ async fn lock_exclusively(
                  terminate"
             );
         }
+        let pause_ms = 2_u64.saturating_pow(round).min(ROUND_MS);
         tokio::select! {
-            () = tokio::time::sleep(Duration::from_millis(ROUND_MS)) => {}
+            () = tokio::time::sleep(Duration::from_millis(pause_ms)) => {}
             () = stop.cancelled() => return Err(Failure::Shutdown),
         }
     }

@@ -1,0 +1,54 @@
+//! Validates the `[cutover]` section.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::ConfigValidator;
+
+/// The variables that give the commands the new server's host, port and database.
+pub(crate) const TARGET_VARIABLES: [&str; 3] = ["TARGET_HOST", "TARGET_PORT", "TARGET_DBNAME"];
+
+/// A shell command that controls the clients' connections.
+#[derive(Clone)]
+pub(crate) struct ClientCommand {
+    /// Its key, by which messages name it.
+    pub(crate) key: &'static str,
+    pub(crate) text: String,
+}
+
+/// The text can hold a password.
+impl fmt::Debug for ClientCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.key)
+    }
+}
+
+/// The settings of `--switch`.
+#[derive(Clone, Debug)]
+pub(crate) struct CutoverSettings {
+    pub(crate) pause: Option<ClientCommand>,
+    pub(crate) switch: Option<ClientCommand>,
+    pub(crate) resume: Option<ClientCommand>,
+    pub(crate) pause_limit: Duration,
+}
+
+pub(super) fn read_section(check: &mut ConfigValidator) -> CutoverSettings {
+    let keys = [
+        "cutover.pause_command",
+        "cutover.switch_command",
+        "cutover.resume_command",
+    ];
+    let [pause, switch, resume] =
+        keys.map(|key| check.optional(key).map(|text| ClientCommand { key, text }));
+    if let (Some(pause), None) = (&pause, &resume) {
+        let message = "\"cutover.pause_command\" needs \"cutover.resume_command\"";
+        let hint = "Add the command that ends the pause.";
+        check.refuse(Some(pause.key), message.to_owned(), Some(hint));
+    }
+    CutoverSettings {
+        pause,
+        switch,
+        resume,
+        pause_limit: Duration::from_millis(check.number("cutover.pause_limit")),
+    }
+}

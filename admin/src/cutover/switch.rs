@@ -1,0 +1,200 @@
+//! `cutover --switch`: moves running clients from the publisher to the subscriber.
+//!
+//! 1. [`preparation`] does everything slow, while the clients still write.
+//! 2. [`pause`] holds the clients, closes the publisher, drains the stream, and decides. Until the
+//!    decision is stored, every failure resumes the clients on the publisher. Afterwards, they are
+//!    resumed only on the subscriber.
+//! 3. [`completion`] finishes the reverse stream, looks for late writes, and removes the stream.
+//!
+//! The phase is stored on the subscriber before the step that it announces, and every step can be
+//! repeated. A new command therefore continues wherever an earlier one was killed ([`start`]).
+
+mod commands;
+mod completion;
+mod pause;
+mod preparation;
+pub mod progress;
+mod record;
+mod start;
+
+use std::time::Duration;
+
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchChoices};
+
+pub use self::commands::{redirect_promoted, require_switch_command};
+use self::pause::SubscriberOpening;
+use self::preparation::DistinctReporter;
+use self::progress::{ClientLocation, SwitchProgress};
+use self::record::RecordSession;
+use self::start::SwitchStart;
+use super::reverse::ReverseStream;
+use super::{CutoverProcedure, ShowRows, is_clear};
+use crate::config::Config;
+use crate::operator::Operator;
+use crate::options::SqlServer;
+use crate::options::diagnosis::{CutoverArgs, ObstacleWaiver};
+use crate::signals::Interrupts;
+use crate::subscriber::unknown_stream;
+use crate::write_gate::{self, WriteGate};
+use crate::{session, switch_state};
+
+/// How long an update of the record is retried while no client waits for it.
+const RECORD_PATIENCE: Duration = Duration::from_secs(3);
+
+struct SwitchProcedure<'a> {
+    config: &'a Config,
+    options: &'a CutoverArgs,
+    operator: &'static dyn Operator,
+    record: RecordSession<'a>,
+    progress: &'a mut SwitchProgress,
+}
+
+/// Switches, or continues an unfinished switch. `progress` is also valid after an error.
+pub async fn switch_clients(
+    config: &Config,
+    options: &CutoverArgs,
+    operator: &'static dyn Operator,
+    show_rows: ShowRows<'_>,
+    progress: &mut SwitchProgress,
+) -> Result<(), Stop> {
+    super::refuse_settings(config, options)?;
+    let mut interrupts = Interrupts::listen()?;
+    let record = interrupts.end(RecordSession::open(config, operator));
+    let record = record.await?;
+    let mut switch = SwitchProcedure {
+        config,
+        options,
+        operator,
+        record,
+        progress,
+    };
+    Box::pin(switch.run(show_rows, &mut interrupts)).await
+}
+
+/// Fails if the configuration does not allow a switch.
+pub(super) fn require_settings(config: &Config) -> Result<(), Stop> {
+    if config.consumer_options.may_be_two_way() {
+        let stop = Stop::new(StopKind::Usage, "a two-way stream cannot be switched");
+        return Err(stop.hint("Both servers take writes, so move the clients without --switch."));
+    }
+    require_switch_command(config)
+}
+
+impl SwitchProcedure<'_> {
+    async fn run(
+        &mut self,
+        show_rows: ShowRows<'_>,
+        interrupts: &mut Interrupts,
+    ) -> Result<(), Stop> {
+        let (config, operator) = (self.config, self.operator);
+        let (start, attempt) = interrupts.end(self.record.find_start()).await?;
+        self.progress.clients = start.locate_clients();
+        let Some(attempt) = attempt.filter(|_| start.continues_attempt()) else {
+            return match start {
+                SwitchStart::Refuse(end) => Err(end.describe(&config.stream)),
+                SwitchStart::Explain => interrupts.end(self.explain_missing_stream()).await,
+                _ => Box::pin(self.run_attempt(show_rows, interrupts)).await,
+            };
+        };
+        operator.report("found     an unfinished switch");
+        if start == SwitchStart::GoBack {
+            let mut gate = WriteGate::new(config, SqlServer::Publisher);
+            pause::ignore_signals(interrupts, operator, self.go_back(&mut gate)).await?;
+        } else if start == SwitchStart::GoForward {
+            let mut opening = SubscriberOpening::new(config);
+            let forward = self.go_forward(&attempt, &mut opening);
+            pause::ignore_signals(interrupts, operator, forward).await?;
+        }
+        if self.progress.clients == Some(ClientLocation::Subscriber) {
+            return interrupts.end(Box::pin(self.complete(&attempt))).await;
+        }
+        interrupts.end(Box::pin(self.clean_up(&attempt))).await?;
+        Box::pin(self.run_attempt(show_rows, interrupts)).await
+    }
+
+    /// Runs a switch from its beginning.
+    async fn run_attempt(
+        &mut self,
+        show_rows: ShowRows<'_>,
+        interrupts: &mut Interrupts,
+    ) -> Result<(), Stop> {
+        let reporter = DistinctReporter::wrap(self.operator);
+        let opening = CutoverProcedure::open(self.config, self.options, reporter, show_rows);
+        let mut procedure = interrupts.end(opening).await?;
+        let rehearsal = Box::pin(procedure.rehearse_and_verify(&mut self.progress.obstacles));
+        interrupts.end(rehearsal).await?;
+        if !self.is_clear() {
+            return Ok(());
+        }
+        let attempt = interrupts.end(self.begin(&procedure)).await?;
+        let outcome = async {
+            let preparation = Box::pin(procedure.prepare_pause(&mut self.progress.obstacles));
+            let Some(ready) = interrupts.end(preparation).await? else {
+                return Ok(());
+            };
+            Box::pin(self.pause_and_switch(&procedure, ready, &attempt, interrupts)).await
+        };
+        let outcome = outcome.await;
+        drop(procedure);
+        if self.progress.clients != Some(ClientLocation::Publisher) {
+            outcome?;
+            return interrupts.end(Box::pin(self.complete(&attempt))).await;
+        }
+        if let Err(stop) = interrupts.end(Box::pin(self.clean_up(&attempt))).await {
+            self.operator.report(&format!(
+                "kept      the preparations, which the next attempt removes: {}",
+                stop.message
+            ));
+        }
+        outcome
+    }
+
+    /// Stores the record of a new attempt.
+    async fn begin(&mut self, procedure: &CutoverProcedure<'_>) -> Result<SwitchAttempt, Stop> {
+        let reverse_file = procedure.reverse.as_ref().map(ReverseStream::record_path);
+        let choices = SwitchChoices {
+            verify: self.options.verify,
+            reverse_file: reverse_file.transpose()?,
+            accepted: Vec::from_iter(self.options.accepted.iter().map(spell_waiver)),
+        };
+        let stream = &self.config.stream;
+        self.record.lock().await?;
+        (self.record)
+            .run(async |session| Ok(switches::begin(session, stream, &choices).await?))
+            .await
+    }
+
+    /// Succeeds if the stream is gone because it has been replaced.
+    async fn explain_missing_stream(&mut self) -> Result<(), Stop> {
+        let config = self.config;
+        let subscriber = session::subscriber(config, super::APPLICATION).await?;
+        let Some(replaced) = switch_state::find_replacement(config, &subscriber).await else {
+            return unknown_stream::require(config, &subscriber).await.map(drop);
+        };
+        self.operator
+            .report(&format!("found     {}", replaced.message));
+        // Only the gate shows that a switch moved the clients. A reverse stream does not.
+        if let Ok(publisher) = session::publisher(config, super::APPLICATION).await
+            && let Ok(Some(closure)) = write_gate::read_closure(&publisher).await
+            && closure.stream == config.stream
+        {
+            self.progress.clients = Some(ClientLocation::Subscriber);
+        }
+        self.progress.is_complete = true;
+        Ok(())
+    }
+
+    fn is_clear(&self) -> bool {
+        is_clear(&self.progress.obstacles, &self.options.accepted, &Ok(()))
+    }
+}
+
+/// The value of the `--accept` option.
+fn spell_waiver(waiver: &ObstacleWaiver) -> String {
+    let kind = waiver.kind.label();
+    match &waiver.name {
+        Some(name) => format!("{kind}:{name}"),
+        None => kind,
+    }
+}

@@ -1,0 +1,97 @@
+//! The work after the clients have resumed, on either server.
+
+use walbraid_schemas::Stop;
+use walbraid_subscriber::store::streams::{self, StreamEnd};
+use walbraid_subscriber::store::switches::{SwitchAttempt, SwitchPhase, SwitchRecord};
+
+use super::record::describe_lost_record;
+use super::{RECORD_PATIENCE, SwitchProcedure};
+use crate::cutover::obstacle::CutoverObstacle;
+use crate::cutover::reverse::{self, ReverseStream};
+use crate::cutover::{APPLICATION, is_clear, writes};
+use crate::options::diagnosis::ObstacleKind;
+use crate::{session, write_gate};
+
+impl SwitchProcedure<'_> {
+    /// The attempt's reverse stream. This command's options do not count.
+    fn find_reverse(&self, record: &SwitchRecord) -> Result<Option<ReverseStream>, Stop> {
+        let (config, config_file) = (self.config, &self.options.config_file);
+        let file = record.choices.reverse_file.as_ref();
+        let reverse = file.map(|file| ReverseStream::recorded(config, config_file, file.into()));
+        reverse.transpose()
+    }
+
+    /// Removes an attempt that was given up. The clients must be on the publisher.
+    pub(super) async fn clean_up(&mut self, attempt: &SwitchAttempt) -> Result<(), Stop> {
+        let Some(record) = self.record.lock_and_read(attempt).await? else {
+            return Ok(());
+        };
+        let phases = (record.phase, SwitchPhase::Preparing);
+        if record.phase.is_decided()
+            || (self.record.advance(attempt, phases, RECORD_PATIENCE)).await? != Some(phases.1)
+        {
+            return Err(describe_lost_record());
+        }
+        if let Some(reverse) = self.find_reverse(&record)? {
+            Box::pin(reverse.remove_prepared(self.operator)).await?;
+        }
+        (self.record)
+            .run(async |session| Ok(attempt.clear(session).await?))
+            .await
+    }
+
+    /// Finishes a switch whose clients are on the subscriber.
+    pub(super) async fn complete(&mut self, attempt: &SwitchAttempt) -> Result<(), Stop> {
+        let config = self.config;
+        let record = self.record.lock_and_read(attempt).await?;
+        let record = record.ok_or_else(describe_lost_record)?;
+        let reverse = self.find_reverse(&record)?;
+        let end = (self.record)
+            .run(async |session| Ok(streams::read_end(session, &config.stream).await?));
+        // After that end, the slot and the topic may be gone.
+        if end.await? != Some(StreamEnd::Switched)
+            && !Box::pin(self.end_stream(&record, reverse.as_ref())).await?
+        {
+            return Ok(());
+        }
+        let found = &mut self.progress.obstacles;
+        let removal = reverse::remove_stream(config, reverse.as_ref(), self.operator, found);
+        self.progress.is_complete = Box::pin(removal).await?;
+        Ok(())
+    }
+
+    /// Does everything that needs the stream, and then lets its processes exit. Returns false if
+    /// the stream must stay, because it has writes that the subscriber lacks.
+    async fn end_stream(
+        &mut self,
+        record: &SwitchRecord,
+        reverse: Option<&ReverseStream>,
+    ) -> Result<bool, Stop> {
+        let (config, limit, operator) = (self.config, self.options.timeout, self.operator);
+        let positions = record.drained_lsn.zip(record.reverse_start);
+        let (drained, reverse_start) = positions.ok_or_else(describe_lost_record)?;
+        let publisher = session::primary(config, APPLICATION).await?;
+        let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+        if write_gate::read_closure(&publisher).await?.is_some() {
+            operator.report("closed    the publisher to writes");
+        }
+        // The reverse stream writes to the publisher too, so it must not start before this.
+        let late = writes::find_late(config, (&publisher, &subscriber), drained, limit);
+        let late = Box::pin(late).await;
+        let found = &mut self.progress.obstacles;
+        // They can be accepted, because only the user can repeat them on the subscriber.
+        let acceptable =
+            |one: &CutoverObstacle| CutoverObstacle::new(ObstacleKind::LateWrites, "", &one.text);
+        found.extend(late.iter().flatten().map(acceptable));
+        let keeps_stream = !is_clear(found, &self.options.accepted, &Ok(()));
+        if let Some(reverse) = reverse {
+            found.extend(Box::pin(reverse.finish(reverse_start, operator)).await?);
+        }
+        if !late?.is_empty() && keeps_stream {
+            return Ok(false);
+        }
+        found.extend(Box::pin(reverse::await_export(config, &publisher, drained, limit)).await?);
+        streams::record_end(&subscriber, &config.stream, StreamEnd::Switched).await?;
+        Ok(true)
+    }
+}
