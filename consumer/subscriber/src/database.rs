@@ -9,4 +9,5 @@ pub mod locks;
 pub mod origin;
 pub mod session;
 pub mod side_session;
+pub mod statistics;
 pub mod target;

@@ -66,13 +66,13 @@ impl LoadJob {
             Self::Complete(loaded) => {
                 let outcome = load::complete(session, context, row, &loaded).await?;
                 if !row.has_ddl {
-                    load::analyze(session, row).await;
+                    load::analyze(session, context, row).await;
                 }
                 outcome
             }
             Self::BuildIndexes => {
                 ddl::run(session, context, Some(&row.name)).await?;
-                load::analyze(session, row).await;
+                load::analyze(session, context, row).await;
                 LoadOutcome::IndexesBuilt
             }
             Self::RaiseSequences => {

@@ -4,6 +4,7 @@
 //! [`Failure::Fenced`] if a newer request has superseded the copy. The caller then rolls back.
 
 use std::collections::{BTreeSet, HashSet};
+use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,9 +13,10 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::database::statistics::{self, ANALYZE_LOCK_TIMEOUT_MS};
 use walbraid_subscriber::store::copy_chunks;
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
-use walbraid_subscriber::store::table_sync::steps;
+use walbraid_subscriber::store::table_sync::{filled, steps};
 
 use super::context::LoaderContext;
 use super::job::LoadOutcome;
@@ -202,22 +204,51 @@ async fn write_staged(
 
 /// Collects the planner's statistics, if the role may. A failure does not fail the copy.
 ///
-/// ANALYZE's lock does not conflict with the lanes' row changes. The wait for it exceeds the
-/// default `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
-pub(super) async fn analyze(session: &Session, row: &SyncRow) {
+/// ANALYZE's lock does not conflict with the lanes' row changes.
+pub(super) async fn analyze(session: &Session, context: &LoaderContext, row: &SyncRow) {
     let name = quote::qualified(&row.name.schema, &row.name.name);
     let analyze = format!(
-        "SET LOCAL client_min_messages = error; SET LOCAL lock_timeout = 1200; ANALYZE {name}"
+        "SET LOCAL client_min_messages = error; \
+         SET LOCAL lock_timeout = {ANALYZE_LOCK_TIMEOUT_MS}; ANALYZE {name}"
     );
     if let Err(error) = session.batch_execute(&analyze).await {
-        let sqlstate = error.code().map(|state| state.code());
+        log_unanalyzed(&row.name, error.code().map(|state| state.code()));
+    }
+    if analyze_parents(session, context, row).await.is_err() {
         tracing::info!(
             event = "table_not_analyzed",
-            sqlstate,
-            "could not analyze table {}",
+            "could not analyze the parents of table {}",
             row.name
         );
     }
+}
+
+/// Autovacuum never analyzes a parent. This does so once, after the last of the partitions.
+async fn analyze_parents(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+) -> Result<(), Failure> {
+    let children = filled::list_loaded_children(session, &context.stream.name, row.id).await?;
+    if children.is_empty() {
+        return Ok(());
+    }
+    for table in statistics::find_unanalyzed(session, &children).await? {
+        if table.is_permitted
+            && let Some(state) = statistics::analyze(session, &table).await?
+        {
+            log_unanalyzed(&table.name, Some(&state));
+        }
+    }
+    Ok(())
+}
+
+fn log_unanalyzed(table: &impl Display, sqlstate: Option<&str>) {
+    tracing::info!(
+        event = "table_not_analyzed",
+        sqlstate,
+        "could not analyze table {table}"
+    );
 }
 
 /// The writer whose rows the copy must not replace.

@@ -11,6 +11,7 @@ use walbraid_wire::Sql;
 use super::table_name;
 use crate::database::catalog::Session;
 use crate::database::encoding::escaped;
+use crate::store::deferred::WAITING_TABLES;
 
 /// A subquery: the relation that has the name in `table_schema` and `table_name`.
 const NAMED: &str = "(
@@ -95,6 +96,25 @@ pub async fn filled_by(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, Fa
          WHERE stream = $1"
     );
     overlapping(sql, &seeds, &[&stream]).await
+}
+
+/// The stream's copied tables that have a parent, if the table with row `id` is the last of them to
+/// be loaded and indexed. Otherwise none. A copy that fails does not count.
+pub async fn list_loaded_children(sql: &Sql, stream: &str, id: i32) -> Result<Vec<Oid>, Failure> {
+    let is_child = format!("EXISTS (SELECT FROM pg_inherits WHERE inhrelid = {NAMED} OFFSET 0)");
+    let select = format!(
+        "SELECT {NAMED} FROM walbraid.table_sync_writer
+         WHERE stream = $1 AND {is_child} AND CASE
+            WHEN (SELECT {is_child} FROM walbraid.table_sync_writer WHERE id = $2)
+            THEN NOT EXISTS (
+                SELECT FROM walbraid.table_sync_writer
+                WHERE stream = $1 AND id <> $2 AND state <> 'ready' AND error IS NULL
+                  AND (state <> 'catching_up' OR (table_schema, table_name) IN ({WAITING_TABLES}))
+                  AND {is_child}) END"
+    );
+    let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&stream, Type::TEXT), (&id, Type::INT4)];
+    let rows = sql.query_typed(&select, &parameters).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// The tables whose OIDs `seeds` selects, with their partitions and ancestors. Takes no locks.
