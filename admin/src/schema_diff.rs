@@ -31,6 +31,7 @@ pub(crate) use self::refused::RefusedObjects;
 pub use self::survey::DifferenceWatcher;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
+use crate::config::draft::REVERSE_SUFFIX;
 use crate::copies::copy_targets::list;
 use crate::publisher::scope::PublishedScope;
 use crate::session::{self, OrStop, Session};
@@ -83,6 +84,8 @@ pub struct SchemaComparer {
     pub publisher: Session,
     pub subscriber: Session,
     pub(crate) published: PublishedScope,
+    /// Whether this is a reverse stream, whose subscriber is the application's first server.
+    pub(crate) is_way_back: bool,
     /// The publisher's description as it was first read.
     source: Option<CatalogSchema>,
     pub(crate) scope: SchemaScope,
@@ -153,6 +156,7 @@ impl SchemaComparer {
             subscriber,
             source: None,
             published,
+            is_way_back: config.stream.ends_with(REVERSE_SUFFIX),
             scope,
             owner_policy: OwnerPolicy::Accept,
             shared: BTreeSet::new(),

@@ -3,8 +3,10 @@
 pub(crate) mod conflicts;
 pub(crate) mod delay;
 pub(crate) mod fan_out;
+pub(crate) mod locale;
 pub mod out_of_sync;
 pub(crate) mod progress;
+pub(crate) mod statistics;
 pub mod tables;
 pub mod unknown_stream;
 

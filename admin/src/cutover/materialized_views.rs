@@ -28,14 +28,20 @@ SELECT n.nspname, c.relname, c.oid = ANY ($1), format('%I.%I', n.nspname, c.reln
 FROM reads s JOIN pg_class c ON c.oid = s.view JOIN pg_namespace n ON n.oid = c.relnamespace
 GROUP BY 1, 2, c.oid HAVING bool_or(s.relation = ANY ($1)) ORDER BY count(*), c.oid";
 
-/// Whether the role may refresh the view, and its owner. MAINTAIN exists since PostgreSQL 17.
+/// Whether the role may refresh the view, and the statement that allows it. MAINTAIN exists since
+/// PostgreSQL 17. No role is advised to become a member of a superuser.
 const TARGET: &str = "
 SELECT has_schema_privilege(n.oid, 'USAGE')
        AND CASE WHEN current_setting('server_version_num')::int >= 170000
                 THEN has_table_privilege(c.oid, 'MAINTAIN')
                 ELSE pg_has_role(c.relowner, 'USAGE') END,
-       format('GRANT %s TO %I', c.relowner::regrole, current_user)
-FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+       CASE WHEN NOT has_schema_privilege(n.oid, 'USAGE')
+            THEN format('GRANT USAGE ON SCHEMA %I TO %I', n.nspname, current_user)
+            WHEN r.rolsuper THEN NULL
+            WHEN current_setting('server_version_num')::int >= 160000
+            THEN format('GRANT %I TO %I WITH INHERIT TRUE', r.rolname, current_user)
+            ELSE format('GRANT %I TO %I', r.rolname, current_user) END
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_roles r ON r.oid = c.relowner
 WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind = 'm'";
 
 /// The other materialized views that the open transaction has read, also through functions.
@@ -101,8 +107,11 @@ pub(crate) async fn refresh(
                 Some("does not exist on the subscriber. Run `walbraid schema apply`.".to_owned())
             }
             Some(target) if !target.get::<_, bool>(0) => Some(format!(
-                "cannot be refreshed by this role. On the subscriber, run: {};",
-                target.get::<_, &str>(1)
+                "cannot be refreshed by this role. {}",
+                match target.get::<_, Option<&str>>(1) {
+                    Some(grant) => format!("On the subscriber, run: {grant};"),
+                    None => "Refresh it as a superuser once writes have stopped.".to_owned(),
+                }
             )),
             Some(_) if !is_rehearsal => {
                 due.push(view);

@@ -10,12 +10,13 @@ use walbraid_subscriber::store::schema::{self, VERSION};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupRun, copy};
+use crate::operator::Operator;
 use crate::session::OrStop;
 use crate::startup::same_database;
 use crate::stream_slot;
 use crate::subscriber;
 use crate::subscriber::fan_out::JoinableStream;
-use crate::subscriber::unknown_stream;
+use crate::subscriber::{locale, unknown_stream};
 
 impl SetupRun<'_> {
     /// Fails if something of the stream could not be made. Returns the stream to join, if any.
@@ -50,6 +51,18 @@ impl SetupRun<'_> {
         self.refuse_foreign_topic(incarnation).await?;
         self.check_copy_targets().await?;
         Ok(None)
+    }
+
+    /// Only a new database can match another encoding or locale, so this comes before the copy. The
+    /// cutover has compared the databases of a reverse stream.
+    pub(super) async fn warn_of_locale(&self, operator: &dyn Operator) {
+        if !self.is_reversal
+            && let Some(warning) = locale::check(self.publisher, self.subscriber).await
+        {
+            for line in warning.text().lines() {
+                operator.report(line);
+            }
+        }
     }
 
     /// The stream of that name on the subscriber, and whether it is ready.

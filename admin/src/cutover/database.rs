@@ -1,0 +1,28 @@
+//! Compares what no schema holds: the database's encoding and locale, and the roles.
+
+use walbraid_schemas::Stop;
+
+use super::obstacle::CutoverObstacle;
+use super::roles;
+use crate::operator::Operator;
+use crate::options::diagnosis::ObstacleKind;
+use crate::schema_diff::SchemaComparer;
+use crate::subscriber::locale::LocaleComparison;
+
+pub(super) async fn obstacles(
+    servers: &SchemaComparer,
+    operator: &dyn Operator,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let locales = LocaleComparison::read(&servers.publisher, &servers.subscriber).await?;
+    let mut found = Vec::new();
+    if let Some(warning) = locales.to_warning() {
+        let (message, detail, hint) = warning.parts();
+        let (detail, hint) = (detail.unwrap_or_default(), hint.unwrap_or_default());
+        let text = format!("{message}. {detail} {hint}");
+        found.push(CutoverObstacle::new(ObstacleKind::Schema, "locale", text));
+    } else if let Some(note) = locales.describe_versions() {
+        operator.report(&format!("note      {note}"));
+    }
+    found.extend(roles::obstacles(servers, operator).await?);
+    Ok(found)
+}
