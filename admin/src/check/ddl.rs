@@ -26,6 +26,10 @@ WITH tables AS (
     JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name)
 SELECT 'does not own', 'table ' || t.oid::regclass,
        CASE WHEN rolsuper THEN format('ALTER TABLE %s OWNER TO %I', t.oid::regclass, current_user)
+            WHEN current_setting('server_version_num')::int >= 160000
+             AND (pg_has_role(relowner, 'MEMBER')
+                  OR NOT (SELECT rolinherit FROM pg_roles WHERE rolname = current_user))
+            THEN format('GRANT %I TO %I WITH INHERIT TRUE', rolname, current_user)
             ELSE format('GRANT %I TO %I', rolname, current_user) END, true
 FROM tables t JOIN pg_roles r ON r.oid = relowner WHERE NOT pg_has_role(relowner, 'USAGE')
 UNION ALL
