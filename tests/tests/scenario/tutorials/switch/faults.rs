@@ -274,7 +274,7 @@ mod long {
             self.create("hold_after_pause");
             let (mut command, held) = (self.launch(&[]), self.reader.locate("held"));
             until("it pauses or continues", PATIENCE * 2, async || {
-                let continues = command.count_in_log("continuing") > 0;
+                let continues = command.count_in_log("an unfinished switch") > 0;
                 (held.exists() || continues || !command.is_running()).then_some(())
             })
             .await;
@@ -292,8 +292,8 @@ mod long {
             release();
         }
 
-        /// Finishes the switch, and starts its reverse stream.
-        async fn finish(&mut self) {
+        /// Finishes the switch, and starts its reverse stream from `file`.
+        async fn finish(&mut self, file: &str) {
             expect_end(self.launch(&[]), 0, COMPLETE).await;
             await_exit(&mut self.reader).await;
             self.clients.await_progress().await;
@@ -301,8 +301,7 @@ mod long {
             self.create("fail_before_point");
             expect_end(self.launch(&[]), 0, COMPLETE).await;
             self.remove("fail_before_point");
-            self.config.set_extension("reverse.toml");
-            let file = self.config.file_name().unwrap().to_str().unwrap();
+            self.config = self.reader.locate(file);
             self.reader.start(&format!("walbraid --config {file} run"));
             run(&self.config, &["wait"]).await.expect(0);
         }
@@ -337,13 +336,13 @@ mod long {
             }
         }
         switch.inject_late_faults().await;
-        switch.finish().await;
+        switch.finish("walbraid.reverse.toml").await;
         assert!(!is_open(&switch.reader, &switch.reader.bed.publisher_url).await);
 
         for _ in 0..soak::count(2, 12) {
             switch.kill_at_random(&mut random).await;
         }
-        switch.finish().await;
+        switch.finish("walbraid.reverse2.toml").await;
         switch.clients.stop().await;
         run(&switch.config, &["wait"]).await.expect(0);
         let reader = &mut switch.reader;
