@@ -87,7 +87,10 @@ pub(super) async fn find_late(
     let watch = WriterWatch::open(config, publisher, &tables.or_stop("publisher")?).await?;
     let open = watch.await_open(publisher, limit).await?;
     let mut texts = Vec::from_iter(open.into_iter().map(|what| {
-        format!("on the old server, {what}. Roll that transaction back, and repeat the command.")
+        format!(
+            "on the old server, {what}. Roll it back, or let it end if it is another tenant's. \
+             Then repeat the command."
+        )
     }));
     let progress = hold::progress(subscriber, &config.stream).await;
     let progress = progress.or_stop("subscriber")?;

@@ -26,6 +26,7 @@ use crate::session::{self, Session};
 use crate::startup::refusal::{self, PATIENCE};
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
 use crate::subscriber::{progress, unknown_stream};
+use crate::switch_state;
 
 /// The pause between polls is a tenth of the time waited so far, within these bounds.
 const POLL_MIN: Duration = Duration::from_millis(4);
@@ -147,6 +148,7 @@ impl<'a> SubscriberWait<'a> {
                 (None, WalTarget::at(lsn))
             }
             None => {
+                switch_state::refuse_fenced(config, &subscriber).await?;
                 let inventory = copies::inventory(config).await?;
                 let publisher = session::primary(config, APPLICATION).await?;
                 let target = request_present(config, (&publisher, &subscriber)).await?;
