@@ -124,7 +124,7 @@ impl<'a> CutoverProcedure<'a> {
         show_rows: ShowRows<'a>,
     ) -> Result<Self, Stop> {
         let publisher = session::primary(config, APPLICATION).await?;
-        let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+        let subscriber = session::subscriber(config, APPLICATION).await?;
         let reverse = ReverseStream::plan(config, options)?;
         if let Some(reverse) = &reverse {
             reverse.refuse_repetition(config, &subscriber).await?;

@@ -48,7 +48,7 @@ pub async fn request_copies(
     options: &ResyncArgs,
     operator: &'static dyn Operator,
 ) -> Result<bool, Stop> {
-    let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+    let subscriber = session::subscriber(config, APPLICATION).await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let is_whole = options.all && config.sides.publisher;
     let end = streams::read_end(&subscriber, &stream.name).await?;

@@ -143,7 +143,7 @@ impl SchemaComparison {
 impl SchemaComparer {
     pub async fn open(config: &Config, application: &str) -> Result<Self, Stop> {
         let publisher = session::publisher(config, application).await?;
-        let subscriber = session::writing_subscriber(config, application).await?;
+        let subscriber = session::subscriber(config, application).await?;
         // Each version has its own keywords, which a name must be quoted for.
         let quotes_all = publisher.server_version().major != subscriber.server_version().major;
         let settings = format!("{SETTINGS}; SET quote_all_identifiers = {quotes_all}");

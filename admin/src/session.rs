@@ -152,12 +152,6 @@ pub async fn subscriber(config: &Config, application: &str) -> Result<Session, S
     Session::connect("subscriber", &options, SETTINGS).await
 }
 
-/// A session with the subscriber that writes where sessions are read-only by default, as those that
-/// apply do.
-pub async fn writing_subscriber(config: &Config, application: &str) -> Result<Session, Stop> {
-    subscriber(config, application).await
-}
-
 /// The row of a query in a session that keeps the subscriber's defaults, unlike the others.
 pub(crate) async fn query_subscriber_defaults(config: &Config, select: &str) -> Result<Row, Stop> {
     let options = config.consumer.subscriber.connect.clone();

@@ -106,7 +106,7 @@ async fn set_up(
         };
         return Box::pin(source.set_up_lone_export(export, options, operator)).await;
     }
-    let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
+    let subscriber = session::subscriber(config, "walbraid setup").await?;
     refuse_foreign_schema(&subscriber).await?;
     if !options.is_reversal {
         reversal::refuse_prepared(config, &subscriber).await?;

@@ -90,7 +90,7 @@ pub async fn remove(
 /// Connects as a role that may remove the stream. Also returns the stream, if the subscriber has
 /// it, and whether its setup was finished.
 async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bool)>), Stop> {
-    let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
+    let subscriber = session::subscriber(config, "walbraid teardown").await?;
     ownership::require(&subscriber, &config.stream).await?;
     if schema::version(&subscriber).await?.is_none() {
         return Ok((subscriber, None));

@@ -38,6 +38,7 @@ pub use admin::inspect;
 pub use admin::join;
 pub use admin::setup::{
     drop_subjects, first_heartbeat, first_heartbeat_with_options, log_start, reach_registry,
+    register_envelope,
 };
 pub use compat::*;
 pub use config::{Config, Options};

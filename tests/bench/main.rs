@@ -40,6 +40,7 @@ mod shares;
 mod small;
 mod snapshot;
 mod summary;
+mod switch;
 mod verify;
 
 use std::process::ExitCode;
@@ -118,6 +119,10 @@ async fn main() -> ExitCode {
             passed
         }
         Some("schema") => schema::run(number(1).unwrap_or(3_000).max(1)).await,
+        Some("switch") => {
+            let tables = number(1).unwrap_or(1_000).max(1);
+            switch::run(tables, number(2).unwrap_or(500_000)).await
+        }
         Some("shares") => shares::run().await,
         Some("snapshot") => {
             let part = arguments.get(1).map_or("both", String::as_str);

@@ -11,6 +11,7 @@ use walbraid_schemas::names::OWN_SCHEMA;
 
 use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
 use crate::session::Session;
+use crate::write_gate::step::GATE_SCHEMA;
 
 /// Sums hashes of catalog rows. A row's `xmin` stands for its contents, except in `pg_class`, whose
 /// rows also change with a table's files. Relations count in the schemas `$3`, or in all with `$2`.
@@ -63,7 +64,7 @@ pub(super) struct SchemaVersion(String);
 impl SchemaVersion {
     /// Reads it with one query, which locks only catalogs.
     pub(super) async fn read(server: &Session, scope: &PublishedScope) -> Result<Self, Error> {
-        let own = vec![OWN_SCHEMA, CAPTURE_SCHEMA, REVERSE_SCHEMA];
+        let own = vec![OWN_SCHEMA, CAPTURE_SCHEMA, REVERSE_SCHEMA, GATE_SCHEMA];
         let of_tables = scope.tables.iter().map(|table| &table.schema);
         let schemas = Vec::from_iter(BTreeSet::from_iter(of_tables.chain(&scope.schemas)));
         let row = server

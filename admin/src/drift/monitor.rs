@@ -105,7 +105,7 @@ impl DriftMonitor<'_> {
     /// Returns the number of objects that have drifted.
     async fn run_round(&mut self) -> Result<usize, Stop> {
         let (config, stream) = (self.config, &self.config.stream);
-        let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+        let subscriber = session::subscriber(config, APPLICATION).await?;
         let outcome = self.update_drift(&subscriber).await;
         self.failures = outcome.as_ref().map_or(self.failures + 1, |()| 0);
         match outcome {

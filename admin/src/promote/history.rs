@@ -87,7 +87,7 @@ impl LanePositions {
 
 impl SubscriberStream {
     pub(super) async fn open(config: &Config, application: &str) -> Result<Self, Stop> {
-        let sql = session::writing_subscriber(config, application).await?;
+        let sql = session::subscriber(config, application).await?;
         let stream = unknown_stream::require(config, &sql).await?;
         let mut config = config.clone();
         config.consumer.kafka.topic.clone_from(&stream.topic);

@@ -61,7 +61,7 @@ fn limit_slot_wait(configured_ms: u32, timeout: Duration) -> u32 {
 
 /// Replaces the baseline of a prepared stream. No migration may lie between it and the start.
 pub(crate) async fn renew_baseline(config: &Config) -> Result<(), Stop> {
-    let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+    let subscriber = session::subscriber(config, APPLICATION).await?;
     let (stream, inventory) = (&config.stream, out_of_sync::inventory(config).await?);
     Ok(walbraid_subscriber::out_of_sync::set_baseline(&subscriber, stream, inventory).await?)
 }
@@ -74,7 +74,7 @@ pub(crate) async fn finish(
     start: Lsn,
     operator: &'static dyn Operator,
 ) -> Result<Option<Stop>, Stop> {
-    let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+    let subscriber = session::subscriber(config, APPLICATION).await?;
     let Some((stream, is_ready)) = find_stream(config, &subscriber).await? else {
         let message = format!("stream \"{}\" was removed meanwhile", config.stream);
         return Ok(Some(Stop::new(StopKind::NotSetUp, message)));

@@ -37,7 +37,7 @@ pub(super) async fn track_deletes(config: &Config) -> Result<bool, Stop> {
     let published = Published::read(&publisher, &config.producer.publisher.publications).await;
     let published = published.or_stop("publisher")?;
     let tables = Vec::from_iter(published.iter().map(Published::table));
-    let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
+    let subscriber = session::subscriber(config, "walbraid setup").await?;
     let limit = format!("SET lock_timeout = {LOCK_TIMEOUT_MS}");
     subscriber.run(&limit).await?;
     let retry = LockRetry::start();

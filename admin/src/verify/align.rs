@@ -83,7 +83,7 @@ impl<'a> ServerPair<'a> {
     ) -> Result<Self, Stop> {
         let (source, control, publisher, subscriber) = tokio::try_join!(
             session::primary(config, "walbraid verify"),
-            session::writing_subscriber(config, "walbraid verify"),
+            session::subscriber(config, "walbraid verify"),
             VerifySide::connect(
                 "publisher",
                 &config.producer.publisher.connect,

@@ -98,7 +98,7 @@ async fn record(
     config: &Config,
     options: &args::DagArgs,
 ) -> Result<(Vec<RecordedLane>, Vec<UnrecordedLane>), Stop> {
-    let subscriber = session::writing_subscriber(config, "walbraid dag").await?;
+    let subscriber = session::subscriber(config, "walbraid dag").await?;
     let requests = ask(&subscriber, config, options).await?;
     let mut lanes = Vec::with_capacity(requests.len());
     let mut shares = explain::read_shares(&subscriber, &config.stream).await?;

@@ -12,7 +12,7 @@ use crate::report::output::line;
 
 /// Clears the marks of the named tables, or none if one of the tables has no mark.
 pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(), Stop> {
-    let subscriber = session::writing_subscriber(config, "walbraid mark-synced").await?;
+    let subscriber = session::subscriber(config, "walbraid mark-synced").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
     let mut marks = out_of_sync::read(&subscriber, &stream).await?;
     let name = |mark: &Mark| mark.table.to_string();

@@ -11,7 +11,7 @@ use crate::report::output::block;
 
 /// Records the request, which the consumer carries out when it next reaches the transaction.
 pub(crate) async fn run(config: &Config, lsn: Lsn) -> Result<(), Stop> {
-    let subscriber = session::writing_subscriber(config, "walbraid skip").await?;
+    let subscriber = session::subscriber(config, "walbraid skip").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
     let next = if holder::waiting_holders(&subscriber, &stream)
         .await?

@@ -338,7 +338,7 @@ impl ReverseStream {
         reversal::prepare(config, timeout, operator).await?;
         // A path that cannot be stored is only missing from later hints.
         if let Ok(path) = self.record_path() {
-            let writer = session::writing_subscriber(config, APPLICATION).await?;
+            let writer = session::subscriber(config, APPLICATION).await?;
             streams::record_reversal_file(&writer, &config.stream, &path).await?;
         }
         let (findings, _) = Box::pin(check::examine(config)).await;

@@ -71,7 +71,7 @@ impl SwitchProcedure<'_> {
         let positions = record.drained_lsn.zip(record.reverse_start);
         let (drained, reverse_start) = positions.ok_or_else(describe_lost_record)?;
         let publisher = session::primary(config, APPLICATION).await?;
-        let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+        let subscriber = session::subscriber(config, APPLICATION).await?;
         if write_gate::read_closure(&publisher).await?.is_some() {
             operator.report("closed    the publisher to writes");
         }

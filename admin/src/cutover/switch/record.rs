@@ -36,7 +36,7 @@ pub(super) struct RecordSession<'a> {
 }
 
 async fn connect(config: &Config) -> Result<Session, Stop> {
-    let session = session::writing_subscriber(config, APPLICATION).await?;
+    let session = session::subscriber(config, APPLICATION).await?;
     session.run(DETECT_LOST_CLIENT).await?;
     Ok(session)
 }

@@ -83,6 +83,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_6/start.sql"),
         include_str!("schema/version_6/lanes.sql"),
         include_str!("schema/version_6/stream_ends.sql"),
+        include_str!("schema/version_6/switches.sql"),
         include_str!("schema/version_6/reports.sql"),
         include_str!("schema/version_6/table_sync.sql"),
         include_str!("schema/version_6/deferred.sql"),
