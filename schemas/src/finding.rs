@@ -90,6 +90,7 @@ pub enum CheckId {
     LaneReading,
     TableExistence,
     ColumnExistence,
+    TableDefinition,
     TableMark,
     SequenceExistence,
     SequenceLag,
@@ -107,7 +108,9 @@ impl CheckId {
             Self::Topic | Self::TopicSetting => "kafka: topic",
             Self::TopicPartitions => "kafka: partitions",
             Self::LaneReading => "kafka: reading the lane",
-            Self::TableExistence | Self::ColumnExistence => "subscriber: tables",
+            Self::TableExistence | Self::ColumnExistence | Self::TableDefinition => {
+                "subscriber: tables"
+            }
             Self::TableMark => "subscriber: tables in sync",
             Self::SequenceExistence | Self::SequenceLag => "subscriber: sequences",
         }

@@ -82,6 +82,7 @@ fn is_pending(config: &Config, work: &PendingWork, finding: &Finding) -> bool {
         Some(CheckId::SequenceLag) => {
             config.consumer_options.replicates_sequences && !work.tables.is_empty()
         }
+        Some(CheckId::TableDefinition) => work.has_schema_changes,
         _ => work.has_schema_changes && is_missing_object(finding),
     }
 }

@@ -88,7 +88,7 @@ impl RepeatFilter {
             if let Some(counts) = summary {
                 tracing::info!(
                     event = "lines_summarized",
-                    "more {counts} (WALBRAID_LOG=info shows each)"
+                    "lines left out, which WALBRAID_LOG=info shows: {counts}"
                 );
             }
         }

@@ -32,7 +32,8 @@ mod long {
         publisher
             .run(
                 "CREATE TABLE u (id serial PRIMARY KEY); INSERT INTO u DEFAULT VALUES;
-                 ALTER TABLE t ADD v int; CREATE MATERIALIZED VIEW m AS TABLE u",
+                 ALTER TABLE t ADD v int, ALTER id TYPE bigint;
+                 CREATE MATERIALIZED VIEW m AS TABLE u",
             )
             .await;
         let refusal = pipeline.run(&REHEARSAL).await.expect(3).stdout;

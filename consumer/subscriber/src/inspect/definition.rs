@@ -37,11 +37,9 @@ pub(super) fn failure(published: &Published, error: &MappingError) -> Vec<Findin
         let hint = "Every INSERT will fail. If the publisher was migrated first, run `walbraid \
                     schema apply`. Otherwise set a default or drop the constraint.";
         let summary = "unpublished columns are NOT NULL and have no default";
-        Finding::warning(&subject, message, hint).grouped(
-            TABLES,
-            summary,
-            format!("{name}.{column}"),
-        )
+        Finding::warning(&subject, message, hint)
+            .grouped(TABLES, summary, format!("{name}.{column}"))
+            .with_check(CheckId::TableDefinition)
     };
     match error {
         MappingError::RelationMissing { .. } => vec![finding(
@@ -87,11 +85,9 @@ pub(super) fn columns(published: &Published, mapped: &Mapped, options: &Options)
         let found = &mapped.relation().columns[target.column];
         let (column, sent, kept) = (&found.name, &source.type_sql, &found.type_sql);
         let warning = |summary: &str, message: String, hint: &str| {
-            Finding::warning(&subject, message, hint).grouped(
-                TABLES,
-                summary,
-                format!("{name}.{column}"),
-            )
+            Finding::warning(&subject, message, hint)
+                .grouped(TABLES, summary, format!("{name}.{column}"))
+                .with_check(CheckId::TableDefinition)
         };
         let differs = || match sent == kept {
             true => format!("column \"{column}\" has type {sent}, whose definitions differ"),

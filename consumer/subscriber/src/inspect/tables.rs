@@ -7,7 +7,7 @@ use walbraid_apply::mapping::Target;
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_wire::Sql;
 
 use super::published::{Published, TABLES, query_each};
@@ -42,7 +42,8 @@ pub async fn check(
                 findings.extend(definition::columns(published, &mapped, options));
                 findings.extend(indexes::partition_key(published, &mapped));
                 if let Some(leading) = leading.get(&place) {
-                    findings.extend(indexes::full_scan(published, &mapped, leading));
+                    let scan = indexes::full_scan(published, &mapped, leading);
+                    findings.extend(scan.map(|one| one.with_check(CheckId::TableDefinition)));
                 }
                 if let Some(access) = access.filter(|_| published.operations.contains(&"TRUNCATE"))
                 {
