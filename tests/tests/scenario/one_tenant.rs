@@ -42,7 +42,7 @@ mod long {
                  CREATE PUBLICATION {PUBLICATION} FOR TABLE orders WHERE (tenant = 1), parts_1"
             ))
             .await;
-        let mut config = with_lanes(replicating(&bed), "commit");
+        let mut config = with_lanes(replicating(&bed), "total");
         let config = config.set("publisher", "two_phase", true);
         let mut pipeline = bed.pipeline_with(config).await;
         pipeline.catch_up().await;
