@@ -34,6 +34,7 @@ pub(crate) async fn run(tables: u32, rows: u32) -> bool {
         clients: CLIENTS,
         tables,
         interval: Duration::from_millis(INTERVAL_MS),
+        has_temporary_tables: false,
     };
     let mut clients = ReceiptClients::start(&[pooler.url.as_str()], load).await;
     let there = measure(&mut deployment, &clients, "there", "walbraid.toml").await;

@@ -13,8 +13,10 @@ use tokio::time::MissedTickBehavior;
 use crate::session::Session;
 use crate::wait::{PATIENCE, until};
 
-/// This client's receipts pass through a temporary table.
+/// This client's receipts can pass through a temporary table.
 const TEMPORARY_CLIENT: usize = 0;
+/// One in so many of those tables comes from CREATE TABLE AS, which the consumer treats as DDL.
+const CREATE_AS_WRITES: u64 = 40;
 /// This client logs in again for every `LOGIN_WRITES` receipts.
 const LOGIN_CLIENT: usize = 1;
 const LOGIN_WRITES: u64 = 5;
@@ -36,6 +38,8 @@ pub struct ReceiptLoad {
     pub tables: u32,
     /// The time between two writes of one client.
     pub interval: Duration,
+    /// Whether one client creates a temporary table in each transaction.
+    pub has_temporary_tables: bool,
 }
 
 #[derive(Default)]
@@ -159,13 +163,17 @@ async fn write_receipts(
             "INSERT INTO receipts_{table} (client, number, port, taken)
              SELECT {client}, number, inet_server_port(), clock_timestamp()"
         );
-        let sql = if client == TEMPORARY_CLIENT {
+        let select = format!("SELECT {number} AS number");
+        let create = "BEGIN; CREATE TEMPORARY TABLE draft";
+        let sql = if client != TEMPORARY_CLIENT || !load.has_temporary_tables {
+            format!("{insert} FROM ({select}) draft")
+        } else if number.is_multiple_of(CREATE_AS_WRITES) {
+            format!("{create} ON COMMIT DROP AS {select}; {insert} FROM draft; COMMIT")
+        } else {
             format!(
-                "BEGIN; CREATE TEMPORARY TABLE draft ON COMMIT DROP AS SELECT {number} AS number;
+                "{create} (number bigint) ON COMMIT DROP; INSERT INTO draft {select};
                  {insert} FROM draft; COMMIT"
             )
-        } else {
-            format!("{insert} FROM (SELECT {number} AS number) draft")
         };
         let began = Instant::now();
         if client == LOGIN_CLIENT && number.is_multiple_of(LOGIN_WRITES) {

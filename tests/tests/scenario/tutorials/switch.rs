@@ -14,7 +14,8 @@ use super::reader::TutorialReader;
 const LOAD: ReceiptLoad = ReceiptLoad {
     clients: 4,
     tables: 3,
-    interval: Duration::from_millis(50),
+    interval: Duration::from_millis(100),
+    has_temporary_tables: true,
 };
 
 /// Other tests share the machine.
