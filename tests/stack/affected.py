@@ -33,7 +33,7 @@ _COMMANDS = {
     "check": _scenarios("check.rs table_checks.rs reports.rs commands.rs keyless.rs")
     + _faults("settings.rs") + ("cli/tests/agreement.rs",),
     "cutover": _scenarios("cutover tutorials.rs tutorials/reversal tutorials/remedies "
-                          "tutorials/switch"),
+                          "tutorials/switch switch_commands unfinished_switch"),
     "doctor": _scenarios("doctor") + _INTERFACE,
     "init": _scenarios("init_scripts first_steps keyless leaving tutorials.rs tutorials/remedies")
     + ("cli/tests/compatibility/migration.rs",),
