@@ -72,6 +72,7 @@ mod split;
 mod statements;
 mod status_page;
 mod subscriber;
+mod switch_commands;
 mod table_checks;
 mod table_sync;
 mod tables;

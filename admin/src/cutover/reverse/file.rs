@@ -59,7 +59,7 @@ impl ReverseFile {
 
     /// The default path, beside the stream's own file. `None` if the configuration is not a file.
     pub(super) fn choose_path(config_file: &Path) -> Option<PathBuf> {
-        locate_config(config_file).map(|_| name_next(config_file))
+        locate_config(config_file).map(|_| config_file.with_extension("reverse.toml"))
     }
 
     /// The path as a word of a shell command.
@@ -120,21 +120,6 @@ fn locate_config(config_file: &Path) -> Option<PathBuf> {
     path.filter(|path| path.is_file() && path.to_str().is_some())
 }
 
-/// `a.toml` is followed by `a.reverse.toml`, `a.reverse2.toml`, and so on.
-fn name_next(config_file: &Path) -> PathBuf {
-    let stem = config_file.with_extension("");
-    let number =
-        stem.extension()
-            .and_then(|last| match last.to_str()?.strip_prefix("reverse")? {
-                "" => Some(1),
-                digits => digits.parse::<u32>().ok(),
-            });
-    match number {
-        Some(number) => stem.with_extension(format!("reverse{}.toml", u64::from(number) + 1)),
-        None => config_file.with_extension("reverse.toml"),
-    }
-}
-
 fn is_unedited(found: &str, written: &str) -> bool {
     let lines = found.lines().filter(|line| !line.starts_with(EXPORT_START));
     lines.eq(written.lines())
@@ -168,21 +153,6 @@ fn write_new(path: &Path, text: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn each_reversal_has_a_name_of_its_own_with_one_suffix() {
-        for (file, expected) in [
-            ("walbraid.toml", "walbraid.reverse.toml"),
-            ("etc/walbraid", "etc/walbraid.reverse.toml"),
-            ("shop.eu.toml", "shop.eu.reverse.toml"),
-            ("reverse.toml", "reverse.reverse.toml"),
-            ("a.reversed.toml", "a.reversed.reverse.toml"),
-            ("shop.eu.reverse.toml", "shop.eu.reverse2.toml"),
-            ("a.reverse9.toml", "a.reverse10.toml"),
-        ] {
-            assert_eq!(name_next(Path::new(file)), Path::new(expected));
-        }
-    }
 
     #[test]
     fn the_export_gets_its_start_once_and_that_is_no_edit() {

@@ -155,7 +155,7 @@ mod long {
             reader.bed.publisher_url.clone(),
         ];
         let mut file = "walbraid.toml";
-        let next_files = ["walbraid.reverse.toml", "walbraid.reverse2.toml"];
+        let next_files = ["walbraid.reverse.toml", "walbraid.reverse.reverse.toml"];
         for (url, next_file) in urls.iter().zip(next_files) {
             let cutover = format!("{REVERSE} --config {file}");
             reader.type_command(&cutover).await.expect(0);
