@@ -30,8 +30,9 @@ pub fn split_pending<'a>(
     marks: &'a [Mark],
     copies: &CopyProgress,
 ) -> (Vec<&'a Mark>, Option<String>) {
-    let unfinished = copies.unfinished();
-    let copied = BTreeSet::from_iter(unfinished.iter().map(|copy| &copy.table));
+    let mut running = copies.unfinished();
+    running.retain(|copy| copy.error.is_none());
+    let copied = BTreeSet::from_iter(running.iter().map(|copy| &copy.table));
     let (pending, others): (Vec<&Mark>, Vec<&Mark>) =
         marks.iter().partition(|mark| copied.contains(&mark.table));
     let tables = BTreeSet::from_iter(pending.iter().map(|mark| &mark.table));
