@@ -342,7 +342,7 @@ mod long {
         for _ in 0..soak::count(2, 12) {
             switch.kill_at_random(&mut random).await;
         }
-        switch.finish("walbraid.reverse2.toml").await;
+        switch.finish("walbraid.reverse.reverse.toml").await;
         switch.clients.stop().await;
         run(&switch.config, &["wait"]).await.expect(0);
         let reader = &mut switch.reader;
