@@ -296,6 +296,7 @@ impl PromoteCommand<'_> {
         found.extend(prepared::list_obstacles(stream, self.options, self.target.is_some()).await?);
         let (config, sql) = (&stream.config, &stream.sql);
         found.extend(gate::check_target(config).await?);
+        found.extend(gate::check_promoted_roles(sql, operator).await?);
         let scope = PromotionScope::read(stream).await?;
         let views = ViewList::of_subscriber(sql, &scope.relations).await?;
         let copies = report.history.is_some().then_some(copies);

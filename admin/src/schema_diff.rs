@@ -23,6 +23,7 @@ use walbraid_producer::source::publication;
 use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::streams;
 
 pub use self::executor::{CopyPolicy, StepExecutor};
 use self::owners::OwnerComparison;
@@ -31,7 +32,6 @@ pub(crate) use self::refused::RefusedObjects;
 pub use self::survey::DifferenceWatcher;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
-use crate::config::draft::REVERSE_SUFFIX;
 use crate::copies::copy_targets::list;
 use crate::publisher::scope::PublishedScope;
 use crate::session::{self, OrStop, Session};
@@ -151,12 +151,13 @@ impl SchemaComparer {
         subscriber.run(&settings).await?;
         require_publications(config, &publisher).await?;
         let (published, scope) = read_scope(config, &publisher, &subscriber).await?;
+        let is_way_back = streams::is_reversal(&subscriber, &config.stream).await?;
         Ok(Self {
             publisher,
             subscriber,
             source: None,
             published,
-            is_way_back: config.stream.ends_with(REVERSE_SUFFIX),
+            is_way_back,
             scope,
             owner_policy: OwnerPolicy::Accept,
             shared: BTreeSet::new(),

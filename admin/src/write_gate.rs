@@ -18,7 +18,7 @@ use walbraid_schemas::quote::literal;
 use walbraid_schemas::{Stop, StopKind};
 
 pub(crate) use self::closure::{GateState, query_closure, read_closure};
-pub(crate) use self::sessions::OtherSession;
+pub(crate) use self::sessions::{OTHER_SESSIONS, OtherSession};
 use self::step::{GATE_FUNCTION, GATE_SCHEMA, GateStep, LOCK};
 use crate::config::Config;
 use crate::options::SqlServer;

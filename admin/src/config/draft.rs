@@ -10,7 +10,7 @@ use super::key::{self, SECTIONS};
 use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
 use super::{Config, ServerSides, TARGET_VARIABLES, validated};
 
-pub(crate) const REVERSE_SUFFIX: &str = "_reverse";
+const REVERSE_SUFFIX: &str = "_reverse";
 
 /// Each stream needs its own value of these keys.
 const NAMES: [&str; 4] = [

@@ -3,7 +3,7 @@
 use walbraid_schemas::Stop;
 
 use super::obstacle::CutoverObstacle;
-use super::roles;
+use super::{gate, roles};
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema_diff::SchemaComparer;
@@ -13,6 +13,7 @@ pub(super) async fn obstacles(
     servers: &SchemaComparer,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
+    gate::note_closed_subscriber(&servers.subscriber, operator).await?;
     let locales = LocaleComparison::read(&servers.publisher, &servers.subscriber).await?;
     let mut found = Vec::new();
     if let Some(warning) = locales.to_warning() {

@@ -7,10 +7,11 @@ use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::identifier;
-use walbraid_subscriber::store::schema;
 use walbraid_subscriber::store::streams::copies::list_others;
+use walbraid_subscriber::store::{schema, streams};
 
 use super::obstacle::CutoverObstacle;
+use super::roles;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, list};
 use crate::init::reverse;
@@ -62,6 +63,17 @@ SELECT datname::text,
           WHERE extname IN ('pg_cron', 'pgagent', 'pg_partman', 'timescaledb') ORDER BY 1)
 FROM pg_database d WHERE datname = current_database()";
 
+/// The roles of `$3` that may use one of the listed tables, also after SET ROLE.
+const TABLE_USERS: &str = "
+WITH listed AS MATERIALIZED (
+    SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE ARRAY[nspname::text, relname::text] IN (
+        SELECT ARRAY[space, name] FROM unnest($1::text[], $2::text[]) t (space, name)))
+SELECT ARRAY(
+    SELECT r.rolname::text FROM pg_roles r WHERE r.rolname = ANY ($3::text[]) AND EXISTS (
+        SELECT FROM pg_roles g, listed l WHERE pg_has_role(r.oid, g.oid, 'MEMBER')
+          AND has_any_column_privilege(g.oid, l.oid, 'SELECT, INSERT, UPDATE')))";
+
 /// The result of the rehearsal.
 pub(crate) struct GatePlan {
     /// The database is wholly published, and walbraid may close it.
@@ -69,8 +81,41 @@ pub(crate) struct GatePlan {
     pub(crate) obstacles: Vec<CutoverObstacle>,
 }
 
-/// Finds out whether the switch closes the publisher, and who could still write. Changes nothing.
+/// Rehearses the closing, and finds the clients that could not follow. Changes nothing.
 pub(crate) async fn rehearse(
+    config: &Config,
+    publisher: &Session,
+    has_pause_command: bool,
+    operator: &dyn Operator,
+) -> Result<GatePlan, Stop> {
+    let mut plan = Box::pin(plan_closing(config, publisher, has_pause_command, operator)).await?;
+    let locked_out = Box::pin(find_locked_out(config, publisher)).await?;
+    plan.obstacles.extend(locked_out);
+    Ok(plan)
+}
+
+/// If only a part of the database moves, the roles that use none of that part stay.
+async fn find_locked_out(
+    config: &Config,
+    publisher: &Session,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let subscriber = Box::pin(session::subscriber(config, "walbraid cutover")).await?;
+    let is_way_back = streams::is_reversal(&subscriber, &config.stream).await?;
+    let mut found = roles::find_locked_out(publisher, &subscriber, is_way_back).await?;
+    if !found.is_empty() && find_unpublished(config, publisher).await?.is_some() {
+        let tables = copy_targets::replicated(config, publisher).await?;
+        let schemas = Vec::from_iter(tables.iter().map(|table| table.schema.as_str()));
+        let names = Vec::from_iter(tables.iter().map(|table| table.name.as_str()));
+        let logins = Vec::from_iter(found.iter().map(|one| one.name.clone()));
+        let row = (publisher.fetch_one(TABLE_USERS, &[&schemas, &names, &logins])).await?;
+        let users: Vec<String> = row.get(0);
+        found.retain(|one| users.contains(&one.name));
+    }
+    Ok(found)
+}
+
+/// Finds out whether the switch closes the publisher, and who could still write.
+async fn plan_closing(
     config: &Config,
     publisher: &Session,
     has_pause_command: bool,
@@ -143,6 +188,29 @@ pub(crate) async fn check_target(config: &Config) -> Result<Vec<CutoverObstacle>
     }
     let describe = |text: String| CutoverObstacle::new(ObstacleKind::ReadOnly, "", text);
     Ok(texts.into_iter().map(describe).collect())
+}
+
+/// Finds the roles that could not write after a promotion, which has no publisher to compare with.
+pub(crate) async fn check_promoted_roles(
+    subscriber: &Session,
+    operator: &dyn Operator,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    note_closed_subscriber(subscriber, operator).await?;
+    roles::find_read_only_writers(subscriber).await
+}
+
+/// Says how to run a remedy on a subscriber that a switch has closed.
+pub(super) async fn note_closed_subscriber(
+    subscriber: &Session,
+    operator: &dyn Operator,
+) -> Result<(), Stop> {
+    if write_gate::read_closure(subscriber).await?.is_some() {
+        operator.report(
+            "note      a switch has closed the subscriber to writes. To run a statement there, \
+             begin your session with: SET default_transaction_read_only = off;",
+        );
+    }
+    Ok(())
 }
 
 /// Names the data of the database that the stream does not move.

@@ -6,6 +6,7 @@
 
 mod catalog;
 mod comparison;
+mod logins;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use super::obstacle::CutoverObstacle;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema_diff::SchemaComparer;
+use crate::session::Session;
 
 /// The session's role, its database, and whether every role may connect to that.
 const SESSION: &str = "
@@ -44,7 +46,7 @@ struct RoleDifference {
 }
 
 /// One obstacle for each difference. Logins get only a note, because they may differ on purpose
-/// until the switch.
+/// until the applications start again. [`find_locked_out`] is stricter.
 pub(super) async fn obstacles(
     servers: &SchemaComparer,
     operator: &dyn Operator,
@@ -72,7 +74,37 @@ pub(super) async fn obstacles(
     for note in notes {
         operator.report(&format!("note      {note}"));
     }
-    Ok(order_remedies(differences))
+    let mut found = order_remedies(differences);
+    let source_logins = logins::read(publisher).await?;
+    let target_logins = logins::read(subscriber).await?;
+    let on_publisher = Some((&comparison, &source_logins));
+    found.extend(logins::find_read_only(on_publisher, &target_logins));
+    Ok(found)
+}
+
+/// One obstacle for each of the publisher's clients that could not connect to the subscriber.
+pub(super) async fn find_locked_out(
+    publisher: &Session,
+    subscriber: &Session,
+    is_way_back: bool,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let source = publisher.fetch_one(SESSION, &[]).await?;
+    let target = subscriber.fetch_one(SESSION, &[]).await?;
+    let own: Vec<&str> = vec![source.get(0), target.get(0)];
+    let source_roles = RoleCatalog::read(publisher, &own).await?;
+    let target_roles = RoleCatalog::read(subscriber, &own).await?;
+    let comparison = RoleComparison::new(&source_roles, &target_roles, is_way_back);
+    let wanted = logins::read(publisher).await?;
+    let present = logins::read(subscriber).await?;
+    Ok(logins::find_locked_out(&comparison, &wanted, &present))
+}
+
+/// One obstacle for each login that may write to a table, but is read-only by its own setting.
+pub(super) async fn find_read_only_writers(
+    subscriber: &Session,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let present = logins::read(subscriber).await?;
+    Ok(logins::find_read_only(None, &present))
 }
 
 fn order_remedies(mut differences: Vec<RoleDifference>) -> Vec<CutoverObstacle> {

@@ -128,6 +128,7 @@ pub enum ObstacleKind {
     Writer,
     ReadOnly,
     LateWrites,
+    Login,
     /// Cannot be waived.
     #[value(skip)]
     Writes,

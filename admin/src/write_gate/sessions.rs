@@ -12,7 +12,7 @@ use crate::text::{printable, shell_word};
 
 /// Selects the clients of the database, apart from `pg_dump` and walbraid's own sessions. An
 /// application can have walbraid's role, so those are recognized by their name too.
-pub(super) const OTHER_SESSIONS: &str = include_str!("sessions.sql");
+pub(crate) const OTHER_SESSIONS: &str = include_str!("sessions.sql");
 
 /// A session locks its database from before it reads the settings until `pg_stat_activity` has it.
 /// `$1` restricts the result to earlier ones.

@@ -69,6 +69,24 @@ impl<'a> RoleComparison<'a> {
         self.compared.iter().copied().collect()
     }
 
+    /// Whether the publisher's role is neither an administrator's nor walbraid's.
+    pub(super) fn is_ordinary(&self, name: &str) -> bool {
+        self.source.test_role(name, |role| {
+            !role.is_reserved && !role.is_builtin && !role.is_administrator()
+        })
+    }
+
+    /// Whether the role has access to the application's objects.
+    pub(super) fn is_user(&self, name: &str) -> bool {
+        self.users.contains(name)
+    }
+
+    /// Whether this is the way back, and one of the application's roles is a member of the role.
+    pub(super) fn is_group_on_way_back(&self, name: &str) -> bool {
+        let is_member = |user: &&str| self.source.list_groups(user).contains_key(name);
+        self.is_way_back && self.users.iter().any(is_member)
+    }
+
     pub(super) fn list_notes(&self) -> Vec<String> {
         let can_login: fn(&CatalogRole) -> bool = |role| role.can_login;
         let creates: fn(&CatalogRole) -> bool = |role| role.has("CREATEDB");

@@ -1,6 +1,7 @@
 //! Compares the settings that change what an application's SQL means, or what its roles may see.
+//! The publisher's other settings get a note.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
@@ -21,13 +22,14 @@ SELECT name,
     CASE WHEN name LIKE '%.%' THEN '(its value in pg_db_role_setting)'
         WHEN name <> 'search_path' THEN quote_literal(value)
         WHEN value = '\"\"' THEN quote_literal('') ELSE value END,
-    is_listed
+    is_listed, is_compared
 FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting,
      split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value,
-     LATERAL (SELECT pg_get_userbyid(setrole) = ANY ($2::text[])) role (is_listed)
+     LATERAL (SELECT pg_get_userbyid(setrole) = ANY ($2::text[])) role (is_listed),
+     LATERAL (SELECT name IN ('search_path', 'TimeZone') OR is_listed AND (name LIKE '%.%'
+         OR name IN ('role', 'row_security', 'session_replication_role'))) kind (is_compared)
 WHERE (d.datname = current_database() OR setdatabase = 0 AND is_listed)
-    AND (name IN ('search_path', 'TimeZone') OR is_listed
-        AND (name LIKE '%.%' OR name IN ('role', 'row_security', 'session_replication_role')))
+    AND (is_compared OR is_listed OR setrole = 0 AND name <> 'default_transaction_read_only')
 ORDER BY 3, 1";
 
 pub(super) struct StoredSetting {
@@ -41,6 +43,8 @@ pub(super) struct StoredSetting {
     pub(super) shown: String,
     /// Whether it belongs to one of the application's roles.
     pub(super) is_listed: bool,
+    /// Whether a difference is an obstacle.
+    pub(super) is_compared: bool,
 }
 
 pub(super) async fn read(
@@ -56,6 +60,7 @@ pub(super) async fn read(
         value: row.get(3),
         shown: row.get(4),
         is_listed: row.get(5),
+        is_compared: row.get(6),
     };
     Ok(rows.iter().map(convert).collect())
 }
@@ -77,15 +82,18 @@ pub(super) fn compare(
             statement: Some(format!("ALTER {} {action}", setting.target)),
         });
     };
+    let mut lacking = BTreeSet::<&str>::new();
     for setting in wanted {
         let other = unmatched.remove(&identify(setting));
-        if other.is_none_or(|other| other.value != setting.value) {
+        if !setting.is_compared {
+            lacking.extend(other.is_none().then_some(setting.name.as_str()));
+        } else if other.is_none_or(|other| other.value != setting.value) {
             let problem = format!("the publisher's {} sets {}", setting.subject, setting.name);
             let action = format!("SET {} = {}", setting.name, setting.shown);
             add(setting, problem, action);
         }
     }
-    for setting in unmatched.into_values() {
+    for setting in unmatched.into_values().filter(|one| one.is_compared) {
         let problem = format!(
             "only the subscriber's {} sets {}",
             setting.subject, setting.name
@@ -94,6 +102,13 @@ pub(super) fn compare(
             true => add(setting, problem, format!("RESET {}", setting.name)),
             false => notes.push(problem),
         }
+    }
+    if !lacking.is_empty() {
+        notes.push(format!(
+            "the subscriber lacks these settings of the publisher's database or roles, which \
+             pg_db_role_setting shows: {}",
+            Vec::from_iter(lacking).join(", ")
+        ));
     }
     (found, notes)
 }

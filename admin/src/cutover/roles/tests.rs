@@ -2,8 +2,10 @@
 
 use super::catalog::{CatalogRole, MembershipOptions, RoleCatalog, RoleGrant};
 use super::comparison::RoleComparison;
+use super::logins::{self, RoleLogin, RoleLogins};
 use super::settings::{self, StoredSetting};
 use super::{RoleDifference, order_remedies};
+use crate::cutover::obstacle::CutoverObstacle;
 
 /// Reads "ROLE PROPERTY..." and "MEMBER in GROUP OPTION... [by GRANTOR]", separated by commas.
 /// Role `staff` has privileges in the database.
@@ -52,7 +54,10 @@ fn parse_catalog(major: u32, text: &str) -> RoleCatalog {
 
 /// The statements in their printed order. A difference without one is shown as "none;".
 fn join_statements(differences: Vec<RoleDifference>) -> String {
-    let obstacles = order_remedies(differences);
+    join_remedies(&order_remedies(differences))
+}
+
+fn join_remedies(obstacles: &[CutoverObstacle]) -> String {
     let statements = obstacles.iter().map(|one| {
         let parts = one.text.split_once("Run this on the subscriber: ");
         parts.map_or("none;", |(_, sql)| sql)
@@ -197,9 +202,17 @@ fn the_settings_of_roles_are_compared_in_both_directions() {
         value: value.to_owned(),
         shown: "?".to_owned(),
         is_listed: target != "DATABASE",
+        is_compared: !name.ends_with("_mem"),
     };
-    let wanted = [create("ROLE a", "x.Y", "1"), create("ROLE b", "x.y", "1")];
+    let wanted = [
+        create("ROLE a", "x.Y", "1"),
+        create("ROLE b", "x.y", "1"),
+        create("ROLE a", "work_mem", "1"),
+        create("DATABASE", "maintenance_work_mem", "1"),
+    ];
     let present = [
+        create("ROLE b", "work_mem", "1"),
+        create("DATABASE", "maintenance_work_mem", "2"),
         create("ROLE a", "x.y", "1"),
         create("ROLE b", "x.y", "2"),
         create("ROLE b", "role", "a"),
@@ -208,5 +221,85 @@ fn the_settings_of_roles_are_compared_in_both_directions() {
     let (found, notes) = settings::compare(&wanted, &present);
     let expected = "ALTER ROLE b SET x.y = ?; ALTER ROLE b RESET role;";
     assert_eq!(join_statements(found), expected);
-    assert_eq!(notes, ["only the subscriber's database sets TimeZone"]);
+    assert_eq!(notes.len(), 2);
+    assert_eq!(notes[0], "only the subscriber's database sets TimeZone");
+    assert!(notes[1].ends_with("shows: work_mem"), "{notes:?}");
+}
+
+/// Reads "ROLE PROPERTY...", separated by commas. A role can connect unless a property prevents it.
+fn parse_logins(text: &str) -> RoleLogins {
+    let mut found = RoleLogins::new();
+    for item in text.split(',') {
+        let words = Vec::from_iter(item.split_whitespace());
+        let has = |word: &str| words.contains(&word);
+        let Some(&name) = words.first() else {
+            continue;
+        };
+        let here = (has("here") || has("not-here")).then_some(has("here"));
+        let login = RoleLogin {
+            quoted: name.to_owned(),
+            database: "d".to_owned(),
+            can_login: !has("nologin"),
+            may_connect: !has("noconnect"),
+            is_expired: has("expired"),
+            valid_until: "'infinity'".to_owned(),
+            connection_limit: if has("full") { 0 } else { 5 },
+            has_sessions: has("sessions"),
+            is_monitor: has("monitor"),
+            read_only: (has("read-only").then_some(true), here),
+            may_write: has("writes"),
+        };
+        found.insert(name.to_owned(), login);
+    }
+    found
+}
+
+const CLIENT_ROLES: &str = "web in staff inherit, boss CREATEROLE, walbraid";
+
+#[test]
+fn a_client_of_the_publisher_must_be_able_to_connect_to_the_subscriber() {
+    let catalog = parse_catalog(18, CLIENT_ROLES);
+    let login = "ALTER ROLE staff LOGIN;";
+    let all = "GRANT CONNECT ON DATABASE d TO web; ALTER ROLE web VALID UNTIL 'infinity'; \
+               ALTER ROLE web CONNECTION LIMIT 5;";
+    for (wanted, present, is_way_back, expected) in [
+        ("web sessions", "web", false, ""),
+        ("web", "web noconnect expired full", false, all),
+        ("web expired sessions", "web expired", false, ""),
+        ("web nologin, auth", "", false, ""),
+        ("auth sessions", "", false, "CREATE ROLE auth LOGIN;"),
+        ("boss sessions, walbraid sessions", "", false, ""),
+        ("web monitor sessions", "", false, ""),
+        ("staff monitor writes", "staff nologin", false, login),
+        ("staff", "staff nologin", true, ""),
+        ("staff sessions", "staff nologin", true, login),
+        ("web", "web nologin", true, "ALTER ROLE web LOGIN;"),
+    ] {
+        let roles = RoleComparison::new(&catalog, &catalog, is_way_back);
+        let found = logins::find_locked_out(&roles, &parse_logins(wanted), &parse_logins(present));
+        assert_eq!(join_remedies(&found), expected, "{wanted} | {present}");
+    }
+}
+
+#[test]
+fn a_role_that_writes_must_not_be_read_only_on_the_subscriber() {
+    let catalog = parse_catalog(18, CLIENT_ROLES);
+    let roles = RoleComparison::new(&catalog, &catalog, false);
+    let reset = "ALTER ROLE web RESET default_transaction_read_only;";
+    let both = format!("{reset} {}", reset.replace("web", "web IN DATABASE d"));
+    for (wanted, present, expected) in [
+        (Some("web"), "web read-only", reset),
+        (Some("web"), "web read-only here", both.as_str()),
+        (Some("web"), "web read-only not-here", ""),
+        (Some("web here"), "web read-only writes", ""),
+        (Some("auth, boss"), "auth read-only, boss read-only", ""),
+        (None, "web read-only", ""),
+        (None, "web read-only writes nologin", ""),
+        (None, "web read-only writes", reset),
+    ] {
+        let source = wanted.map(parse_logins);
+        let publisher = source.as_ref().map(|source| (&roles, source));
+        let found = logins::find_read_only(publisher, &parse_logins(present));
+        assert_eq!(join_remedies(&found), expected, "{wanted:?} | {present}");
+    }
 }

@@ -35,6 +35,10 @@ mod long {
         superuser.run(exempt).await;
         let read_only = format!("ALTER DATABASE {name} SET default_transaction_read_only = on");
         new.run(&read_only).await;
+        let lock_out = "ALTER ROLE app NOLOGIN;
+            ALTER ROLE app SET default_transaction_read_only = on";
+        new.run(lock_out).await;
+        superuser.run("ALTER ROLE app SET work_mem = '9MB'").await;
         let check = format!("{SWITCH} --check");
         let refused = reader.type_command(&check).await.expect(8).stdout;
         let reset = "ALTER ROLE \"app\" RESET default_transaction_read_only";
@@ -42,14 +46,19 @@ mod long {
             &refused,
             &[reset, "--accept writer:postgres", "--accept read-only"],
         );
+        assert_has(&refused, &["login:app", "read-only:app", "work_mem"]);
         superuser.run(reset).await;
+        new.run(reset).await;
         new.run(&read_only.replace("= on", "TO DEFAULT")).await;
 
         let application = reader.open_application(&reader.bed.publisher_url).await;
         application.run("CREATE TABLE outside (id int)").await;
         let exclude = format!("{check} --set consumer.exclude_tables=outside");
         let partial = reader.type_command(&exclude).await.expect(8).stdout;
-        assert_has(&partial, &["does not replicate public.outside"]);
+        let said = ["does not replicate public.outside", "login:app"];
+        assert_has(&partial, &said);
+        assert!(!partial.contains("read-only:app"), "{partial}");
+        new.run("ALTER ROLE app LOGIN").await;
         application.run("DROP TABLE outside").await;
     }
 
@@ -107,7 +116,8 @@ mod long {
         let read_only = reader.open_application(&old).await;
         let promote = format!("{BACK} promote --force");
         let promoted = reader.type_command(&promote).await.expect(0);
-        assert_has(&promoted.stdout, &["opened    the subscriber"]);
+        let note = "SET default_transaction_read_only = off;";
+        assert_has(&promoted.stdout, &["opened    the subscriber", note]);
         assert_ended(&read_only).await;
         assert!(is_open(&reader).await);
 
