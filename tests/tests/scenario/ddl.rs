@@ -148,6 +148,20 @@ mod long {
         assert_same(&bed, &pipeline).await;
         let published = "SELECT string_agg(tablename, ' ') FROM pg_publication_tables";
         assert_eq!(publisher.value(published).await, "t");
+
+        // A row that directly follows a command without effect is not one of that command.
+        let subscriber = bed.subscriber().await;
+        let last_applied = "SELECT commit_lsn::text FROM walbraid.ddl_state";
+        let before = subscriber.value(last_applied).await;
+        let temporary = "BEGIN; CREATE TEMPORARY TABLE draft ON COMMIT DROP AS SELECT 'B' AS name;
+            INSERT INTO t SELECT name FROM draft; COMMIT";
+        publisher.run(temporary).await;
+        pipeline.catch_up().await;
+        assert_eq!(subscriber.value(last_applied).await, before);
+        let existing = "BEGIN; CREATE EXTENSION IF NOT EXISTS citext;
+            SAVEPOINT s; INSERT INTO t VALUES ('C'); COMMIT";
+        publisher.run(existing).await;
+        assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
 

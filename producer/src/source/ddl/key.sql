@@ -57,6 +57,11 @@ END
 $$;
 
 -- Emits a document in the current subtransaction.
+--
+-- A message has the LSN of the next WAL record, and can be decoded after that record. The next one
+-- must therefore not be the application's: its row would count as one of the command, and a
+-- savepoint that it begins could discard the message. `probe` writes no WAL, but `setval` does, and
+-- so does an empty document, which producers drop. An opening command writes its own next record.
 CREATE OR REPLACE FUNCTION walbraid_ddl.emit(document jsonb) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET enable_tidscan = on AS $$
 DECLARE
@@ -64,12 +69,12 @@ DECLARE
     place tid;
 BEGIN
     INSERT INTO walbraid_ddl.probe DEFAULT VALUES RETURNING xmin, ctid INTO subtransaction, place;
-    PERFORM walbraid_ddl.emit_signed(document, subtransaction);
-    -- A message has the LSN of the next WAL record. If that record were the first of a savepoint,
-    -- the message could be streamed after it, and be discarded with the savepoint.
     DELETE FROM walbraid_ddl.probe WHERE ctid = place;
+    PERFORM walbraid_ddl.emit_signed(document, subtransaction);
     IF document -> 'subjects' <> 'null' THEN
         PERFORM setval('walbraid_ddl.last_change', (pg_current_wal_insert_lsn() - '0/0')::int8);
+    ELSIF NOT document ? 'opens' THEN
+        PERFORM walbraid_ddl.emit_signed('{}', subtransaction);
     END IF;
 END
 $$;
