@@ -31,6 +31,7 @@ use self::obstacle::CutoverObstacle;
 use self::relations::CutoverScope;
 use self::reverse::ReverseStream;
 use self::sequences::SequencePlan;
+use self::unreplicated::UnreplicatedData;
 use super::verify::{self, UnequalTable};
 use super::wait;
 use crate::config::Config;
@@ -171,10 +172,11 @@ impl<'a> CutoverProcedure<'a> {
             }
             return Ok(());
         }
-        Box::pin(self.prepare(found, PreparationMode::Cutover)).await?;
+        let (unreplicated, _) = Box::pin(self.prepare(found, PreparationMode::Cutover)).await?;
         self.drain(found).await?;
+        self.recheck_unreplicated(&unreplicated, found).await?;
         if let Some(reverse) = self.reverse.as_ref().filter(|_| self.is_clear(found)) {
-            Box::pin(self.switch_direction(reverse, found)).await?;
+            Box::pin(self.switch_direction(reverse, &unreplicated, found)).await?;
         }
         let mut gate = WriteGate::new(self.config, SqlServer::Subscriber);
         if self.is_clear(found) && Box::pin(gate.reopen()).await? {
@@ -242,13 +244,25 @@ impl<'a> CutoverProcedure<'a> {
         Ok(())
     }
 
+    /// Finds the large objects and unlogged rows that have appeared since [`Self::prepare`].
+    async fn recheck_unreplicated(
+        &self,
+        unreplicated: &UnreplicatedData,
+        found: &mut Vec<CutoverObstacle>,
+    ) -> Result<(), Stop> {
+        let finding = unreplicated.find_new(&self.publisher, found, &self.options.accepted);
+        let new = Box::pin(finding).await?;
+        found.extend(new);
+        Ok(())
+    }
+
     /// Examines both catalogs, sets the sequences and refreshes the materialized views. For a
-    /// switch, it returns the plan with which to set the sequences again.
+    /// switch, it also returns the plan with which to set the sequences again.
     async fn prepare(
         &self,
         found: &mut Vec<CutoverObstacle>,
         mode: PreparationMode,
-    ) -> Result<Option<SequencePlan>, Stop> {
+    ) -> Result<(UnreplicatedData, Option<SequencePlan>), Stop> {
         let (config, publisher, subscriber) = (self.config, &self.publisher, &self.subscriber);
         let (sessions, operator) = ((publisher, subscriber), self.operator);
         let is_rehearsal = mode == PreparationMode::Rehearsal;
@@ -259,8 +273,8 @@ impl<'a> CutoverProcedure<'a> {
         let scope = CutoverScope::read(&servers, &comparison).await?;
         found.extend(schema::obstacles(&servers, &comparison, &scope, reports, operator).await?);
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
-        let unreplicated = unreplicated::obstacles(publisher, &scope).await;
-        found.extend(unreplicated.or_stop("publisher")?);
+        let unreplicated = UnreplicatedData::locate(publisher, &scope, self.options).await?;
+        found.extend(Box::pin(unreplicated.find_new(publisher, &[], &[])).await?);
         let tables = (&self.tables[..], &scope);
         let (plan, obstacles) = if mode == PreparationMode::Switch {
             let (plan, obstacles) =
@@ -288,7 +302,7 @@ impl<'a> CutoverProcedure<'a> {
             Some(reverse) => found.extend(Box::pin(self.rehearse_reverse(reverse)).await?),
             None => {}
         }
-        Ok(plan)
+        Ok((unreplicated, plan))
     }
 
     async fn compare_rows(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {

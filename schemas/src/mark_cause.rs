@@ -46,13 +46,15 @@ pub enum MarkCause {
     OldShape,
     /// In two-way replication, a replicated row may have undone a delete that was not tracked.
     UntrackedDeletes,
+    /// It took writes on the old server of a switch, which the new server lacks.
+    LateWrites,
     /// A cause that a newer release stored.
     Other(String),
 }
 
 impl MarkCause {
     /// Every cause but [`Self::Other`].
-    pub const KNOWN: [Self; 20] = [
+    pub const KNOWN: [Self; 21] = [
         Self::Added,
         Self::Removed,
         Self::Replaced,
@@ -73,6 +75,7 @@ impl MarkCause {
         Self::Recreated,
         Self::OldShape,
         Self::UntrackedDeletes,
+        Self::LateWrites,
     ];
 
     /// The stored name.
@@ -98,6 +101,7 @@ impl MarkCause {
             Self::Recreated => "recreated",
             Self::OldShape => "old_shape",
             Self::UntrackedDeletes => "untracked_deletes",
+            Self::LateWrites => "late_writes",
             Self::Other(name) => name.as_str(),
         }
     }
@@ -133,6 +137,7 @@ impl MarkCause {
             | Self::Recreated
             | Self::OldShape
             | Self::UntrackedDeletes
+            | Self::LateWrites
             | Self::Other(_) => false,
         }
     }
@@ -159,6 +164,7 @@ impl MarkCause {
             | Self::Recreated
             | Self::OldShape
             | Self::UntrackedDeletes
+            | Self::LateWrites
             | Self::Other(_) => true,
         }
     }
@@ -184,6 +190,7 @@ impl MarkCause {
             | Self::Recreated
             | Self::OldShape
             | Self::UntrackedDeletes
+            | Self::LateWrites
             | Self::Other(_) => false,
         }
     }
@@ -211,6 +218,7 @@ impl MarkCause {
             | Self::Recreated
             | Self::OldShape
             | Self::UntrackedDeletes
+            | Self::LateWrites
             | Self::Other(_) => false,
         }
     }
@@ -233,7 +241,7 @@ mod tests {
             list_names(|one| !matches!(one, MarkCause::Other(_))),
             "added removed replaced moved interrupted redefined truncated narrowed altered \
              migrated withheld skipped unfinished_copy update_missing overwritten joined \
-             undrained recreated old_shape untracked_deletes"
+             undrained recreated old_shape untracked_deletes late_writes"
         );
         for cause in MarkCause::KNOWN {
             assert_eq!(MarkCause::from_name(cause.name()), cause);

@@ -24,6 +24,7 @@ use walbraid_subscriber::store::streams::{self, StreamEnd};
 pub(super) use self::removal::await_export;
 pub(super) use self::stream::ReverseStream;
 use super::obstacle::CutoverObstacle;
+use super::unreplicated::UnreplicatedData;
 use super::{CutoverProcedure, is_clear, writes};
 use crate::config::Config;
 use crate::operator::Operator;
@@ -77,10 +78,11 @@ impl CutoverProcedure<'_> {
     pub(super) async fn switch_direction(
         &self,
         reverse: &ReverseStream,
+        unreplicated: &UnreplicatedData,
         found: &mut Vec<CutoverObstacle>,
     ) -> Result<(), Stop> {
         reverse.create_file()?;
-        let outcome = self.start_and_fence(reverse, found).await;
+        let outcome = self.start_and_fence(reverse, unreplicated, found).await;
         if !is_clear(found, &self.options.accepted, &outcome) {
             return outcome.and(reverse.remove(self.operator).await);
         }
@@ -97,6 +99,7 @@ impl CutoverProcedure<'_> {
     async fn start_and_fence(
         &self,
         reverse: &ReverseStream,
+        unreplicated: &UnreplicatedData,
         found: &mut Vec<CutoverObstacle>,
     ) -> Result<(), Stop> {
         let (config, operator) = (self.config, self.operator);
@@ -107,6 +110,7 @@ impl CutoverProcedure<'_> {
             found.extend(Box::pin(reverse.finish(start, operator)).await?);
         }
         self.drain(found).await?;
+        self.recheck_unreplicated(unreplicated, found).await?;
         if !is_clear(found, &self.options.accepted, &Ok(())) {
             return Ok(());
         }

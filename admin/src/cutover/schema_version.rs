@@ -54,8 +54,7 @@ versions (version) AS (
     UNION ALL SELECT xmin FROM pg_publication
     UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass)
 SELECT row((SELECT sum(hashtextextended(definition, 0)) FROM relations),
-           (SELECT sum(hashtextextended(version::text, 0)) FROM versions),
-           EXISTS (SELECT FROM pg_largeobject_metadata))::text";
+           (SELECT sum(hashtextextended(version::text, 0)) FROM versions))::text";
 
 /// A value that changes with every migration of the stream's part of one database.
 #[derive(Clone, Debug, PartialEq, Eq)]

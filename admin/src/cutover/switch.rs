@@ -170,7 +170,7 @@ impl SwitchProcedure<'_> {
         let config = self.config;
         let subscriber = session::subscriber(config, super::APPLICATION).await?;
         let Some(replaced) = switch_state::find_replacement(config, &subscriber).await else {
-            return unknown_stream::require(config, &subscriber).await.map(drop);
+            return unknown_stream::require_for_switch(config, &subscriber).await;
         };
         self.operator
             .report(&format!("found     {}", replaced.message));

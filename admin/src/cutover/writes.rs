@@ -5,10 +5,12 @@
 pub(super) mod open;
 pub(super) mod topic;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use walbraid_producer::inspect;
 use walbraid_reader::log::transactions::{Piece, Start};
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::hold;
 use walbraid_subscriber::inspect::Published;
@@ -16,9 +18,7 @@ use walbraid_subscriber::store::{queries, streams};
 
 use self::open::{OpenWriter, WriterWatch};
 use self::topic::TopicWatch;
-use super::obstacle::CutoverObstacle;
 use crate::config::Config;
-use crate::options::diagnosis::ObstacleKind;
 use crate::session::{OrStop, Session};
 use crate::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::subscriber::progress::request_heartbeat;
@@ -75,14 +75,21 @@ pub(super) async fn find_applied(
     topic.find_write(config, applied, is_late).await
 }
 
-/// Finds the writes after `drained` that a fenced subscriber lacks. An empty result means that
-/// there is none, and not that none could be seen.
+/// The writes that the old server took after a switch.
+pub(super) struct LateWrites {
+    /// The problems, with their remedies. Empty only if there is known to be no such write.
+    pub(super) texts: Vec<String>,
+    /// The tables that they changed. `None` if that is unknown.
+    pub(super) tables: Option<BTreeSet<TableName>>,
+}
+
+/// Finds the writes after `drained` that a fenced subscriber lacks.
 pub(super) async fn find_late(
     config: &Config,
     (publisher, subscriber): (&Session, &Session),
     drained: Lsn,
     limit: Duration,
-) -> Result<Vec<CutoverObstacle>, Stop> {
+) -> Result<LateWrites, Stop> {
     let tables = Published::read(publisher, &config.producer.publisher.publications).await;
     let watch = WriterWatch::open(config, publisher, &tables.or_stop("publisher")?).await?;
     let open = watch.await_open(publisher, limit).await?;
@@ -97,14 +104,17 @@ pub(super) async fn find_late(
     let applied = drained.max(progress.values().min().copied().unwrap_or_default());
     let (in_topic_until, in_slot) =
         examine_slot(config, (publisher, subscriber), applied, limit).await?;
-    let mut written = None;
+    let is_all_in_topic = texts.is_empty() && in_slot.is_none();
+    let (mut written, mut tables) = (None, Some(BTreeSet::new()));
     if in_topic_until > drained {
         let is_late = |piece: &Piece| {
             let applied = progress.get(&piece.lane).copied().unwrap_or_default();
             piece.part.commit_lsn >= applied.max(drained)
         };
         let mut topic = TopicWatch::open(config, Start::After(drained)).await?;
-        written = topic.find_write(config, in_topic_until, is_late).await?;
+        (written, tables) = topic
+            .collect_writes(config, in_topic_until, is_late)
+            .await?;
     }
     let written = written.map(|what| {
         format!(
@@ -114,8 +124,8 @@ pub(super) async fn find_late(
         )
     });
     texts.extend(written.or(in_slot));
-    let obstacle = |text: String| CutoverObstacle::new(ObstacleKind::Writes, "", text);
-    Ok(texts.into_iter().map(obstacle).collect())
+    let tables = tables.filter(|_| is_all_in_topic);
+    Ok(LateWrites { texts, tables })
 }
 
 /// Lets the producer reach the end of the WAL, or else looks into the slot after `applied`. Returns

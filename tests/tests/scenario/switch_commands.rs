@@ -6,7 +6,7 @@ mod long {
 
     use serde_json::{Value, json};
     use walbraid_tests::bed::{Bed, Pipeline};
-    use walbraid_tests::process::{Process, signal_process};
+    use walbraid_tests::process::{Process, run, signal_process};
     use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::ddl_commands::assert_has;
@@ -49,14 +49,14 @@ mod long {
         }
 
         /// Starts a switch, and waits until it runs the command of `step`.
-        async fn hold_in(&self, step: &str) -> Process {
+        async fn hold_in(&self, step: &str, options: &[&str]) -> Process {
             let held = self.held.display();
             let hold = format!(
                 "--set=cutover.{step}_command=touch '{held}'; \
                  while [ -e '{held}' ]; do sleep 0.02; done"
             );
-            let mut command =
-                Process::start(&self.pipeline.config, &["cutover", "--switch", &hold]);
+            let arguments = [&["cutover", "--switch", hold.as_str()], options].concat();
+            let mut command = Process::start(&self.pipeline.config, &arguments);
             command.expect_in_log("");
             until(step, PATIENCE, async || {
                 assert!(command.is_running(), "{:?}", command.log());
@@ -79,7 +79,7 @@ mod long {
         let mut switch = RecordedSwitch::start(&bed).await;
         let subscriber = bed.subscriber().await;
 
-        let first = switch.hold_in("pause").await;
+        let first = switch.hold_in("pause", &[]).await;
         let second = switch.pipeline.run(&["cutover", "--switch"]).await;
         assert_has(&second.stops(31), &["another switch"]);
         subscriber.run(END_SESSIONS).await;
@@ -89,7 +89,7 @@ mod long {
         assert_eq!(switch.take_calls(), "resume");
         bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
 
-        let command = switch.hold_in("switch").await;
+        let command = switch.hold_in("switch", &[]).await;
         subscriber.run(END_SESSIONS).await;
         signal_process(command.pid(), "HUP");
         command.wait_for_log("ignored   a signal").await;
@@ -113,6 +113,62 @@ mod long {
         assert_eq!(finished["switch"], expected);
         assert_eq!(switch.take_calls(), "");
         assert_eq!(switch.pipeline.consumer.take().unwrap().end().await, 0);
+    }
+
+    #[tokio::test]
+    async fn unreplicated_data_ends_the_pause_and_late_writes_mark_the_reverse_stream() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE UNLOGGED TABLE basket (id int PRIMARY KEY);
+             CREATE TABLE u (id int PRIMARY KEY); CREATE TABLE untouched (id int PRIMARY KEY)",
+        )
+        .await;
+        let mut switch = RecordedSwitch::start(&bed).await;
+
+        let command = switch.hold_in("pause", &[]).await;
+        let unreplicated = "INSERT INTO basket VALUES (1); SELECT lo_create(0)";
+        bed.publisher().await.run(unreplicated).await;
+        let (code, output) = switch.release(command).await;
+        assert_eq!(code, 8, "{output}");
+        let waivers = [
+            "[--accept unlogged:public.basket]",
+            "[--accept large-objects]",
+        ];
+        assert_has(&output, &waivers);
+        assert_has(&output, &["cutover.pause_command", "Nothing was switched."]);
+
+        let options = ["--reverse", "--accept=unlogged", "--accept=large-objects"];
+        let command = switch.hold_in("switch", &options).await;
+        let old = bed.publisher().await;
+        for table in ["t", "u"] {
+            let late = format!("BEGIN READ WRITE; INSERT INTO {table} VALUES (1); COMMIT");
+            old.run(&late).await;
+        }
+        let (code, output) = switch.release(command).await;
+        assert_eq!(code, 8, "{output}");
+        assert_has(&output, &["marked    public.t, public.u as", "resync"]);
+        // Changes that remain in the slot would count as writes to unknown tables.
+        let end = old.value("SELECT pg_current_wal_lsn()").await;
+        bed.until_confirmed(&end).await;
+        switch.pipeline.producer.take().unwrap().terminate().await;
+        let finish = ["cutover", "--switch", "--accept=late-writes"];
+        switch.pipeline.run(&finish).await.expect(0);
+        assert_eq!(switch.pipeline.consumer.take().unwrap().end().await, 0);
+
+        let back = switch.pipeline.config.with_extension("reverse.toml");
+        let mut reverse = Process::start(&back, &["run"]);
+        reverse.expect_in_log("");
+        let refusal = run(&back, &["cutover", "--check"]).await.expect(8).stdout;
+        assert_has(&refusal, &["mark:public.t]", "mark:public.u]"]);
+        assert!(!refusal.contains("mark:public.untouched"), "{refusal}");
+        assert_eq!(old.value("SELECT count(*) FROM t").await, "1");
+        let resync = ["resync", "--yes", "public.t", "public.u"];
+        run(&back, &resync).await.expect(0);
+        run(&back, &["wait"]).await.expect(0);
+        let left = "SELECT count(*) + (SELECT count(*) FROM walbraid.out_of_sync) FROM t";
+        assert_eq!(old.value(left).await, "0");
+        reverse.terminate().await;
+        run(&back, &["teardown", "--yes"]).await.expect(0);
     }
 
     #[tokio::test]

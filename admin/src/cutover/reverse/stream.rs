@@ -2,13 +2,16 @@
 //!
 //! In its configuration and its messages, the publisher is the stream's subscriber.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use walbraid_producer::source::{facts, publication as published, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::{schema, streams};
 
 use super::file::ReverseFile;
@@ -401,6 +404,50 @@ impl ReverseStream {
             _ => {}
         }
         Ok(vec![describe_problem(&stop)])
+    }
+
+    /// The sentences to append to the description of late writes.
+    pub(in crate::cutover) fn advise_repair(&self) -> String {
+        let [resync, verify] = ["resync SCHEMA.TABLE", "verify"].map(|one| self.name_command(one));
+        format!(
+            " The reverse stream marks the tables that may differ as out of sync. After the \
+             switch is complete, run `{resync}` for them, which discards the old server's late \
+             writes. `{verify}` clears the marks of equal tables."
+        )
+    }
+
+    /// Marks the tables in which the old server took late writes, or all if they are unknown. No
+    /// such mark starts a copy, which would erase the writes before the user has seen them.
+    pub(in crate::cutover) async fn mark_late_writes(
+        &self,
+        written: Option<&BTreeSet<TableName>>,
+        operator: &dyn Operator,
+    ) -> Result<(), Stop> {
+        let config = &self.config;
+        let old = session::subscriber(config, APPLICATION).await?;
+        if reversal::find_stream(config, &old).await?.is_none() {
+            return Ok(());
+        }
+        let new = session::primary(config, APPLICATION).await?;
+        let mut tables = copy_targets::replicated(config, &new).await?;
+        tables.retain(|table| written.is_none_or(|written| written.contains(table)));
+        let reason = match written {
+            Some(_) => "it took writes on this server after the clients were switched away",
+            None => "it may have taken writes on this server after the clients were switched away",
+        };
+        old.run("BEGIN").await?;
+        for table in &tables {
+            let mark = Mark::with_cause(table.clone(), MarkCause::LateWrites, reason);
+            out_of_sync::insert(&old, &config.stream, &mark).await?;
+        }
+        old.run("COMMIT").await?;
+        if !tables.is_empty() {
+            let names = list(&tables);
+            operator.report(&format!(
+                "marked    {names} as out of sync in the reverse stream"
+            ));
+        }
+        Ok(())
     }
 
     /// Removes whatever [`Self::prepare`] has made, unless the stream is ready. Can be repeated.

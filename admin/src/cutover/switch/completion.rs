@@ -80,15 +80,25 @@ impl SwitchProcedure<'_> {
         let late = Box::pin(late).await;
         let found = &mut self.progress.obstacles;
         // They can be accepted, because only the user can repeat them on the subscriber.
-        let acceptable =
-            |one: &CutoverObstacle| CutoverObstacle::new(ObstacleKind::LateWrites, "", &one.text);
-        found.extend(late.iter().flatten().map(acceptable));
+        let repair = reverse
+            .map(ReverseStream::advise_repair)
+            .unwrap_or_default();
+        for text in late.iter().flat_map(|late| &late.texts) {
+            let text = format!("{text}{repair}");
+            found.push(CutoverObstacle::new(ObstacleKind::LateWrites, "", text));
+        }
         let keeps_stream = !is_clear(found, &self.options.accepted, &Ok(()));
         if let Some(reverse) = reverse {
             found.extend(Box::pin(reverse.finish(reverse_start, operator)).await?);
         }
-        if !late?.is_empty() && keeps_stream {
-            return Ok(false);
+        let late = late?;
+        if !late.texts.is_empty() {
+            if let Some(reverse) = reverse {
+                Box::pin(reverse.mark_late_writes(late.tables.as_ref(), operator)).await?;
+            }
+            if keeps_stream {
+                return Ok(false);
+            }
         }
         found.extend(Box::pin(reverse::await_export(config, &publisher, drained, limit)).await?);
         streams::record_end(&subscriber, &config.stream, StreamEnd::Switched).await?;

@@ -186,8 +186,13 @@ async fn hold_clients(
     let (migrations, work, sequences, ()) = limiter.run("checks", checks).await?;
     add_new(found, [migrations, work, sequences].concat());
     if procedure.is_clear(found) {
-        let writes = (ready.drain).find_writes(sessions, drained, limiter.find_patience());
-        found.extend(limiter.run("writes", writes).await?);
+        let patience = limiter.find_patience();
+        let last_checks = async {
+            found.extend(ready.drain.find_writes(sessions, drained, patience).await?);
+            let unreplicated = &ready.unreplicated;
+            procedure.recheck_unreplicated(unreplicated, found).await
+        };
+        limiter.run("writes", last_checks).await?;
     }
     Ok(procedure.is_clear(found).then_some(drained))
 }

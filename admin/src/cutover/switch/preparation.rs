@@ -14,6 +14,7 @@ use crate::cutover::drain::SwitchDrain;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::schema_version::SchemaVersion;
 use crate::cutover::sequences::SequencePlan;
+use crate::cutover::unreplicated::UnreplicatedData;
 use crate::cutover::{CutoverProcedure, PreparationMode, gate};
 use crate::operator::{Operator, ProgressDisplay};
 use crate::options::SqlServer;
@@ -33,6 +34,7 @@ pub(super) struct PreparedPause<'a> {
     pub(super) drain: SwitchDrain<'a>,
     pub(super) sequences: SequencePlan,
     pub(super) schemas: ComparedSchemas,
+    pub(super) unreplicated: UnreplicatedData,
     pub(super) closes_publisher: bool,
     pub(super) publisher_gate: WriteGate<'a>,
     pub(super) opening: SubscriberOpening<'a>,
@@ -149,7 +151,8 @@ impl<'a> CutoverProcedure<'a> {
         let sessions = self.sessions();
         let drain = SwitchDrain::open(config, sessions, &self.tables).await?;
         let mut latest = Vec::new();
-        let sequences = Box::pin(self.prepare(&mut latest, PreparationMode::Switch)).await?;
+        let (unreplicated, sequences) =
+            Box::pin(self.prepare(&mut latest, PreparationMode::Switch)).await?;
         add_new(found, latest);
         if let Some(reverse) = &self.reverse {
             let renewal = Box::pin(reverse.renew_baseline(config, &self.publisher));
@@ -169,6 +172,7 @@ impl<'a> CutoverProcedure<'a> {
         // The pause repeats these checks, but the clients need not wait for a known refusal.
         add_new(found, schemas.find_migrations(sessions).await?);
         add_new(found, drain.find_new_work(&self.subscriber).await?);
+        self.recheck_unreplicated(&unreplicated, found).await?;
         if !self.is_clear(found) {
             return Ok(None);
         }
@@ -177,6 +181,7 @@ impl<'a> CutoverProcedure<'a> {
             drain,
             sequences,
             schemas,
+            unreplicated,
             closes_publisher,
             publisher_gate,
             opening,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_reader::log::transactions::{Piece, Start, TransactionReader};
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind, quote};
 
@@ -50,6 +51,13 @@ impl WriteRule {
     }
 }
 
+/// A part of a transaction that is a write.
+struct TopicWrite {
+    description: String,
+    /// The replicated tables that it changed. Empty if they are unknown.
+    tables: Vec<TableName>,
+}
+
 /// A reader that follows the topic. It cannot be used after an error or a cancellation.
 pub(in crate::cutover) struct TopicWatch {
     reader: TransactionReader,
@@ -75,18 +83,56 @@ impl TopicWatch {
         is_late: impl Fn(&Piece) -> bool,
     ) -> Result<Option<String>, Stop> {
         let mut rule = WriteRule::default();
+        let write = self.read_write(config, until, &is_late, &mut rule).await?;
+        Ok(write.map(|one| one.description))
+    }
+
+    /// Like [`Self::find_write`], but goes on to collect the tables of all such writes. They are
+    /// `None` if one write does not name its tables.
+    pub(in crate::cutover) async fn collect_writes(
+        &mut self,
+        config: &Config,
+        until: Lsn,
+        is_late: impl Fn(&Piece) -> bool,
+    ) -> Result<(Option<String>, Option<BTreeSet<TableName>>), Stop> {
+        let (mut rule, mut first, mut tables) = (WriteRule::default(), None, BTreeSet::new());
+        while let Some(write) = self.read_write(config, until, &is_late, &mut rule).await? {
+            first = first.or(Some(write.description));
+            if write.tables.is_empty() {
+                return Ok((first, None));
+            }
+            tables.extend(write.tables);
+        }
+        Ok((first, Some(tables)))
+    }
+
+    async fn read_write(
+        &mut self,
+        config: &Config,
+        until: Lsn,
+        is_late: &impl Fn(&Piece) -> bool,
+        rule: &mut WriteRule,
+    ) -> Result<Option<TopicWrite>, Stop> {
         while let Some(piece) = self.read_piece(config, until).await? {
             if !is_late(&piece) {
                 continue;
             }
-            let (mut tables, options) = (piece.tables.iter(), &config.consumer_options);
-            let table = tables
-                .find(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name));
-            let table = table.map(|one| quote::readable(&one.schema, &one.name));
+            let options = &config.consumer_options;
+            let mut tables: Vec<TableName> = (piece.tables.iter())
+                .filter(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name))
+                .map(|one| TableName::new(one.schema.as_str(), one.name.as_str()))
+                .collect();
+            let table = (tables.first()).map(|one| quote::readable(&one.schema, &one.name));
             let ends = (piece.part.prepare_end_lsn, piece.end_lsn);
             if let Some(changed) = rule.find_changed(piece.part.kind, table, ends) {
+                if piece.part.kind == LinkKind::Ddl {
+                    tables.clear();
+                }
                 let lsn = piece.part.commit_lsn;
-                return Ok(Some(format!("a transaction changed {changed} at {lsn}")));
+                return Ok(Some(TopicWrite {
+                    description: format!("a transaction changed {changed} at {lsn}"),
+                    tables,
+                }));
             }
         }
         Ok(None)
