@@ -3,6 +3,8 @@
 //! An unfinished switch has a record on the stream's subscriber. A finished one has removed the
 //! stream, and is known only by the reverse stream's slot or by the closed publisher.
 
+use std::fs;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
@@ -160,7 +162,8 @@ impl UnfinishedSwitch {
             ),
             (SwitchPhase::Resumed, ..) => format!(
                 "{finish} It reads the topic for late writes, and then asks you to stop any \
-                 process that keeps the stream."
+                 process that keeps the stream. Once you have dealt with late writes that it has \
+                 reported, add --accept late-writes."
             ),
             _ => finish,
         }
@@ -237,11 +240,24 @@ impl UnfinishedSwitch {
     /// The hint for a user of the reverse stream's file, to which `--config` must not be added.
     fn advise_opposite(&self) -> String {
         let command = self.build_command();
+        let file = self.find_config_file().unwrap_or_else(|| "FILE".to_owned());
         format!(
             "Finish it first, with the configuration file of stream \"{}\": `{}`.",
             self.stream,
-            command.replacen("walbraid", "walbraid --config FILE", 1)
+            command.replacen("walbraid", &format!("walbraid --config {file}"), 1)
         )
+    }
+
+    /// The switched stream's configuration file as a shell word, if the reverse stream's file has
+    /// its default name and this host has the original.
+    fn find_config_file(&self) -> Option<String> {
+        let reverse = self.choices.reverse_file.as_deref()?;
+        let file = format!("{}.toml", reverse.strip_suffix(".reverse.toml")?);
+        if !Path::new(&file).is_file() {
+            return None;
+        }
+        let settings: toml::Table = fs::read_to_string(&file).ok()?.parse().ok()?;
+        (settings.get("stream")?.as_str()? == self.stream).then(|| shell_word(&file))
     }
 }
 
@@ -341,6 +357,14 @@ impl PublisherTraces {
             _ => Ok(()),
         }
     }
+
+    /// The error for a reverse stream that its switch has yet to complete.
+    fn describe_opposite(&self) -> Option<Stop> {
+        let switch = self.opposite.as_ref()?;
+        let mut stop = switch.to_stop().hint(switch.advise_opposite());
+        stop.kind = StopKind::NotSetUp;
+        Some(stop)
+    }
 }
 
 async fn has_rows(config: &Config, subscriber: &Client) -> Result<bool, Stop> {
@@ -367,9 +391,7 @@ pub(crate) async fn find_replacement(config: &Config, subscriber: &Client) -> Op
 /// Why the stream is not set up, if a switch or a reversal is the reason. `setup` would do harm.
 pub(crate) async fn explain_absence(config: &Config, subscriber: &Client) -> Option<Stop> {
     let traces = PublisherTraces::read(config).await.unwrap_or_default();
-    if let Some(switch) = &traces.opposite {
-        let mut stop = switch.to_stop().hint(switch.advise_opposite());
-        stop.kind = StopKind::NotSetUp;
+    if let Some(stop) = traces.describe_opposite() {
         return Some(stop);
     }
     describe_replacement(config, subscriber, traces).await
@@ -380,6 +402,17 @@ pub async fn explain_error(config: &Config, stop: Stop) -> Stop {
     if stop.kind == StopKind::NotSetUp
         && let Ok(subscriber) = session::subscriber(config, APPLICATION).await
         && let Some(reason) = explain_absence(config, &subscriber).await
+    {
+        return reason;
+    }
+    stop
+}
+
+/// Replaces the error of a producer that was started before a switch has completed its stream.
+pub async fn explain_producer_error(config: &Config, stop: Stop) -> Stop {
+    if stop.kind == StopKind::NotSetUp
+        && let Some(traces) = PublisherTraces::read(config).await
+        && let Some(reason) = traces.describe_opposite()
     {
         return reason;
     }

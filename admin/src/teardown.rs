@@ -231,7 +231,7 @@ async fn remove_shared(
                 ));
             }
             if !options.is_reversal {
-                capture::remove(publisher, report).await?;
+                capture::remove(publisher, options.is_switch, report).await?;
             }
         }
         None => {

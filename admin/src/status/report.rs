@@ -114,6 +114,7 @@ impl StreamReport<'_> {
     }
 
     /// For example "4 lanes in total order: 3 running, 1 stopped". `None` for a single lane.
+    /// No order is in force until a consumer has started.
     pub fn summarize_lanes(&self) -> Option<String> {
         let mut states = BTreeMap::<&str, usize>::new();
         for lane in &self.lanes {
@@ -121,7 +122,9 @@ impl StreamReport<'_> {
         }
         let describe = |(state, count)| format!("{count} {state}");
         let states = Vec::from_iter(states.iter().map(describe)).join(", ");
-        let order = self.subscriber.as_ref().map(|one| one.order.name());
+        let has_started = self.lanes.iter().any(|lane| lane.row.member.is_some());
+        let subscriber = self.subscriber.as_ref().filter(|_| has_started);
+        let order = subscriber.map(|one| one.order.name());
         let order = order.map_or(String::new(), |order| format!(" in {order} order"));
         let count = self.lanes.len();
         (count > 1).then(|| format!("{count} lanes{order}: {states}"))

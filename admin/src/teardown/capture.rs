@@ -10,8 +10,12 @@ use crate::publisher::capture::{CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_
 use crate::script::run_script;
 use crate::session::Session;
 
-/// The stream's own slot must be gone.
-pub(super) async fn remove(publisher: &Session, report: &mut TeardownReport) -> Result<(), Stop> {
+/// The stream's own slot must be gone. A switch prints no statements for an administrator.
+pub(super) async fn remove(
+    publisher: &Session,
+    is_switch: bool,
+    report: &mut TeardownReport,
+) -> Result<(), Stop> {
     let select = format!(
         "SELECT ARRAY(SELECT format('\"%s\"', slot_name) FROM ({SLOTS_OF_DATABASE}) s ORDER BY 1)
          WHERE EXISTS ({INSTALLED_CAPTURE})"
@@ -26,6 +30,13 @@ pub(super) async fn remove(publisher: &Session, report: &mut TeardownReport) -> 
         report.kept.push(kept);
     } else if let Some(refusal) = run_script(publisher, &REMOVAL).await? {
         let kept = format!("{CAPTURE_NAME}: this role may not remove it");
+        if is_switch {
+            report.kept.push(format!(
+                "{kept}; an administrator can, with the output of \"walbraid init --print-sql \
+                 publisher --undo\""
+            ));
+            return Ok(());
+        }
         report.kept.push(kept);
         report.for_superuser = Some(&REMOVAL);
         tracing::warn!(

@@ -305,7 +305,16 @@ impl<'a> SubscriberWait<'a> {
                 }
             }
         }
-        unfinished(&what).detail(detail.join(" "))
+        let mut stop = unfinished(&what);
+        let consumers = Box::pin(StreamState::read_consumers(&subscriber, name));
+        if let Ok(Ok(state)) = timeout(PATIENCE, consumers).await
+            && !state.may_advance()
+        {
+            detail.push("No consumer is running.".to_owned());
+            let start = " The stream cannot advance until you start `walbraid run` or a consumer.";
+            stop.hint = stop.hint.map(|hint| hint + start);
+        }
+        stop.detail(detail.join(" "))
     }
 }
 

@@ -144,7 +144,12 @@ fn producer(
     let options = resume::producer_options(&config);
     let pipeline =
         walbraid_producer::run_with_options(config.producer, options, registry, shutdown);
-    async move { early::alongside(early::of_publisher(&early), pipeline).await }
+    async move {
+        match early::alongside(early::of_publisher(&early), pipeline).await {
+            Ok(()) => Ok(()),
+            Err(stop) => Err(Box::pin(switch_state::explain_producer_error(&early, stop)).await),
+        }
+    }
 }
 
 fn consumer(

@@ -24,6 +24,8 @@ async fn a_rebalance_moves_lanes_between_members_under_load() {
 #[tokio::test]
 async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() {
     let stream = Tenants::start(4).await;
+    let unstarted = stream.pipeline.run(&["status"]).await.stdout;
+    assert!(unstarted.contains("4 lanes: "), "{unstarted}");
     let prefix = Watch::start(&stream.bed.subscriber_url, IS_PREFIX).await;
     let load = stream.load();
     let members = [stream.member(&[]), stream.member(&[TOTAL])];

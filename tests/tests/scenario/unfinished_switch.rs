@@ -65,7 +65,9 @@ mod long {
             assert_has(&pipeline.run(&arguments).await.stops(2), &remedy);
         }
         let back = pipeline.config.with_extension("reverse.toml");
-        assert_has(&run(&back, &["teardown", "--yes"]).await.stops(2), &remedy);
+        let refusal = run(&back, &["teardown", "--yes"]).await.stops(2);
+        assert_has(&refusal, &remedy);
+        assert!(!refusal.contains("--config FILE"), "{refusal}");
         pipeline.run(&["wait"]).await.stops(31);
 
         let words = command.split(' ').skip_while(|word| *word != "cutover");
@@ -78,5 +80,7 @@ mod long {
             assert_has(&error, &["has been reversed", name]);
         }
         run(&back, &["teardown", "--yes"]).await.expect(0);
+        let untraced = pipeline.run(&["cutover", "--switch"]).await.stops(37);
+        assert_has(&untraced, &["leaves nothing to do"]);
     }
 }

@@ -35,6 +35,12 @@ mod long {
             let count = subscriber.value("SELECT count(*) FROM late").await;
             assert_eq!(count, "1000", "{mode}");
             pipeline.terminate().await;
+            if mode == "off" {
+                publisher.run("INSERT INTO t VALUES (1)").await;
+                let late = pipeline.run(&["wait", "--timeout", "5"]).await.expect(3);
+                let error = late.stderr;
+                assert!(error.contains("No consumer is running."), "{error}");
+            }
         }
     }
 }

@@ -110,6 +110,9 @@ mod long {
         let server = reader.bed.publisher().await;
         clients.assert_received(&server, 2).await;
         assert!(!is_open(&reader, &new).await);
+        assert!(!returned.stderr.contains("capture_not_removed"));
+        let missing = reader.type_command("walbraid status").await.expect(37);
+        assert_has(&missing.stderr, &["closed the subscriber to writes"]);
 
         follow_guide(&reader, "teardown").await;
         assert!(is_open(&reader, &old).await && is_open(&reader, &new).await);
