@@ -15,8 +15,8 @@ use crate::wait::{PATIENCE, until};
 
 /// This client's receipts can pass through a temporary table.
 const TEMPORARY_CLIENT: usize = 0;
-/// One in so many of those tables comes from CREATE TABLE AS, which the consumer treats as DDL.
-const CREATE_AS_WRITES: u64 = 40;
+/// One in so many of those tables comes from CREATE TABLE AS.
+const CREATE_AS_WRITES: u64 = 2;
 /// This client logs in again for every `LOGIN_WRITES` receipts.
 const LOGIN_CLIENT: usize = 1;
 const LOGIN_WRITES: u64 = 5;

@@ -28,12 +28,13 @@ use self::preparation::DistinctReporter;
 use self::progress::{ClientLocation, SwitchProgress};
 use self::record::RecordSession;
 use self::start::SwitchStart;
+use super::obstacle::CutoverObstacle;
 use super::reverse::ReverseStream;
 use super::{CutoverProcedure, ShowRows, is_clear};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::SqlServer;
-use crate::options::diagnosis::{CutoverArgs, ObstacleWaiver};
+use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
 use crate::signals::Interrupts;
 use crate::subscriber::unknown_stream;
 use crate::write_gate::{self, WriteGate};
@@ -41,6 +42,10 @@ use crate::{session, switch_state};
 
 /// How long an update of the record is retried while no client waits for it.
 const RECORD_PATIENCE: Duration = Duration::from_secs(3);
+
+const FAILED_OVER: &str = "the subscriber has failed over during the switch, and may have lost \
+    the decision to move the clients. If they point at the subscriber, save what they wrote there, \
+    and point them at the publisher. Then repeat the command with --verify.";
 
 struct SwitchProcedure<'a> {
     config: &'a Config,
@@ -98,6 +103,12 @@ impl SwitchProcedure<'_> {
             };
         };
         operator.report("found     an unfinished switch");
+        if matches!(start, SwitchStart::GoBack | SwitchStart::CleanUp)
+            && !interrupts.end(self.trusts_record(&attempt)).await?
+        {
+            self.progress.clients = Some(ClientLocation::Paused);
+            return Ok(());
+        }
         if start == SwitchStart::GoBack {
             let mut gate = WriteGate::new(config, SqlServer::Publisher);
             pause::ignore_signals(interrupts, operator, self.go_back(&mut gate)).await?;
@@ -111,6 +122,16 @@ impl SwitchProcedure<'_> {
         }
         interrupts.end(Box::pin(self.clean_up(&attempt))).await?;
         Box::pin(self.run_attempt(show_rows, interrupts)).await
+    }
+
+    /// Returns false, with an obstacle, if a failover may have lost the attempt's decision.
+    async fn trusts_record(&mut self, attempt: &SwitchAttempt) -> Result<bool, Stop> {
+        let record = self.record.lock_and_read(attempt).await?;
+        if record.is_some_and(|record| record.has_failed_over) {
+            let obstacle = CutoverObstacle::new(ObstacleKind::Failover, "", FAILED_OVER);
+            self.progress.obstacles.push(obstacle);
+        }
+        Ok(self.is_clear())
     }
 
     /// Runs a switch from its beginning.

@@ -129,6 +129,7 @@ pub enum ObstacleKind {
     ReadOnly,
     LateWrites,
     Login,
+    Failover,
     /// Cannot be waived.
     #[value(skip)]
     Writes,

@@ -89,7 +89,16 @@ mod long {
         assert_eq!(switch.take_calls(), "resume");
         bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
 
-        let command = switch.hold_in("switch", &[]).await;
+        // Another timeline stands for a failover, which may have lost a decision.
+        switch.hold_in("pause", &[]).await.kill().await;
+        fs::remove_file(&switch.held).unwrap();
+        let fail_over = "UPDATE walbraid.streams SET switch_timeline = switch_timeline + 1";
+        subscriber.run(fail_over).await;
+        let refused = switch.pipeline.run(&["cutover", "--switch"]).await;
+        assert_has(&refused.expect(8).stdout, &["[--accept failover]"]);
+        assert_eq!(switch.take_calls(), "");
+
+        let command = switch.hold_in("switch", &["--accept=failover"]).await;
         subscriber.run(END_SESSIONS).await;
         signal_process(command.pid(), "HUP");
         command.wait_for_log("ignored   a signal").await;
@@ -101,7 +110,7 @@ mod long {
             &output,
             &["[--accept late-writes]", "on the subscriber, but"],
         );
-        assert_eq!(switch.take_calls(), "pause resume");
+        assert_eq!(switch.take_calls(), "resume pause resume");
         assert_eq!(subscriber.value("SELECT array_agg(id) FROM t").await, "{1}");
 
         switch.pipeline.producer.take().unwrap().terminate().await;

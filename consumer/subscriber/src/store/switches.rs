@@ -22,6 +22,10 @@ const LOCK_POLL: Duration = Duration::from_millis(50);
 /// An expression that makes the commit of its statement synchronous.
 const DURABLY: &str = "set_config('synchronous_commit', 'on', true)";
 
+/// An expression for the server's timeline, which every failover changes. NULL on a standby.
+const TIMELINE: &str = "CASE WHEN NOT pg_is_in_recovery()
+    THEN ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::int8 END";
+
 /// The conversion to JSON lets this run on a schema that lacks the columns.
 const READ: &str = "
 SELECT r.*, EXISTS (
@@ -29,11 +33,11 @@ SELECT r.*, EXISTS (
     WHERE locktype = 'advisory' AND granted AND pid <> pg_backend_pid() AND objsubid = 2
         AND classid = $2::int4::oid AND objid = hashtext($1)::oid
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-    ) AS is_running
+    ) AS is_running, (switch_timeline <> {timeline}) IS TRUE AS has_failed_over
 FROM walbraid.streams s, jsonb_to_record(to_jsonb(s)) AS r (
     switch_attempt uuid, switch_phase text, switch_since timestamptz, switch_verifies boolean,
     switch_reverse_file text, switch_accepted text[], switch_drained_lsn pg_lsn,
-    switch_reverse_start pg_lsn)
+    switch_reverse_start pg_lsn, switch_timeline int8)
 WHERE s.stream = $1 AND r.switch_phase IS NOT NULL";
 
 /// How far a switch has come.
@@ -122,6 +126,8 @@ pub struct SwitchRecord {
     pub reverse_start: Option<Lsn>,
     /// Whether another session has the lock.
     pub is_running: bool,
+    /// Whether the subscriber has failed over since the attempt began. A later phase may be lost.
+    pub has_failed_over: bool,
 }
 
 /// Keeps other switches and promotions of the stream out until the session ends.
@@ -146,7 +152,8 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SwitchRecord>,
     if streams::may_read(client, "streams").await? != Some(true) {
         return Ok(None);
     }
-    let Some(row) = client.query_opt(READ, &[&stream, &LOCK_CLASS]).await? else {
+    let select = READ.replace("{timeline}", TIMELINE);
+    let Some(row) = client.query_opt(&select, &[&stream, &LOCK_CLASS]).await? else {
         return Ok(None);
     };
     let read_lsn = |name: &str| {
@@ -168,6 +175,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SwitchRecord>,
         drained_lsn: read_lsn("switch_drained_lsn")?,
         reverse_start: read_lsn("switch_reverse_start")?,
         is_running: row.try_get("is_running")?,
+        has_failed_over: row.try_get("has_failed_over")?,
     }))
 }
 
@@ -187,7 +195,8 @@ pub async fn begin(
     let update = format!(
         "UPDATE walbraid.streams
          SET (switch_attempt, switch_phase, switch_since, switch_verifies, switch_reverse_file,
-              switch_accepted) = ($2, 'preparing', clock_timestamp(), $3, $4, $5)
+              switch_accepted, switch_timeline)
+             = ($2, 'preparing', clock_timestamp(), $3, $4, $5, {TIMELINE})
          WHERE stream = $1 AND coalesce(switch_phase, 'preparing') = 'preparing'
          RETURNING {DURABLY}"
     );

@@ -8,6 +8,7 @@ ALTER TABLE walbraid.streams
     ADD COLUMN switch_verifies      boolean,
     ADD COLUMN switch_reverse_file  text,
     ADD COLUMN switch_accepted      text[],
+    ADD COLUMN switch_timeline      bigint,
     ADD COLUMN switch_drained_lsn   pg_lsn,
     ADD COLUMN switch_reverse_start pg_lsn,
     ADD COLUMN reversal_file        text;
