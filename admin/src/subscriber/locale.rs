@@ -55,7 +55,7 @@ impl DatabaseLocale {
     }
 
     /// The properties, in a form that is the same for equivalent databases.
-    fn identify(&self) -> (&str, [String; 2], Option<(&str, String, &str)>) {
+    fn identify(&self) -> impl PartialEq {
         let provider = (&*self.provider, normalize(&self.locale), &*self.rules);
         let categories = [normalize(&self.collate), normalize(&self.ctype)];
         let provider = (!self.uses_libc()).then_some(provider);

@@ -174,7 +174,11 @@ mod tests {
             refused(NO_PASSWORD),
         ] {
             check(&error, Some("run init's script for the publisher"));
-            assert!(!error.remedy("server").unwrap().contains("init"));
+            assert!(
+                error
+                    .remedy("server")
+                    .is_some_and(|remedy| !remedy.contains("init"))
+            );
         }
         check(&refused("another method"), None);
         check(

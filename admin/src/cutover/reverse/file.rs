@@ -40,8 +40,10 @@ impl ReverseFile {
         config_file: &Path,
         (forward, reverse): (&Config, &Config),
     ) -> Self {
-        let mut request = SqlRequest::default();
-        request.reverse_of = locate_config(config_file);
+        let request = SqlRequest {
+            reverse_of: locate_config(config_file),
+            ..SqlRequest::default()
+        };
         let mut text = format!("{HEADER}{}\n", request.to_comment());
         let has_command = |config: &Config| config.given.get(SWITCH_COMMAND).is_some();
         if has_command(forward) && !has_command(reverse) {
