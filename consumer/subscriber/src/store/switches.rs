@@ -33,7 +33,7 @@ SELECT r.*, EXISTS (
     WHERE locktype = 'advisory' AND granted AND pid <> pg_backend_pid() AND objsubid = 2
         AND classid = $2::int4::oid AND objid = hashtext($1)::oid
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-    ) AS is_running, (switch_timeline <> {timeline}) IS TRUE AS has_failed_over
+    ) AS is_running, (r.switch_timeline <> {timeline}) IS TRUE AS has_failed_over
 FROM walbraid.streams s, jsonb_to_record(to_jsonb(s)) AS r (
     switch_attempt uuid, switch_phase text, switch_since timestamptz, switch_verifies boolean,
     switch_reverse_file text, switch_accepted text[], switch_drained_lsn pg_lsn,
