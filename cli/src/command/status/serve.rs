@@ -33,6 +33,8 @@ const REPORT_TIME_MAX: Duration = Duration::from_secs(45);
 
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(60);
 /// The pause after a comparison is this multiple of the interval, or of its duration if longer.
+/// Only the shorter of two durations counts: one comparison can be slow because it is the first,
+/// or because it waits for the stream.
 const COMPARISON_PAUSE_FACTOR: u32 = 12;
 
 /// Serves the page until a signal arrives.
@@ -95,6 +97,7 @@ async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration
         return std::future::pending().await;
     }
     let mut watcher = DifferenceWatcher::default();
+    let mut earlier = Duration::ZERO;
     loop {
         board.wait_for_visit().await;
         let began = Instant::now();
@@ -105,7 +108,9 @@ async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration
             Ok(Err(stop)) => Err(&stop.message),
             Err(_) => Err("the servers did not respond in time"),
         }));
-        let pause = began.elapsed().max(interval);
+        let duration = began.elapsed();
+        let pause = duration.min(earlier).max(interval);
+        earlier = duration;
         sleep(pause.saturating_mul(COMPARISON_PAUSE_FACTOR)).await;
     }
 }
