@@ -23,12 +23,15 @@ use crate::write_gate::step::GateStep;
 use crate::write_gate::{self, GateState, OtherSession, WriteGate};
 use crate::writers;
 
-/// The application's logged tables that are neither listed nor partitions of a listed table.
-const OUTSIDE_TABLES: &str = "
+/// Defines `listed`: the tables whose schemas and names are in `$1` and `$2`.
+const WITH_LISTED: &str = "
 WITH listed AS MATERIALIZED (
     SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE ARRAY[nspname::text, relname::text] IN (
-        SELECT ARRAY[space, name] FROM unnest($1::text[], $2::text[]) t (space, name)))
+        SELECT ARRAY[space, name] FROM unnest($1::text[], $2::text[]) t (space, name)))";
+
+/// The application's logged tables that are neither listed nor partitions of a listed table.
+const OUTSIDE_TABLES: &str = "
 SELECT nspname::text, relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 WHERE c.oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
   AND nspname NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
@@ -65,10 +68,6 @@ FROM pg_database d WHERE datname = current_database()";
 
 /// The roles of `$3` that may use one of the listed tables, also after SET ROLE.
 const TABLE_USERS: &str = "
-WITH listed AS MATERIALIZED (
-    SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE ARRAY[nspname::text, relname::text] IN (
-        SELECT ARRAY[space, name] FROM unnest($1::text[], $2::text[]) t (space, name)))
 SELECT ARRAY(
     SELECT r.rolname::text FROM pg_roles r WHERE r.rolname = ANY ($3::text[]) AND EXISTS (
         SELECT FROM pg_roles g, listed l WHERE pg_has_role(r.oid, g.oid, 'MEMBER')
@@ -107,7 +106,8 @@ async fn find_locked_out(
         let schemas = Vec::from_iter(tables.iter().map(|table| table.schema.as_str()));
         let names = Vec::from_iter(tables.iter().map(|table| table.name.as_str()));
         let logins = Vec::from_iter(found.iter().map(|one| one.name.clone()));
-        let row = (publisher.fetch_one(TABLE_USERS, &[&schemas, &names, &logins])).await?;
+        let select = format!("{WITH_LISTED}{TABLE_USERS}");
+        let row = (publisher.fetch_one(&select, &[&schemas, &names, &logins])).await?;
         let users: Vec<String> = row.get(0);
         found.retain(|one| users.contains(&one.name));
     }
@@ -223,7 +223,8 @@ async fn find_unpublished(config: &Config, publisher: &Session) -> Result<Option
     let tables = copy_targets::replicated(config, publisher).await?;
     let schemas = Vec::from_iter(tables.iter().map(|table| table.schema.as_str()));
     let names = Vec::from_iter(tables.iter().map(|table| table.name.as_str()));
-    let rows = (publisher.fetch_all(OUTSIDE_TABLES, &[&schemas, &names])).await?;
+    let select = format!("{WITH_LISTED}{OUTSIDE_TABLES}");
+    let rows = (publisher.fetch_all(&select, &[&schemas, &names])).await?;
     let outside = (rows.iter())
         .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)))
         .filter(|one| !is_skipped_work_table(&config.consumer_options, &one.schema, &one.name));

@@ -13,12 +13,19 @@ pub struct CutoverObstacle {
     pub name: String,
     /// What is wrong, and the remedy.
     pub text: String,
+    /// Whether it concerns the export, and not the subscriber.
+    pub(crate) concerns_export: bool,
 }
 
 impl CutoverObstacle {
     pub fn new(kind: ObstacleKind, name: impl Into<String>, text: impl Into<String>) -> Self {
         let (name, text) = (name.into(), text.into());
-        Self { kind, name, text }
+        Self {
+            kind,
+            name,
+            text,
+            concerns_export: false,
+        }
     }
 
     pub(crate) fn is_waived(&self, accepted: &[ObstacleWaiver]) -> bool {

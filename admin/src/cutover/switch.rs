@@ -177,6 +177,7 @@ impl SwitchProcedure<'_> {
         let choices = SwitchChoices {
             verify: self.options.verify,
             reverse_file: reverse_file.transpose()?,
+            config_file: (procedure.reverse.as_ref()).and_then(ReverseStream::forward_path),
             accepted: Vec::from_iter(self.options.accepted.iter().map(spell_waiver)),
         };
         let stream = &self.config.stream;

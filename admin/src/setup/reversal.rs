@@ -14,7 +14,6 @@ use walbraid_producer::claim::slot_position;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::store::schema;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupProgress, SetupRun, set_up_stream};
@@ -75,7 +74,8 @@ pub(crate) async fn finish(
     operator: &'static dyn Operator,
 ) -> Result<Option<Stop>, Stop> {
     let subscriber = session::subscriber(config, APPLICATION).await?;
-    let Some((stream, is_ready)) = find_stream(config, &subscriber).await? else {
+    let Some((stream, is_ready)) = streams::find_if_installed(&subscriber, &config.stream).await?
+    else {
         let message = format!("stream \"{}\" was removed meanwhile", config.stream);
         return Ok(Some(Stop::new(StopKind::NotSetUp, message)));
     };
@@ -95,17 +95,6 @@ pub(crate) async fn finish(
     }
     let options = resume::producer_options(config);
     Box::pin(slot_position::look_with_options(&config.producer, &options)).await
-}
-
-/// The stream, and whether it is ready.
-pub(crate) async fn find_stream(
-    config: &Config,
-    subscriber: &Session,
-) -> Result<Option<(Stream, bool)>, Stop> {
-    if schema::version(subscriber).await?.is_none() {
-        return Ok(None);
-    }
-    Ok(streams::find_any(subscriber, &config.stream).await?)
 }
 
 /// Fails if only a cutover may finish the stream.

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// How far a switch of the stream has come.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum SwitchProgress {
+enum SwitchStage {
     /// No switch is decided, or the stream has been removed.
     Absent,
     Decided,
@@ -35,23 +35,23 @@ pub async fn outlast_switch(
     shutdown: &CancellationToken,
 ) -> Result<(), Stop> {
     let mut open = None;
-    let mut progress = read_progress(config, &mut open).await;
-    match progress {
-        None | Some(SwitchProgress::Absent) => return Err(stop),
-        Some(SwitchProgress::Switched) => {}
-        Some(SwitchProgress::Decided) => tracing::info!(
+    let mut stage = read_stage(config, &mut open).await;
+    match stage {
+        None | Some(SwitchStage::Absent) => return Err(stop),
+        Some(SwitchStage::Switched) => {}
+        Some(SwitchStage::Decided) => tracing::info!(
             event = "stream_switching",
             hint = "If \"walbraid cutover --switch\" was interrupted, run it again.",
             "a switch has stopped the consumer; waiting for the switch to finish"
         ),
     }
     // A decided switch's record goes only with the stream.
-    while matches!(progress, None | Some(SwitchProgress::Decided)) {
+    while matches!(stage, None | Some(SwitchStage::Decided)) {
         let pause = shutdown.run_until_cancelled(tokio::time::sleep(POLL));
         if pause.await.is_none() {
             return Ok(());
         }
-        progress = read_progress(config, &mut open).await;
+        stage = read_stage(config, &mut open).await;
     }
     log_switched(config);
     Ok(())
@@ -68,7 +68,7 @@ pub fn log_switched(config: &Config) {
 }
 
 /// `None` if the subscriber does not answer. A session that worked is kept in `open`.
-async fn read_progress(config: &Config, open: &mut Option<Session>) -> Option<SwitchProgress> {
+async fn read_stage(config: &Config, open: &mut Option<Session>) -> Option<SwitchStage> {
     let read = Box::pin(async {
         let subscriber = match open.take() {
             Some(subscriber) => subscriber,
@@ -76,13 +76,13 @@ async fn read_progress(config: &Config, open: &mut Option<Session>) -> Option<Sw
         };
         let record = switches::read(&subscriber, &config.stream).await.ok()?;
         if !record.is_some_and(|record| record.phase.is_decided()) {
-            return Some(SwitchProgress::Absent);
+            return Some(SwitchStage::Absent);
         }
         let end = streams::read_end(&subscriber, &config.stream).await.ok()?;
         *open = Some(subscriber);
         Some(match end {
-            Some(StreamEnd::Switched) => SwitchProgress::Switched,
-            _ => SwitchProgress::Decided,
+            Some(StreamEnd::Switched) => SwitchStage::Switched,
+            _ => SwitchStage::Decided,
         })
     });
     tokio::time::timeout(PATIENCE, read).await.ok()?

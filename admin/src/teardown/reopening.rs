@@ -5,7 +5,7 @@
 
 use walbraid_producer::source::slot;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::store::{schema, streams};
+use walbraid_subscriber::store::streams;
 
 use super::report::TeardownReport;
 use crate::config::Config;
@@ -43,8 +43,9 @@ pub(super) async fn reopen_databases(
     }
     let own_slot = slot::inspect(&publisher, &config.producer.publisher.slot).await;
     let has_slot = own_slot.or_stop("publisher")?.is_some();
-    let has_reverse = schema::version(&publisher).await?.is_some()
-        && streams::find_any(&publisher, &reverse).await?.is_some();
+    let has_reverse = streams::find_if_installed(&publisher, &reverse)
+        .await?
+        .is_some();
     let cause = match (has_reverse, has_slot) {
         (true, _) => format!("stream \"{reverse}\" applies to it, and its teardown reopens it"),
         (false, true) => "the stream has other subscribers".to_owned(),

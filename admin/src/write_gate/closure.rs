@@ -14,7 +14,7 @@ use crate::text::printable;
 /// Selects the comment without the record, the record, and the database's own setting.
 pub(super) const STATE: &str = include_str!("state.sql");
 
-/// What a switch has stored in the database that it left.
+/// The record that a switch has stored in the database that it left.
 #[derive(Debug, Deserialize)]
 pub(crate) struct DatabaseClosure {
     /// The stream that this database published.

@@ -28,6 +28,8 @@ const EXPORT_START: &str = "start_lsn = ";
 /// The file, which need not exist.
 pub(super) struct ReverseFile {
     pub(super) path: PathBuf,
+    /// The absolute path of the forward stream's file.
+    pub(super) forward_path: Option<PathBuf>,
     text: String,
     /// Whether the file of an earlier round trip, with the same settings, was there at first.
     pub(super) replaces_earlier: bool,
@@ -54,6 +56,7 @@ impl ReverseFile {
         let replaces_earlier = found.is_some_and(|found| is_unedited(&found, &text));
         Self {
             path,
+            forward_path: request.reverse_of,
             text,
             replaces_earlier,
         }

@@ -43,7 +43,10 @@ pub(in crate::cutover) async fn await_export(
          remedy.",
         count(marked)
     );
-    let obstacle = CutoverObstacle::new(ObstacleKind::Mark, "export", text);
+    let obstacle = CutoverObstacle {
+        concerns_export: true,
+        ..CutoverObstacle::new(ObstacleKind::Mark, "export", text)
+    };
     Ok(Vec::from_iter((marked > 0).then_some(obstacle)))
 }
 

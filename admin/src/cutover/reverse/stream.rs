@@ -12,7 +12,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::{self, Mark};
-use walbraid_subscriber::store::{schema, streams};
+use walbraid_subscriber::store::streams;
 
 use super::file::ReverseFile;
 use super::removal::tear_down_when_idle;
@@ -104,6 +104,11 @@ impl ReverseStream {
         })
     }
 
+    /// The absolute path of the forward stream's file.
+    pub(in crate::cutover) fn forward_path(&self) -> Option<String> {
+        Some(self.file.forward_path.as_ref()?.to_str()?.to_owned())
+    }
+
     /// A command line for this stream.
     fn name_command(&self, command: &str) -> String {
         format!("walbraid --config {} {command}", self.file.quote_path())
@@ -128,10 +133,9 @@ impl ReverseStream {
     ) -> Result<(), Stop> {
         let found = slot::inspect(subscriber, &self.config.producer.publisher.slot).await;
         if found.or_stop("subscriber")?.is_none()
-            || schema::version(subscriber).await?.is_some()
-                && streams::find_any(subscriber, &forward.stream)
-                    .await?
-                    .is_some()
+            || streams::find_if_installed(subscriber, &forward.stream)
+                .await?
+                .is_some()
                 && streams::read_end(subscriber, &forward.stream)
                     .await?
                     .is_none()
@@ -425,7 +429,10 @@ impl ReverseStream {
     ) -> Result<(), Stop> {
         let config = &self.config;
         let old = session::subscriber(config, APPLICATION).await?;
-        if reversal::find_stream(config, &old).await?.is_none() {
+        if streams::find_if_installed(&old, &config.stream)
+            .await?
+            .is_none()
+        {
             return Ok(());
         }
         let new = session::primary(config, APPLICATION).await?;
@@ -456,7 +463,7 @@ impl ReverseStream {
         operator: &dyn Operator,
     ) -> Result<(), Stop> {
         let old = session::subscriber(&self.config, APPLICATION).await?;
-        match reversal::find_stream(&self.config, &old).await? {
+        match streams::find_if_installed(&old, &self.config.stream).await? {
             Some((_, true)) => Ok(()),
             _ => self.remove(operator).await,
         }

@@ -115,7 +115,7 @@ impl<'a> CutoverProcedure<'a> {
         self.check_switch(found).await?;
         // The comparison clears the marks of equal tables. The others are found again later.
         let may_clear = |one: &CutoverObstacle| {
-            self.options.verify && one.kind == ObstacleKind::Mark && one.name != "export"
+            self.options.verify && one.kind == ObstacleKind::Mark && !one.concerns_export
         };
         let accepted = &self.options.accepted;
         if (found.iter()).all(|one| may_clear(one) || one.is_waived(accepted)) {

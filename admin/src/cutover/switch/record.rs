@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::streams;
 use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchPhase, SwitchRecord};
-use walbraid_subscriber::store::{schema, streams};
 
 use super::RECORD_PATIENCE;
 use super::commands::SwitchTarget;
@@ -131,8 +131,7 @@ impl<'a> RecordSession<'a> {
         self.lock().await?;
         let stream = &self.config.stream;
         self.run(async |session| {
-            let has_stream = schema::version(session).await?.is_some()
-                && streams::find_any(session, stream).await?.is_some();
+            let has_stream = streams::find_if_installed(session, stream).await?.is_some();
             let (mut phase, mut end, mut attempt) = (None, None, None);
             if has_stream {
                 end = streams::read_end(session, stream).await?;

@@ -25,7 +25,7 @@ struct WriteRule {
 }
 
 impl WriteRule {
-    /// What a part changes. `table` is the first replicated table that it names.
+    /// The object that a part changes. `table` is the first replicated table that it names.
     fn find_changed(
         &mut self,
         kind: LinkKind,

@@ -196,6 +196,18 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<Stream>, Failure
     Ok(found.and_then(|(stream, ready)| ready.then_some(stream)))
 }
 
+/// Like [`find_any`], for a database that may lack the schema.
+#[doc(hidden)]
+pub async fn find_if_installed(
+    client: &Client,
+    name: &str,
+) -> Result<Option<(Stream, bool)>, Failure> {
+    match super::schema::version(client).await? {
+        Some(_) => find_any(client, name).await,
+        None => Ok(None),
+    }
+}
+
 /// The stream of that name, and whether it is ready.
 pub async fn find_any(client: &Client, name: &str) -> Result<Option<(Stream, bool)>, Failure> {
     let sql = "SELECT stream, incarnation, publisher_system_identifier, publisher_database, \

@@ -37,7 +37,7 @@ SELECT r.*, EXISTS (
 FROM walbraid.streams s, jsonb_to_record(to_jsonb(s)) AS r (
     switch_attempt uuid, switch_phase text, switch_since timestamptz, switch_verifies boolean,
     switch_reverse_file text, switch_accepted text[], switch_drained_lsn pg_lsn,
-    switch_reverse_start pg_lsn, switch_timeline int8)
+    switch_reverse_start pg_lsn, switch_timeline int8, switch_config_file text)
 WHERE s.stream = $1 AND r.switch_phase IS NOT NULL";
 
 /// How far a switch has come.
@@ -101,6 +101,8 @@ pub struct SwitchChoices {
     pub verify: bool,
     /// The absolute path of the reverse stream's configuration, if `--reverse` was given.
     pub reverse_file: Option<String>,
+    /// With `reverse_file`, the absolute path of the stream's own configuration, if that is a file.
+    pub config_file: Option<String>,
     /// The values of `--accept`.
     pub accepted: Vec<String>,
 }
@@ -170,6 +172,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SwitchRecord>,
         choices: SwitchChoices {
             verify: row.try_get("switch_verifies")?,
             reverse_file: row.try_get("switch_reverse_file")?,
+            config_file: row.try_get("switch_config_file")?,
             accepted: row.try_get("switch_accepted")?,
         },
         drained_lsn: read_lsn("switch_drained_lsn")?,
@@ -195,17 +198,18 @@ pub async fn begin(
     let update = format!(
         "UPDATE walbraid.streams
          SET (switch_attempt, switch_phase, switch_since, switch_verifies, switch_reverse_file,
-              switch_accepted, switch_timeline)
-             = ($2, 'preparing', clock_timestamp(), $3, $4, $5, {TIMELINE})
+              switch_accepted, switch_config_file, switch_timeline)
+             = ($2, 'preparing', clock_timestamp(), $3, $4, $5, $6, {TIMELINE})
          WHERE stream = $1 AND coalesce(switch_phase, 'preparing') = 'preparing'
          RETURNING {DURABLY}"
     );
-    let values: [&(dyn ToSql + Sync); 5] = [
+    let values: [&(dyn ToSql + Sync); 6] = [
         &stream,
         &attempt.id,
         &choices.verify,
         &choices.reverse_file,
         &choices.accepted,
+        &choices.config_file,
     ];
     if client.execute(&update, &values).await? == 0 {
         let message = format!("an earlier switch of stream \"{stream}\" is unfinished");
@@ -282,7 +286,7 @@ impl SwitchAttempt {
         let update = format!(
             "UPDATE walbraid.streams
              SET (switch_attempt, switch_phase, switch_since, switch_verifies, switch_reverse_file,
-                  switch_accepted) = (NULL, NULL, NULL, NULL, NULL, NULL)
+                  switch_accepted, switch_config_file) = (NULL, NULL, NULL, NULL, NULL, NULL, NULL)
              WHERE stream = $1 AND switch_attempt = $2
                  AND switch_phase NOT IN ('decided', 'resumed')
              RETURNING {DURABLY}"

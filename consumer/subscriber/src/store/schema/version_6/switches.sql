@@ -6,6 +6,7 @@ ALTER TABLE walbraid.streams
         CHECK (switch_phase IN ('preparing', 'pausing', 'abandoning', 'decided', 'resumed')),
     ADD COLUMN switch_since         timestamptz,
     ADD COLUMN switch_verifies      boolean,
+    ADD COLUMN switch_config_file   text,
     ADD COLUMN switch_reverse_file  text,
     ADD COLUMN switch_accepted      text[],
     ADD COLUMN switch_timeline      bigint,
