@@ -197,7 +197,13 @@ impl Rules {
 
     /// Whether the origin and commit time of each changed row are read.
     pub fn reads_origins(&self) -> bool {
-        self.tracks_deletes() || self.compares_times() || self.sets(ConflictType::is_other_origin)
+        self.tracks_deletes() || self.needs_commit_history()
+    }
+
+    /// Whether some resolution depends on who last wrote a row, or when.
+    #[doc(hidden)]
+    pub fn needs_commit_history(&self) -> bool {
+        self.compares_times() || self.sets(ConflictType::is_other_origin)
     }
 
     /// Whether a newer tombstone keeps a row from being written.

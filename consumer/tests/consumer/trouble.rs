@@ -358,7 +358,8 @@ async fn progress_that_was_lost_is_a_stop_and_no_start_from_zero() {
     let stop = bed.consume().stopped().await;
     assert_eq!(stop.kind, StopKind::NotSetUp, "{stop}");
     let drop = format!(
-        "SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin \
+        "UPDATE walbraid.lanes SET anchor = NULL; \
+         SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin \
          WHERE roname LIKE '%{}%\\_anchor'",
         bed.name
     );

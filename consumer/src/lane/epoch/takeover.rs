@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use walbraid_reader::config::Rules;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::lane_progress::{LaneProgress, LaneProgressMap};
 use walbraid_schemas::chain::Position;
@@ -53,6 +54,7 @@ pub(super) async fn take(
         in_time(limit, require_owner(sql, &lane.stream.name, lane.owner)).await?;
     }
     let mut taken = take_lane(lane, lane.number, retained, sql, stop).await?;
+    in_time(limit, renew_anchor(lane, sql)).await?;
     if is_member && bundle.is_leader() && bundle.lane_count > 1 {
         in_time(
             limit,
@@ -115,6 +117,12 @@ async fn take_lane(
         );
     }
     Ok(taken)
+}
+
+async fn renew_anchor(lane: &LaneContext, sql: &Sql) -> Result<(), Failure> {
+    let needs_history = lane.options.conflicts.any(Rules::needs_commit_history);
+    let origins = streams::origins(lane.database_oid, &lane.stream, 0);
+    origins.renew_anchor(sql, needs_history).await
 }
 
 pub(super) fn position(lane: &LaneContext, taken: &Taken) -> Position {

@@ -18,11 +18,13 @@
 //!   it is dropped. An owner drops those of workers that it does not begin with, after the
 //!   take-over has made the lane's progress durable; a worker that leaves drops its own, once all
 //!   that it committed is flushed. Who joins later makes his anew.
-//! - The anchor is made by `setup` in the same commit as the stream's row and never moves. Where
-//!   the row stands without it, this database is a restored copy of the one that was set up, or was
-//!   upgraded: its rows may be anywhere. That is a named stop, never a start from zero.
-//! - A role without the origin functions (`privileges`) stores the anchor in the lane's row, along
-//!   with the OID of that table, which a restore changes. Either kind of anchor is accepted.
+//! - `setup` creates the anchor in the same commit as the stream's row. If the row exists without
+//!   it, this database is a restored dump of the one that was set up, and its tables may not match
+//!   its progress. That is an error, never a start from zero.
+//! - The anchor is stored in the row of lane 0, and also as an origin if the role may create one
+//!   (`privileges`). Either is accepted. Only the row survives `pg_upgrade`.
+//! - The row holds the OIDs of the database and of its table, which a restore into the same cluster
+//!   changes. In another cluster they can repeat, so there an `xmin` must match too.
 
 pub mod privileges;
 
@@ -34,6 +36,7 @@ use uuid::Uuid;
 use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::quote::literal;
 use walbraid_wire::Connection;
 
 use self::privileges::OriginPrivileges;
@@ -47,6 +50,10 @@ const RESERVATION_CLASS: u32 = 0x776f_0000;
 
 /// The value of `walbraid.lanes.anchor` for the anchor named `$1`.
 const ROW_ANCHOR: &str = "$1::text || '_' || tableoid::text";
+
+/// The values of `anchor_system_identifier` and `anchor_xmin`.
+const SYSTEM_IDENTIFIER: &str = "walbraid.read_system_identifier()";
+const VERSION_XMIN: &str = "(SELECT xmin::text::int8 FROM walbraid.version)";
 
 /// What an origin's name is made of, but for the worker.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -127,40 +134,94 @@ impl LaneOrigins {
 
     /// Makes the anchor; inside the transaction that writes the stream's row.
     pub async fn create_anchor(&self, client: &Client) -> Result<(), Failure> {
-        let anchor = self.anchor();
         if OriginPrivileges::read(client).await?.are_sufficient() {
-            return Ok(client.batch_execute(&create_sql(&anchor)).await?);
+            client.batch_execute(&create_sql(&self.anchor())).await?;
         }
-        let sql = format!(
-            "UPDATE walbraid.lanes SET anchor = {ROW_ANCHOR} WHERE stream = $2 AND lane = $3::int8"
-        );
+        self.store_anchor(client).await
+    }
+
+    async fn store_anchor(&self, client: &Client) -> Result<(), Failure> {
+        let mut values = format!("anchor = {ROW_ANCHOR}");
+        // `resync --all` also works before schema version 6, whose upgrade adds the other values.
+        let exists = "SELECT pg_catalog.to_regprocedure($1) IS NOT NULL";
+        let found = client.query_one(exists, &[&SYSTEM_IDENTIFIER]).await?;
+        if found.try_get(0)? {
+            values += &format!(
+                ", anchor_system_identifier = {SYSTEM_IDENTIFIER}, anchor_xmin = {VERSION_XMIN}"
+            );
+        }
+        let sql =
+            format!("UPDATE walbraid.lanes SET {values} WHERE stream = $2 AND lane = $3::int8");
         let lane = i64::from(self.lane);
         client
-            .execute(&sql, &[&anchor, &self.stream, &lane])
+            .execute(&sql, &[&self.anchor(), &self.stream, &lane])
             .await?;
         Ok(())
     }
 
     /// Fails unless the anchor is there.
     pub async fn require_anchor(&self, client: &Client) -> Result<(), Failure> {
-        // to_jsonb also works before schema version 4, which adds the column.
         let sql = format!(
-            "SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_origin WHERE roname = $1) \
-                 OR EXISTS (SELECT FROM walbraid.lanes l \
-                            WHERE pg_catalog.to_jsonb(l) ->> 'anchor' = {ROW_ANCHOR})"
+            "SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_origin WHERE roname = $1)
+                 OR EXISTS (
+                     SELECT FROM walbraid.lanes WHERE anchor = {ROW_ANCHOR}
+                         AND (anchor_system_identifier = {SYSTEM_IDENTIFIER}
+                              OR anchor_xmin = {VERSION_XMIN}) IS NOT FALSE)"
         );
-        // The anchor of lane 0 identifies the database for all lanes.
-        let first = Self {
-            lane: 0,
-            ..self.clone()
-        };
         let row = client
-            .query_typed_one(&sql, &[(&first.anchor(), Type::TEXT)])
+            .query_typed_one(&sql, &[(&self.to_first_lane().anchor(), Type::TEXT)])
             .await?;
         if row.try_get(0)? {
             Ok(())
         } else {
             Err(Failure::Definite(self.lost()))
+        }
+    }
+
+    /// Brings the stored anchor up to date, once [`Self::require_anchor`] has passed.
+    ///
+    /// `pg_upgrade` loses the origin and time of every commit. After one, this fails if the stream
+    /// `needs_commit_history`.
+    #[doc(hidden)]
+    pub async fn renew_anchor(
+        &self,
+        client: &Client,
+        needs_commit_history: bool,
+    ) -> Result<(), Failure> {
+        let sql = format!(
+            "SELECT (anchor_system_identifier <> {SYSTEM_IDENTIFIER}) IS TRUE,
+                 (anchor, anchor_system_identifier, anchor_xmin)
+                     IS DISTINCT FROM ({ROW_ANCHOR}, {SYSTEM_IDENTIFIER}, {VERSION_XMIN})
+             FROM walbraid.lanes WHERE stream = $2 AND lane = 0"
+        );
+        let (first, stream) = (self.to_first_lane(), self.stream.as_str());
+        let anchor = first.anchor();
+        let found = client
+            .query_typed_opt(&sql, &[(&anchor, Type::TEXT), (&stream, Type::TEXT)])
+            .await?;
+        let row = found.ok_or(Failure::Fenced)?;
+        let (is_upgraded, is_outdated): (bool, bool) = (row.try_get(0)?, row.try_get(1)?);
+        if is_upgraded && needs_commit_history {
+            return Err(Failure::Definite(self.describe_lost_history()));
+        }
+        if is_outdated {
+            first.store_anchor(client).await?;
+        }
+        if is_upgraded {
+            tracing::info!(
+                event = "subscriber_upgraded",
+                stream,
+                "the subscriber was upgraded; the stream continues from its position"
+            );
+        }
+        Ok(())
+    }
+
+    /// The anchor of lane 0 identifies the database for all lanes.
+    fn to_first_lane(&self) -> Self {
+        Self {
+            lane: 0,
+            ..self.clone()
         }
     }
 
@@ -237,7 +298,26 @@ impl LaneOrigins {
             self.anchor()
         ))
         .hint(format!(
-            "Replication origins are lost by dump and restore and by pg_upgrade. {RECREATE_STREAM}"
+            "A dump and restore loses the anchor. {RECREATE_STREAM}"
+        ))
+    }
+
+    fn describe_lost_history(&self) -> Stop {
+        let stream = &self.stream;
+        Stop::new(
+            StopKind::NotSetUp,
+            format!("stream \"{stream}\" cannot detect conflicts after the subscriber's upgrade"),
+        )
+        .detail(
+            "The settings in [conflicts] need the origin and commit time of each row, and \
+             pg_upgrade has lost them. The publisher's changes would overwrite the existing \
+             rows, even if the subscriber's version should win.",
+        )
+        .hint(format!(
+            "See \"walbraid help recovery upgraded-subscriber\". To accept the loss, restart the \
+             consumer after running this on the subscriber: UPDATE walbraid.lanes SET \
+             anchor_system_identifier = NULL WHERE stream = {}",
+            literal(stream)
         ))
     }
 }

@@ -1,6 +1,7 @@
 //! The upgrade to version 6, beside the sessions of a running consumer.
 
 use walbraid_consumer::schema::{self, Installed, STEPS, VERSION};
+use walbraid_subscriber::store::streams;
 
 use super::Place;
 use super::privileges::STREAM;
@@ -28,4 +29,30 @@ async fn the_upgrade_lets_a_worker_pass_for_which_another_one_waits() {
     assert_eq!(installed.unwrap(), Installed::Upgraded);
     assert_eq!(schema::version(&place.sql).await.unwrap(), Some(VERSION));
     place.done("").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_upgrade_stores_an_anchor_in_the_row_only_if_its_origin_exists() {
+    for (test, has_origin) in [("anchored", true), ("restored", false)] {
+        let place = Place::new(test).await;
+        let sql = &place.sql;
+        let lane = "INSERT INTO walbraid.lanes (stream, lane) VALUES ('s', 0)";
+        let released = format!("{}; {STREAM}; {lane}", STEPS[..5].concat());
+        sql.batch_execute(&released).await.unwrap();
+        let stream = streams::require(sql, "s").await.unwrap();
+        let origins = streams::origins(streams::database_oid(sql).await.unwrap(), &stream, 0);
+        if has_origin {
+            let create = "SELECT pg_replication_origin_create($1)";
+            sql.execute(create, &[&origins.anchor()]).await.unwrap();
+        }
+        schema::install(sql).await.unwrap();
+        // As after pg_upgrade.
+        origins.drop_all(sql).await.unwrap();
+        let is_complete = "(anchor_xmin = v.xmin::text::int8
+                            AND anchor_system_identifier = system_identifier) IS TRUE
+                           FROM walbraid.lanes, walbraid.version v, pg_control_system()";
+        assert_eq!(place.flag(is_complete).await, has_origin);
+        assert_eq!(origins.require_anchor(sql).await.is_ok(), has_origin);
+        place.done("").await;
+    }
 }
