@@ -1,8 +1,9 @@
-//! The commands of the three tutorials, on plain servers and on imitations of managed ones.
+//! The commands of the tutorials, on plain servers and on imitations of managed ones.
 //!
 //! Applications run beside each tutorial and its clean-up, and must not notice them.
 
 mod bystanders;
+mod major_upgrade;
 mod reader;
 mod remedies;
 mod reversal;
@@ -81,6 +82,16 @@ async fn await_exit(reader: &mut TutorialReader) {
     assert_eq!(process.count_in_log(event("stream_reversed")), 1);
 }
 
+async fn assert_no_leftovers(reader: &TutorialReader) {
+    let leftovers = "
+        SELECT pubname FROM pg_publication UNION ALL SELECT evtname FROM pg_event_trigger
+        UNION ALL SELECT slot_name FROM pg_replication_slots
+        UNION ALL SELECT nspname FROM pg_namespace WHERE nspname LIKE 'walbraid%'";
+    for server in [reader.bed.publisher().await, reader.bed.subscriber().await] {
+        assert_eq!(server.rows(leftovers).await, [[None; 1]; 0]);
+    }
+}
+
 async fn migrate(provider: Option<Provider>, options: &str) {
     let mut reader = TutorialReader::open("migration.md", provider).await;
     let (old, new) = (
@@ -132,13 +143,7 @@ async fn migrate(provider: Option<Provider>, options: &str) {
         };
         assert_eq!(dump(&old).await, dump(&new).await);
     }
-    let leftovers = "
-        SELECT pubname FROM pg_publication UNION ALL SELECT evtname FROM pg_event_trigger
-        UNION ALL SELECT slot_name FROM pg_replication_slots
-        UNION ALL SELECT nspname FROM pg_namespace WHERE nspname LIKE 'walbraid%'";
-    for server in [reader.bed.publisher().await, reader.bed.subscriber().await] {
-        assert_eq!(server.rows(leftovers).await, [[None; 1]; 0]);
-    }
+    assert_no_leftovers(&reader).await;
     let application = reader.open_application(&old).await;
     application.run(WORK).await;
     application.run("INSERT INTO notes_2 DEFAULT VALUES").await;

@@ -26,6 +26,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Start", "start", "getting-started"),
     page!("Start", "start", "replica"),
     page!("Start", "start", "migration"),
+    page!("Start", "start", "major-upgrade"),
     page!("Start", "start", "events"),
     page!("Start", "start", "managed-postgresql"),
     page!("Start", "start", "privileges"),

@@ -1,11 +1,13 @@
 //! A user who types the commands of a tutorial, on servers of the test's own.
 
 use std::collections::VecDeque;
+use std::ops::Deref;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
+use walbraid_tests::cluster::ClusterBed;
 use walbraid_tests::managed::{MANAGED_VERSION, Provider};
 use walbraid_tests::process::{Outcome, Process};
 use walbraid_tests::session::Session;
@@ -17,6 +19,8 @@ use crate::ddl_commands::as_role;
 /// Without a terminal, psql takes a new password from standard input.
 const TYPE: &str = r#"unset "${!WALBRAID_@}"; cd "$DIRECTORY"; PATH=$BINARIES:$PATH
     setsid --wait bash -e -o pipefail -c "$COMMAND" <<<$'secret\nsecret'"#;
+
+const CREATE_ADMIN: &str = "CREATE USER admin SUPERUSER PASSWORD 'secret'";
 
 /// The definitions, owners and privileges of the application's objects, and its rows.
 const CONTENT: &str = "
@@ -33,10 +37,37 @@ SELECT concat_ws(' ', oid::regclass, relkind, relowner::regrole, relreplident, r
 FROM pg_class c WHERE relnamespace = 'public'::regnamespace
 UNION ALL SELECT extname || ' ' || extowner::regrole FROM pg_extension ORDER BY 1";
 
+/// The servers on which a tutorial runs.
+pub(super) enum TutorialBed {
+    Separate(Box<Bed>),
+    /// The subscriber does not exist until the test clones the publisher.
+    Cloned(Box<ClusterBed>),
+}
+
+impl TutorialBed {
+    pub(super) fn cluster(&self) -> &ClusterBed {
+        match self {
+            Self::Separate(_) => panic!("this tutorial has no clone"),
+            Self::Cloned(cluster) => cluster,
+        }
+    }
+}
+
+impl Deref for TutorialBed {
+    type Target = Bed;
+
+    fn deref(&self) -> &Bed {
+        match self {
+            Self::Separate(bed) => bed,
+            Self::Cloned(cluster) => &cluster.bed,
+        }
+    }
+}
+
 pub(super) struct TutorialReader {
     /// The command that was started with `&`.
     pub(super) background: Option<Process>,
-    pub(super) bed: Bed,
+    pub(super) bed: TutorialBed,
     pub(super) programs: Client,
     commands: VecDeque<String>,
     directory: TempDir,
@@ -49,18 +80,33 @@ impl TutorialReader {
         let programs = Client::find("pg_dump").await;
         let major = provider.map_or(programs.major, |_| MANAGED_VERSION);
         let bed = Bed::on(Stack::own(major, major).await).await;
-        let drop = format!("DROP PUBLICATION {PUBLICATION}");
-        bed.publisher().await.run(&drop).await;
         let mut libraries = Vec::new();
         for url in [&bed.publisher_url, &bed.subscriber_url] {
             match provider {
                 Some(provider) => libraries.push(provider.imitate(url).await),
-                None => {
-                    let create = "CREATE USER admin SUPERUSER PASSWORD 'secret'";
-                    Session::open(url).await.run(create).await;
-                }
+                None => Session::open(url).await.run(CREATE_ADMIN).await,
             }
         }
+        let bed = TutorialBed::Separate(Box::new(bed));
+        Self::install_application(page, bed, programs, libraries).await
+    }
+
+    /// The publisher has this version and the application. There is no subscriber yet.
+    pub(super) async fn open_for_clone(page: &str, major: u32) -> Self {
+        let programs = Client::find("pg_dump").await;
+        let bed = TutorialBed::Cloned(Box::new(ClusterBed::for_clone(major).await));
+        bed.publisher().await.run(CREATE_ADMIN).await;
+        Self::install_application(page, bed, programs, Vec::new()).await
+    }
+
+    async fn install_application(
+        page: &str,
+        bed: TutorialBed,
+        programs: Client,
+        libraries: Vec<TempDir>,
+    ) -> Self {
+        let drop = format!("DROP PUBLICATION {PUBLICATION}");
+        bed.publisher().await.run(&drop).await;
         let admin = Session::open(&as_role(&bed.publisher_url, "admin")).await;
         admin.run("CREATE USER app PASSWORD 'secret'").await;
         let own = format!("ALTER DATABASE {} OWNER TO app", bed.name);
@@ -96,6 +142,17 @@ impl TutorialReader {
     pub(super) fn adapt(&mut self, from: &str, to: &str) {
         assert!(self.commands[0].contains(from), "{}", self.commands[0]);
         self.commands[0] = self.commands[0].replace(from, to);
+    }
+
+    /// Removes the page's next commands that contain `words`, and returns them as a script.
+    pub(super) fn take_commands(&mut self, words: &str) -> String {
+        let count = self
+            .commands
+            .iter()
+            .take_while(|one| one.contains(words))
+            .count();
+        assert!(count > 0, "{}", self.commands[0]);
+        Vec::from_iter(self.commands.drain(..count)).join("\n")
     }
 
     /// Replaces the manual's names of servers and of the database with the test's.
@@ -141,6 +198,12 @@ impl TutorialReader {
                 }
             }
         }
+    }
+
+    /// Runs the page's next command, which ends with `&`.
+    pub(super) fn follow_into_background(&mut self) {
+        let line = self.commands.pop_front().unwrap();
+        self.start(line.split_once(" &").unwrap().0);
     }
 
     /// Starts `walbraid [--config FILE] COMMAND`.
