@@ -137,6 +137,8 @@ mod coverage;
 mod position;
 mod reader;
 mod refusal;
+#[doc(hidden)]
+pub mod seek;
 mod tail;
 #[cfg(test)]
 mod tests;

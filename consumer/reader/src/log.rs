@@ -8,7 +8,8 @@ pub mod lane_progress;
 mod locate;
 pub mod record;
 pub mod release;
-pub mod seek;
 pub mod table_cache;
 pub mod topic;
 pub mod transactions;
+
+pub use walbraid_schemas::chain::seek;

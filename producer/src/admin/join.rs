@@ -1,18 +1,21 @@
 //! Finds where a further subscriber starts reading an existing topic.
 
+mod around;
+mod last_link;
+
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::notice::LaneStop;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
 
+#[doc(hidden)]
+pub use self::around::{JoinPoint, NearbyCommit};
+use self::last_link::{LaneStart, find_last_link};
 use super::setup::first_record;
 use crate::config::{Config, Kafka};
 use crate::error::ProducerFailure;
-use crate::log::reader::{Found, LaneReader};
+use crate::log::reader::LaneReader;
 use crate::log::{last_claim, topic};
-
-/// The first window of the backward search. Each further one is twice as large.
-const WINDOW_RECORDS: i64 = 64;
 
 /// The stream name and incarnation in the topic, unless it is missing, empty, or written from
 /// another slot than the configured one, which is at `confirmed`.
@@ -43,7 +46,9 @@ pub async fn topic_owner(
             // No producer has run, so the slot is still where setup left it.
             None if before.claim_offset == NO_CLAIM => end.published_lsn >= Some(confirmed),
             // Retention removed the claim that names the slot.
-            None => last_link(&reader, incarnation, confirmed).await?.is_some(),
+            None => find_last_link(&reader, incarnation, confirmed)
+                .await?
+                .is_some(),
         };
         Ok::<_, ProducerFailure>(is_ours.then_some((config.stream, incarnation)))
     }
@@ -79,28 +84,39 @@ pub async fn start_positions_with_remedy(
     incarnation: Incarnation,
     confirmed: Option<Lsn>,
 ) -> Result<(Lsn, Vec<Position>), LaneStop> {
+    let (start, lanes) = find_lane_starts(kafka, incarnation, confirmed).await?;
+    Ok((start, lanes.iter().map(|lane| lane.position).collect()))
+}
+
+async fn find_lane_starts(
+    kafka: &Kafka,
+    incarnation: Incarnation,
+    confirmed: Option<Lsn>,
+) -> Result<(Lsn, Vec<LaneStart>), ProducerFailure> {
     let partitions = topic::inspect(kafka)
         .await?
         .map_or(0, |topic| topic.partitions);
-    let (mut start, mut positions) = (confirmed, Vec::new());
+    let (mut start, mut lanes) = (confirmed, Vec::new());
     for lane in 0..partitions {
         let reader = LaneReader::new(&Kafka {
             lane,
             ..kafka.clone()
         })?;
         let found = match confirmed {
-            Some(confirmed) => last_link(&reader, incarnation, confirmed).await,
+            Some(confirmed) => find_last_link(&reader, incarnation, confirmed).await,
             None => first_record(&reader, incarnation).await.map(|first| {
-                first
-                    .filter(is_lane_start)
-                    .map(|first| Position::start(incarnation, first.end_lsn))
+                first.filter(is_lane_start).map(|first| LaneStart {
+                    position: Position::start(incarnation, first.end_lsn),
+                    offset: 0,
+                    commits: Vec::new(),
+                })
             }),
         };
         let offsets = reader.offsets().await;
         reader.close().await;
         match found? {
-            Some(position) if position.end_lsn <= *start.get_or_insert(position.end_lsn) => {
-                positions.push(position);
+            Some(one) if one.position.end_lsn <= *start.get_or_insert(one.position.end_lsn) => {
+                lanes.push(one);
             }
             None if offsets?.start > 0 => {
                 return Err(truncated(kafka, confirmed).into());
@@ -110,7 +126,7 @@ pub async fn start_positions_with_remedy(
         }
     }
     match start {
-        Some(start) if !positions.is_empty() => Ok((start, positions)),
+        Some(start) if !lanes.is_empty() => Ok((start, lanes)),
         _ => Err(truncated(kafka, confirmed).into()),
     }
 }
@@ -135,64 +151,4 @@ fn truncated(kafka: &Kafka, confirmed: Option<Lsn>) -> Stop {
 
 fn is_lane_start(record: &Envelope) -> bool {
     record.claim_offset == NO_CLAIM && matches!(record.body, Body::Heartbeat(_))
-}
-
-/// The position after the last link that ends at or below `limit`. `None` if the lane's records do
-/// not span that LSN.
-async fn last_link(
-    reader: &LaneReader,
-    incarnation: Incarnation,
-    limit: Lsn,
-) -> Result<Option<Position>, ProducerFailure> {
-    let offsets = reader.offsets().await?;
-    let (mut search, mut end, mut window) =
-        (LastLinkSearch::default(), offsets.end, WINDOW_RECORDS);
-    let see = move |search: &mut LastLinkSearch, found: Found| {
-        if found.envelope.incarnation == incarnation {
-            search.see(&found.envelope, limit);
-        }
-    };
-    while end > offsets.start && search.claim().is_none() {
-        let start = offsets.start.max(end - window);
-        search = reader.fold(start..end, search, see).await?;
-        (end, window) = (start, window * 2);
-    }
-    // If retention has removed the link, a position without a claim reads from the first record.
-    let claim_offset = search.claim().unwrap_or(NO_CLAIM);
-    Ok(search.wanted.map(|lsn| Position {
-        claim_offset,
-        ..Position::start(incarnation, lsn)
-    }))
-}
-
-/// Records can repeat and zombies can append old ones, so the last record below the limit is not
-/// necessarily the last link. The record that spans the limit names it.
-#[derive(Default)]
-struct LastLinkSearch {
-    wanted: Option<Lsn>,
-    /// The end and claim of the highest link seen at or below the limit.
-    highest: Option<(Lsn, i64)>,
-}
-
-impl LastLinkSearch {
-    fn see(&mut self, record: &Envelope, limit: Lsn) {
-        let is_link = match &record.body {
-            Body::Part(part) if part.last => true,
-            Body::Heartbeat(_) => is_lane_start(record),
-            _ => return,
-        };
-        let mut last = record.previous_end_lsn;
-        if is_link && record.end_lsn <= limit {
-            last = record.end_lsn;
-            self.highest = self.highest.max(Some((last, record.claim_offset)));
-        }
-        if (last..=record.end_lsn).contains(&limit) {
-            self.wanted = self.wanted.max(Some(last));
-        }
-    }
-
-    fn claim(&self) -> Option<i64> {
-        let (lsn, claim) = self.highest?;
-        (self.wanted == Some(lsn)).then_some(claim)
-    }
 }

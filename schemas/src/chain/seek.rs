@@ -9,7 +9,7 @@
 //! Any start at or before the place is right; an earlier one only costs reading. Two are always
 //! right: the position's own claim, and the log's first record.
 
-use walbraid_schemas::chain::{self, Position, Side};
+use crate::chain::{self, Position, Side};
 
 /// Records that are read through rather than searched for.
 const CLOSE_ENOUGH: i64 = 128;
