@@ -46,12 +46,16 @@ impl Bed {
 
     /// A place on `stack`, with a publication of all tables.
     pub async fn on(stack: Stack) -> Self {
+        let bed = Self::on_publisher(stack).await;
+        create_database(&bed.stack.addresses.subscriber_url, &bed.name).await;
+        bed
+    }
+
+    /// The same without a database on the subscriber, which need not run.
+    pub(crate) async fn on_publisher(stack: Stack) -> Self {
         let name = format!("test_{:012x}", random::<u64>() & 0xffff_ffff_ffff);
         let addresses = &stack.addresses;
-        for url in [&addresses.publisher_url, &addresses.subscriber_url] {
-            let create = format!("CREATE DATABASE {name} TEMPLATE template0");
-            Session::open(url).await.run(&create).await;
-        }
+        create_database(&addresses.publisher_url, &name).await;
         let publisher_url = with_database(&addresses.publisher_url, &name);
         let subscriber_url = with_database(&addresses.subscriber_url, &name);
         let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
@@ -246,6 +250,11 @@ impl Drop for Bed {
         };
         drop(std::thread::spawn(work).join());
     }
+}
+
+async fn create_database(server_url: &str, name: &str) {
+    let create = format!("CREATE DATABASE {name} TEMPLATE template0");
+    Session::open(server_url).await.run(&create).await;
 }
 
 /// Takes away what a test may have left; what cannot be reached is left.

@@ -1,6 +1,7 @@
 //! Runs a server of `tests/stack` for one test, through the protocol of `stack/service.py`.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
@@ -27,6 +28,9 @@ impl Service {
             .args(["-B", "-m", &format!("stack.{module}")])
             .arg(folder.path())
             .args(arguments)
+            // A test is killed with its process group. The module must outlive it, to see the end
+            // of its input and stop its servers.
+            .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

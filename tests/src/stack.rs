@@ -109,7 +109,7 @@ impl Stack {
     }
 
     /// The stack that all tests of this run have in common.
-    async fn common() -> Self {
+    pub(crate) async fn common() -> Self {
         if std::env::var("WALBRAID_STACK").is_ok_and(|kind| kind == "containers") {
             let containers = containers::Containers::shared().await;
             let addresses = containers.addresses().clone();

@@ -101,6 +101,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "operations/backups": "recipes/by_hand recipes/node backups",
         "operations/upgrading": "capture.rs",
         "start/events": "tutorials.rs export.rs",
+        "start/major-upgrade": "tutorials/major_upgrade",
         "start/migration": "tutorials.rs",
         "start/replica": "tutorials.rs",
     }.items()},

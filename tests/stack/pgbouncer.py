@@ -62,12 +62,16 @@ def main() -> None:
             (home / name).chmod(0o644)
         command = ["/usr/sbin/pgbouncer", home / "pgbouncer.ini"]
         process = processes.start(node, NAME, command, user=user)
-        processes.wait_until_ready(node, NAME, process, lambda: is_listening(port), READY_S)
-        service.serve({"listener": f"127.0.0.1:{port}", "home": str(home)})
+        try:
+            processes.wait_until_ready(node, NAME, process, lambda: is_listening(port), READY_S)
+            service.serve({"listener": f"127.0.0.1:{port}", "home": str(home)})
+        finally:
+            # The pid file may be gone: whoever kills a test also removes its directory.
+            process.kill()
+            process.wait()
     finally:
-        processes.kill(node, NAME)
         ports.release(node)
-        shutil.rmtree(home)
+        shutil.rmtree(home, ignore_errors=True)
 
 
 if __name__ == "__main__":

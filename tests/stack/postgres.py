@@ -13,6 +13,8 @@ import signal
 import socket
 import subprocess
 from collections import namedtuple
+from collections.abc import Mapping
+from pathlib import Path
 
 from . import binaries, identifier, layout, processes
 from .report import Failure, say
@@ -155,14 +157,14 @@ def _create_cluster(stack, data, programs, user):
             _run(stack, user, [programs / "postgres", "--single", "-D", data, "postgres"], ROLES)
             part = template.with_name(f"{template.name}.part")
             shutil.rmtree(part, ignore_errors=True)
-            _copy_cluster(data, part)
+            copy_cluster(data, part)
             part.rename(template)
             return
-    _copy_cluster(template, data)
+    copy_cluster(template, data)
     identifier.renew(data)
 
 
-def _copy_cluster(source, target):
+def copy_cluster(source, target):
     subprocess.run(["cp", "--archive", "--sparse=always", source, target], check=True)
 
 
@@ -206,6 +208,18 @@ def _settings(stack, name):
     if stack.versions[name] >= 18:
         settings["max_active_replication_origins"] = "400"
     return [f"{key} = '{value}'" for key, value in settings.items()]
+
+
+def append_settings(data: Path, settings: Mapping[str, object]) -> None:
+    """Overrides settings in the postgresql.conf of a data directory."""
+    with open(data / "postgresql.conf", "a", encoding="utf-8") as file:
+        file.writelines(f"{key} = '{value}'\n" for key, value in settings.items())
+
+
+def create(stack: layout.Stack, name: str) -> None:
+    """Makes the server's data directory, unless it exists."""
+    user = system_user()
+    _initialize(stack, name, _programs(stack, name, user), user)
 
 
 def start(stack, name):

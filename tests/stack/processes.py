@@ -114,6 +114,24 @@ def gone(pids, deadline_s):
     return True
 
 
+def freeze(pid: int) -> list[int]:
+    """Stops a process and then all below it. Returns them when none of them runs."""
+    def halt(pids: list[int]) -> list[int]:
+        for each in pids:
+            _signal(each, signal.SIGSTOP)
+        for each in pids:
+            while (status := _status(each)) and status[0] not in "TtZX":
+                time.sleep(POLL_S)
+        return pids
+
+    return halt([pid]) + halt(descendants(pid))
+
+
+def thaw(pids: list[int]) -> None:
+    for pid in pids:
+        _signal(pid, signal.SIGCONT)
+
+
 def end_tree(pid, number=signal.SIGKILL):
     """Kills a process with all below it at once. Another signal first gets time to end them."""
     if number != signal.SIGKILL:

@@ -5,10 +5,7 @@
 The standby streams as soon as the primary has the physical slot "standby".
 """
 
-import contextlib
 import os
-import signal
-import subprocess
 import sys
 
 from . import certificates, layout, ports, postgres, processes, service
@@ -23,7 +20,7 @@ def _start(stack: layout.Stack) -> None:
     postgres.start(stack, "primary")
     processes.stop(stack, "primary", postgres.CLEAN_STOP, postgres.STOP_S)
     data = stack.home / "standby"
-    subprocess.run(["cp", "--archive", "--sparse=always", stack.home / "primary", data], check=True)
+    postgres.copy_cluster(stack.home / "primary", data)
     settings = {
         "port": stack.ports["standby"],
         "primary_conninfo": postgres.url(stack, "primary"),
@@ -31,8 +28,7 @@ def _start(stack: layout.Stack) -> None:
         "hot_standby_feedback": "on",
         "wal_retrieve_retry_interval": "100ms",
     }
-    with open(data / "postgresql.conf", "a", encoding="utf-8") as file:
-        file.writelines(f"{key} = '{value}'\n" for key, value in settings.items())
+    postgres.append_settings(data, settings)
     signal_file = data / "standby.signal"
     signal_file.touch()
     os.chown(signal_file, *postgres.system_user())
@@ -47,11 +43,7 @@ def main(directory: str) -> None:
 
     def freeze_primary() -> None:
         """The kernel keeps accepting connections and acknowledging packets."""
-        postmaster = processes.running(stack, "primary")
-        os.kill(postmaster, signal.SIGSTOP)
-        for pid in processes.descendants(postmaster):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGSTOP)
+        processes.freeze(processes.running(stack, "primary"))
 
     try:
         _start(stack)
