@@ -149,7 +149,14 @@ fn plan_hierarchy(source: &CatalogSchema, target: &CatalogSchema) -> CommandPlan
                 vec![(StepAction::Create, sql)]
             }
         };
-        let step = |(_, sql)| CommandStep::new(&new.id, sql, StepFailure::Stop);
+        let step = |(action, sql): (StepAction, String)| {
+            // A clone from the middle of DETACH PARTITION CONCURRENTLY has a pending detach.
+            let is_detach = action == StepAction::alter("partition of");
+            let finalize = is_detach.then(|| format!("{sql} FINALIZE"));
+            let mut step = CommandStep::new(&new.id, sql, StepFailure::Stop);
+            step.statements.extend(finalize);
+            step
+        };
         plan.steps.extend(sql.into_iter().map(step));
     }
     plan.has_more = !plan.steps.is_empty();
