@@ -30,7 +30,7 @@ use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
 use crate::ddl::pending::PendingProbe;
-use crate::session::{self, OrStop};
+use crate::session;
 use crate::startup::{refusal, resume, reversed, same_database};
 use crate::stream_slot;
 use crate::subscriber::{self, SetUp};
@@ -110,7 +110,11 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
 /// Whether the stream would survive a failover of the publisher now.
 async fn check_failover(config: &Config) -> Vec<Finding> {
     match stream_slot::assess_protection(config, "walbraid check").await {
-        Ok(protection) => protection.to_findings(),
+        Ok(Some(protection)) => protection.to_findings(),
+        Ok(None) => {
+            let message = "the slot is on the standby, and is lost if that server is";
+            vec![Finding::good("publisher: failover", message)]
+        }
         Err(cause) => vec![unchecked("publisher: failover", &cause)],
     }
 }
@@ -211,7 +215,7 @@ fn unchecked(subject: &str, cause: &Stop) -> Finding {
 async fn set_up_by_producer_side(config: &Config) -> SetUp {
     let has_slot = async {
         let publisher = session::publisher(config, "walbraid check").await.ok()?;
-        let slot = slot::inspect(&publisher, &config.producer.publisher.slot).await;
+        let slot = publisher.inspect_slot(&config.producer.publisher.slot).await;
         let is_adoptable = stream_slot::is_adoptable(config, &publisher).await;
         Some(slot.ok()?.is_some() && !is_adoptable.ok()?)
     };
@@ -290,7 +294,7 @@ async fn subscriber(
 async fn lost_slot(config: &Config) -> Option<Finding> {
     let publisher = session::primary(config, "walbraid check").await.ok()?;
     let name = &config.producer.publisher.slot;
-    match slot::inspect(&publisher, name).await.or_stop("publisher") {
+    match publisher.inspect_slot(name).await {
         Ok(Some(_)) => None,
         Ok(None) => {
             let database = config.producer.publisher.connect.database();
@@ -314,7 +318,10 @@ async fn standing(config: &Config) -> Finding {
 async fn foreign_slot(config: &Config) -> Option<Finding> {
     let publisher = session::publisher(config, "walbraid check").await.ok()?;
     let name = &config.producer.publisher.slot;
-    let slot = slot::inspect(&publisher, name).await.ok()??;
+    let slot = match publisher.inspect_slot(name).await {
+        Ok(slot) => slot?,
+        Err(stop) => return Some(CheckId::Slot.report(stop)),
+    };
     let subscriber = session::subscriber(config, "walbraid check").await.ok();
     let adopts = stream_slot::may_adopt(config, &publisher, subscriber.as_ref()).await;
     if adopts.ok()? {

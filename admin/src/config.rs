@@ -137,21 +137,32 @@ pub fn load(
 
 /// Makes a long-running process reread the PostgreSQL credentials after a refused login.
 pub fn rotate_credentials(config: &mut Config, path: &Path, arguments: &[String]) {
-    let servers: [fn(&mut Config) -> &mut ConnectOptions; 2] = [
-        |config| &mut config.producer.publisher.connect,
-        |config| &mut config.consumer.subscriber.connect,
-    ];
-    for server in servers {
-        let (path, arguments, sides) = (path.to_owned(), arguments.to_vec(), config.sides);
-        let options = server(config);
-        *options = options.clone().with_credential_rotation(move || {
+    let sides = config.sides;
+    let rotate = |options: ConnectOptions, server: fn(Config) -> Option<ConnectOptions>| {
+        let (path, arguments) = (path.to_owned(), arguments.to_vec());
+        options.with_credential_rotation(move || {
             // A pipe cannot be read twice.
-            let mut current = path
-                .is_file()
-                .then(|| load(&path, &arguments, sides))?
-                .ok()?;
-            Some(server(&mut current).clone())
-        });
+            let current = path.is_file().then(|| load(&path, &arguments, sides))?;
+            server(current.ok()?)
+        })
+    };
+    let publisher = map_standby(config.producer.publisher.connect.clone(), |standby| {
+        rotate(standby, |new| new.producer.publisher.connect.standby().cloned())
+    });
+    config.producer.publisher.connect = rotate(publisher, |new| Some(new.producer.publisher.connect));
+    let subscriber = config.consumer.subscriber.connect.clone();
+    config.consumer.subscriber.connect = rotate(subscriber, |new| Some(new.consumer.subscriber.connect));
+}
+
+/// Changes the options of the publisher's standby, if there is one.
+pub(crate) fn map_standby(
+    publisher: ConnectOptions,
+    change: impl FnOnce(ConnectOptions) -> ConnectOptions,
+) -> ConnectOptions {
+    let has_slot = publisher.slot_standby().is_some();
+    match publisher.standby().cloned() {
+        Some(standby) => publisher.with_standby(change(standby), has_slot),
+        None => publisher,
     }
 }
 

@@ -8,6 +8,7 @@ mod holders;
 mod indexes;
 mod server;
 mod slots;
+mod standby;
 mod switch;
 mod vacuum;
 mod waits;
@@ -21,11 +22,12 @@ use walbraid_wire::{ConnectOptions, Environment};
 use self::server::ServerReport;
 use crate::config::Config;
 use crate::options::diagnosis::DoctorArgs;
+use crate::stream_slot;
 
 /// How long one server may take, so that a monitoring check always ends.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A server's name in the report, its address, and the stream's slot if it is the publisher.
+/// A server's name in the report, its address, and the stream's slot if it holds that.
 type ExaminedServer<'a> = (&'static str, &'a ConnectOptions, Option<&'a str>);
 
 /// Each server's name, and its report.
@@ -36,12 +38,20 @@ pub async fn examine_configured(config: &Config, options: &DoctorArgs) -> Doctor
     let publisher = &config.producer.publisher;
     let mut targets = Vec::new();
     if config.sides.publisher {
-        targets.push(("publisher", &publisher.connect, Some(&*publisher.slot)));
+        let (slot, is_on_standby) = (&*publisher.slot, stream_slot::is_on_standby(config));
+        targets.push(("publisher", &publisher.connect, (!is_on_standby).then_some(slot)));
+        if let Some(standby) = publisher.connect.standby() {
+            targets.push(("standby", standby, is_on_standby.then_some(slot)));
+        }
     }
     if config.sides.subscriber {
         targets.push(("subscriber", &config.consumer.subscriber.connect, None));
     }
     let mut reports = examine_all(&targets, options).await;
+    if let Some((_, Ok(report))) = reports.iter_mut().find(|(name, _)| *name == "standby") {
+        let adding = Box::pin(standby::add_findings(config, &mut report.findings));
+        let _ = tokio::time::timeout(TIMEOUT, adding).await;
+    }
     if let Some(("subscriber", Ok(report))) = reports.last_mut() {
         // The findings stay if the stream's state cannot be read.
         let folding = Box::pin(indexes::fold_pending(config, &mut report.findings));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, ValueEnum};
+use walbraid_schemas::Lsn;
 
 /// Options of `setup`.
 #[derive(Debug, Default, Args)]
@@ -19,6 +20,13 @@ pub struct SetupArgs {
     #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "tables")]
     pub(crate) create_schema: Option<SchemaExtent>,
+    /// Creates the stream without a subscriber, so that a clone can be taken
+    #[arg(long, conflicts_with_all = ["copy", "create_schema", "from_clone", "print_capture"])]
+    pub for_clone: bool,
+    /// Starts from a physical copy of the publisher, and copies no row; LSN is where its WAL ended
+    #[arg(long, value_name = "LSN", num_args = 0..=1, require_equals = true)]
+    #[arg(conflicts_with_all = ["copy", "create_schema", "print_capture"])]
+    pub from_clone: Option<Option<Lsn>>,
     /// Only prints the SQL with which an administrator installs or updates the DDL capture
     #[arg(long, conflicts_with_all = ["copy", "create_schema"])]
     pub print_capture: bool,

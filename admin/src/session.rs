@@ -4,6 +4,8 @@
 //! functions, operators and types of the same names in a schema that the search path puts first. A
 //! command that asks once does not retry: what is transient to a pipeline is an answer here.
 
+mod slot_server;
+
 use std::ops::Deref;
 
 use tokio_postgres::Row;
@@ -13,7 +15,8 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 use walbraid_wire::{ConnectOptions, Connection, Error, Replication, ServerRole, Sql, Startup};
 
-use crate::config::Config;
+use self::slot_server::StandbyLink;
+use crate::config::{Config, map_standby};
 
 /// A session that knows its server. Its own methods fail with a stop that names that server. The
 /// client's methods, which it also has, return the server's error.
@@ -21,6 +24,8 @@ use crate::config::Config;
 pub struct Session {
     sql: Sql,
     server: &'static str,
+    /// Only a session with the publisher can have one.
+    standby: Option<Box<StandbyLink>>,
 }
 
 impl Session {
@@ -32,7 +37,7 @@ impl Session {
         let sql = walbraid_wire::sql(options, settings)
             .await
             .or_stop(server)?;
-        Ok(Self { sql, server })
+        Ok(Self { sql, server, standby: None })
     }
 
     /// The server's name in messages.
@@ -120,8 +125,8 @@ fn configured(is_configured: bool, server: &str) -> Result<(), Stop> {
 /// The producer's configuration, with the application name that the publisher sees.
 pub fn as_producer(config: &Config) -> walbraid_producer::Config {
     let mut producer = config.producer.clone();
-    let connect = producer.publisher.connect;
-    producer.publisher.connect = connect.with_default_application_name("walbraid produce");
+    let name = |options: ConnectOptions| options.with_default_application_name("walbraid produce");
+    producer.publisher.connect = name(map_standby(producer.publisher.connect, name));
     producer
 }
 
@@ -130,7 +135,9 @@ pub async fn publisher(config: &Config, application: &str) -> Result<Session, St
     configured(config.sides.publisher, "publisher")?;
     let options = config.producer.publisher.connect.clone();
     let options = options.with_default_application_name(application);
-    Session::connect("publisher", &options, SETTINGS).await
+    let mut session = Session::connect("publisher", &options, SETTINGS).await?;
+    session.standby = StandbyLink::new(config, application);
+    Ok(session)
 }
 
 /// The same, for what a stand-by in its place would answer otherwise, or not at all.

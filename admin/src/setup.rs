@@ -15,8 +15,9 @@
 //! (`initial`) or from a command of the user's (`copy`). With neither, setup warns about tables
 //! whose row counts differ. If the slot is another subscriber's, `join` replaces steps 2 to 6.
 //!
-//! A stream with an export and no subscriber is set up by `export`. A cutover's reverse stream
-//! stops after step 4, and `reversal` takes the other steps at a later position.
+//! A stream without a subscriber is set up by `founder`, and `clone` starts a subscriber from a
+//! physical copy. A cutover's reverse stream stops after step 4, and `reversal` takes the other
+//! steps at a later position.
 //!
 //! The DDL capture (`ddl`) belongs to the publisher's database, and is installed before step 1.
 //!
@@ -28,10 +29,12 @@
 //! Each object that is created or found is reported to the operator.
 
 mod before;
+mod clone;
 mod copy;
 mod create_schema;
 mod ddl;
 mod export;
+mod founder;
 mod initial;
 mod join;
 pub(crate) mod reversal;
@@ -42,7 +45,7 @@ use uuid::Uuid;
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::hints::BEGIN_ANEW;
 use walbraid_producer::log::{growth, reader, topic};
-use walbraid_producer::source::{facts, publication, slot};
+use walbraid_producer::source::{facts, publication};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
@@ -78,8 +81,8 @@ pub async fn set_up_stream(
     export::check_tables(config, &publisher).await?;
     Box::pin(set_up(config, options, &publisher, identity, operator)).await?;
     // The stream is set up, whether or not its protection can be assessed.
-    if let Ok(protection) = Box::pin(stream_slot::assess_protection(config, "walbraid setup")).await
-    {
+    let protection = Box::pin(stream_slot::assess_protection(config, "walbraid setup")).await;
+    if let Ok(Some(protection)) = protection {
         for warning in protection.list_lasting_warnings() {
             for line in warning.text().lines() {
                 operator.report(line);
@@ -98,26 +101,18 @@ async fn set_up(
     identity: SystemIdentity,
     operator: &'static dyn Operator,
 ) -> Result<(), Stop> {
+    let source = SourceSetup {
+        config,
+        publisher,
+        identity: &identity,
+    };
+    if options.for_clone {
+        return Box::pin(source.set_up_for_clone(operator)).await;
+    }
     if let Some(export) = config.lone_export() {
-        let source = SourceSetup {
-            config,
-            publisher,
-            identity: &identity,
-        };
         return Box::pin(source.set_up_lone_export(export, options, operator)).await;
     }
     let subscriber = session::subscriber(config, "walbraid setup").await?;
-    refuse_foreign_schema(&subscriber).await?;
-    if !options.is_reversal {
-        reversal::refuse_prepared(config, &subscriber).await?;
-    }
-    conflicts::refuse_before_setup(config, &subscriber).await?;
-    let own_slot = slot::inspect(publisher, &config.producer.publisher.slot).await;
-    let is_new = own_slot.or_stop("publisher")?.is_none()
-        || stream_slot::is_adoptable(config, publisher).await?;
-    if is_new && !options.is_reversal {
-        reversed::refuse_loop(config, &subscriber).await?;
-    }
     let setup = SetupRun {
         config,
         copy: options.copy.as_deref(),
@@ -127,22 +122,12 @@ async fn set_up(
         subscriber: &subscriber,
         identity,
     };
-    let stream = setup.configured();
-    let joinable = setup.look_before(&stream).await?;
-    setup.warn_of_locale(operator).await;
-    let mut plan = setup.plan_schema().await?;
-
     let mut made = SetupProgress::new(operator);
-    if setup.source().prepare_publisher(&mut made).await? {
-        plan = setup.plan_schema().await?;
-    }
-    match joinable {
-        Some(joinable) => {
-            setup
-                .join(stream, &joinable, plan.as_mut(), &mut made)
-                .await?;
+    match options.from_clone {
+        Some(given) if !setup.is_stream_ready().await? => {
+            Box::pin(setup.join_as_clone(given, &mut made)).await?;
         }
-        None => setup.run(stream, plan.as_mut(), &mut made).await?,
+        _ => Box::pin(setup.create_or_join(&mut made)).await?,
     }
     if tracking::track_deletes(config).await? {
         made.say(true, "triggers that track deletes on the subscriber");
@@ -179,6 +164,7 @@ async fn fit(config: &Config, session: &Session) -> Result<SystemIdentity, Stop>
     if let Some(stop) = stop {
         return Err(stop);
     }
+    stream_slot::refuse_unfit_standby(config, session).await?;
     session::identify(config).await
 }
 
@@ -214,6 +200,32 @@ impl SetupRun<'_> {
             slot: producer.publisher.slot.clone(),
             topic: producer.kafka.topic.clone(),
             start_lsn: Lsn::INVALID,
+        }
+    }
+
+    /// Creates the stream, joins it, or checks that all of it exists.
+    async fn create_or_join(&self, made: &mut SetupProgress) -> Result<(), Stop> {
+        let (config, publisher, subscriber) = (self.config, self.publisher, self.subscriber);
+        refuse_foreign_schema(subscriber).await?;
+        if !self.is_reversal {
+            reversal::refuse_prepared(config, subscriber).await?;
+        }
+        conflicts::refuse_before_setup(config, subscriber).await?;
+        let stream = self.configured();
+        let is_new = publisher.inspect_slot(&stream.slot).await?.is_none()
+            || stream_slot::is_adoptable(config, publisher).await?;
+        if is_new && !self.is_reversal {
+            reversed::refuse_loop(config, subscriber).await?;
+        }
+        let joinable = self.look_before(&stream).await?;
+        self.warn_of_locale(made.operator).await;
+        let mut plan = self.plan_schema().await?;
+        if self.source().prepare_publisher(made).await? {
+            plan = self.plan_schema().await?;
+        }
+        match joinable {
+            Some(joinable) => self.join(stream, &joinable, plan.as_mut(), made).await,
+            None => self.run(stream, plan.as_mut(), made).await,
         }
     }
 
@@ -271,7 +283,7 @@ impl SetupRun<'_> {
     async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
         let claim = async { Ok(streams::claim_topic(self.subscriber, &stream.name).await?) };
         self.source().create_topic(claim, made).await?;
-        self.side_topics(made).await?;
+        self.source().create_side_topics(made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
         let inventory = out_of_sync::inventory(self.config).await?;
         let (start_lsn, interrupts) = self.slot(&stream.slot, made).await?;
@@ -373,10 +385,8 @@ impl SetupRun<'_> {
                 .hint(BEGIN_ANEW));
         }
         made.say(false, &format!("topic \"{}\"", kafka.topic));
-        self.side_topics(made).await?;
-        let slot = slot::inspect(self.publisher, &stream.slot)
-            .await
-            .or_stop("publisher")?;
+        self.source().create_side_topics(made).await?;
+        let slot = self.publisher.inspect_slot(&stream.slot).await?;
         self.source()
             .usable(slot.as_ref(), &stream.slot)
             .map_err(|stop| stop.hint(BEGIN_ANEW))?;
@@ -407,6 +417,8 @@ struct SetupProgress {
     operator: &'static dyn Operator,
     nothing: bool,
     slot_stands: bool,
+    /// The option that a repeated run needs.
+    option: Option<&'static str>,
 }
 
 impl SetupProgress {
@@ -415,6 +427,7 @@ impl SetupProgress {
             operator,
             nothing: true,
             slot_stands: false,
+            option: None,
         }
     }
 
@@ -443,11 +456,8 @@ impl SetupProgress {
 
     /// A stop while the stream is being made says what stays, and how it is taken away.
     fn left(&self, mut stop: Stop, copies: bool) -> Stop {
-        let flag = if copies && !self.slot_stands {
-            " with --copy"
-        } else {
-            ""
-        };
+        let option = (copies && !self.slot_stands).then_some("--copy");
+        let flag = (self.option.or(option)).map_or(String::new(), |name| format!(" with {name}"));
         let stays = match self.slot_stands {
             true => "The slot remains and retains WAL on the publisher",
             false => "The objects created so far remain",

@@ -20,6 +20,7 @@ pub mod report;
 mod silence;
 pub mod stages;
 mod stall_cause;
+pub mod standby;
 pub mod verdict;
 
 use std::time::SystemTime;
@@ -28,8 +29,10 @@ use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::config::LaneOrder;
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
 use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
 use walbraid_subscriber::store::streams::Stream;
@@ -41,6 +44,7 @@ use crate::ddl::running::RunningSchemaChange;
 use crate::drift::is_watched;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
+use crate::stream_slot;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
 use crate::subscriber::{progress, unknown_stream};
 use crate::switch_state::UnfinishedSwitch;
@@ -51,6 +55,7 @@ use lane::LaneReport;
 use prepared::{OnPublisher, PreparedSummary};
 use report::StreamReport;
 use stall_cause::StallFacts;
+use standby::StandbyReport;
 
 /// What the publisher says.
 pub struct PublisherStatus {
@@ -108,13 +113,14 @@ impl<'a> StreamReport<'a> {
         let slot = &config.producer.publisher.slot;
         // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
         // count against the databases' timeouts.
-        let (ends, registry_away, mut export, subscriber, mut publisher, failover) = tokio::join!(
+        let (ends, registry_away, mut export, subscriber, mut publisher, failover, standby) = tokio::join!(
             inspect_all(&config.producer.kafka, refusal::PATIENCE),
             unreachable_registry(config),
             Box::pin(ask_export(config)),
             promptly("subscriber", sides.subscriber, ask_subscriber(config)),
             promptly("publisher", sides.publisher, ask_publisher(config, slot)),
             Box::pin(FailoverReport::read(config)),
+            Box::pin(StandbyReport::read(config)),
         );
         match &subscriber {
             Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
@@ -130,9 +136,21 @@ impl<'a> StreamReport<'a> {
         let mut away = Vec::new();
         let subscriber = subscriber.map_err(|stop| away.push(stop)).ok().flatten();
         let publisher = publisher.map_err(|stop| away.push(stop)).ok().flatten();
-        let ((subscriber, state), (publisher, slot)) = (subscriber.unzip(), publisher.unzip());
+        let ((subscriber, state), (mut publisher, found)) = (subscriber.unzip(), publisher.unzip());
         let mut state = state.unwrap_or_default();
-        state.slot = slot;
+        state.slot = found.flatten();
+        if let Some((standby, publisher)) = standby.as_ref().zip(publisher.as_mut())
+            && standby.has_slot
+            && standby.replay_lag_bytes.is_some()
+        {
+            let name = subscriber.as_ref().map_or(slot, |one| &one.stream.slot);
+            let ask = async {
+                let session = session::primary(config, "walbraid status").await?;
+                ask_slot_server(config, &session, name, publisher).await
+            };
+            let found = Box::pin(promptly("standby", true, ask)).await;
+            state.slot = found.map_err(|stop| away.push(stop)).ok().flatten();
+        }
         away.extend(ends.as_ref().err().cloned());
         away.extend(registry_away.clone());
         let link_lsn = ends.iter().flatten().filter_map(|end| end.link_lsn).max();
@@ -153,6 +171,7 @@ impl<'a> StreamReport<'a> {
             publisher,
             export: export.ok().flatten(),
             failover,
+            standby,
             state,
             lanes: Vec::new(),
             ends,
@@ -208,7 +227,7 @@ impl<'a> StreamReport<'a> {
             producer,
             silent,
             producer_lag: self.producer_lag.unwrap_or_default().waited,
-            stall_cause: publisher.and_then(|one| one.stall.explain()),
+            stall_cause: self.explain_stall(),
             refusal,
             away: away.map(|stop| stop.message.clone()),
             kafka_is_away: kafka_away.is_some(),
@@ -226,6 +245,12 @@ impl<'a> StreamReport<'a> {
             confirmed_lsn: state.slot.as_ref().and_then(SlotState::confirmed_lsn),
             publisher: publisher.map(|one| (one.lsn, one.now)),
         }
+    }
+
+    /// The cause of a backlog in the slot, if a server shows one.
+    fn explain_stall(&self) -> Option<Reason> {
+        let of_reader = self.publisher.as_ref().and_then(|one| one.stall.explain());
+        of_reader.or_else(|| self.standby.as_ref()?.explain_lag())
     }
 
     async fn read_producer_lag(&mut self) {
@@ -260,9 +285,13 @@ async fn promptly<T>(
             "{server}: no response within {} s",
             refusal::PATIENCE.as_secs()
         );
-        Stop::new(StopKind::ServerUnreachable, message).hint(format!(
-            "Check \"{server}.url\", or remove it if this host is not meant to reach the {server}."
-        ))
+        Stop::new(StopKind::ServerUnreachable, message).hint(match server {
+            "standby" => "Check the standby and \"publisher.standby_url\".".to_owned(),
+            _ => format!(
+                "Check \"{server}.url\", or remove it if this host is not meant to reach the \
+                 {server}."
+            ),
+        })
     };
     tokio::time::timeout(refusal::PATIENCE, query)
         .await
@@ -336,22 +365,46 @@ async fn unreachable_registry(config: &Config) -> Option<Stop> {
     config.reach_registry().await.err()
 }
 
-async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, SlotState), Stop> {
+/// Leaves out a slot on the standby, whose failure must not hide the publisher's answers.
+async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, Option<SlotState>), Stop> {
     let publisher = session::primary(config, "walbraid status").await?;
     let (lsn, now) = inspect::wal_position(&publisher)
         .await
         .or_stop("publisher")?;
-    let watermark = inspect::read_watermark(&publisher, slot).await;
-    let stall = StallFacts::read(&publisher, slot).await?;
-    let slot = SlotState::read_with_mode(config, &publisher, slot).await?;
-    let prepared = prepared::on_publisher(&publisher).await?;
-    let status = PublisherStatus {
+    let mut status = PublisherStatus {
         lsn,
         now,
-        prepared,
-        watermark: watermark.or_stop("publisher")?,
-        stall,
+        prepared: prepared::on_publisher(&publisher).await?,
+        watermark: None,
+        stall: StallFacts::default(),
         closure: describe_closure(&publisher).await?,
     };
-    Ok((status, slot))
+    if stream_slot::is_on_standby(config) {
+        return Ok((status, None));
+    }
+    let slot = ask_slot_server(config, &publisher, slot, &mut status).await?;
+    Ok((status, Some(slot)))
+}
+
+/// Reads the slot, and adds the facts about its reader to `status`.
+async fn ask_slot_server(
+    config: &Config,
+    publisher: &Session,
+    slot: &str,
+    status: &mut PublisherStatus,
+) -> Result<SlotState, Stop> {
+    let server = publisher.slot_server().await?;
+    let watermark = inspect::read_watermark(server, slot).await;
+    status.watermark = watermark.or_stop(server.server())?;
+    status.stall = StallFacts::read(server, slot).await?;
+    SlotState::read_with_mode(config, publisher, slot).await
+}
+
+fn describe_finding(finding: &Finding) -> Reason {
+    let (message, detail, hint) = finding.parts();
+    Reason {
+        message: message.to_owned(),
+        detail: detail.map(str::to_owned),
+        hint: hint.map(str::to_owned),
+    }
 }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use walbraid_producer::FailoverProtection;
 use walbraid_producer::config::Publisher;
 use walbraid_producer::log::{reader, topic};
-use walbraid_producer::source::slot;
+use walbraid_producer::source::{slot, standby_server};
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
@@ -21,16 +22,31 @@ use crate::subscriber::unknown_stream;
 const ATTEMPTS_MAX: u32 = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
 
-/// Whether `publisher.failover` leaves the kind of a new slot to the server's version.
+/// Whether `publisher.failover` leaves the kind of a new slot to the server's version. A standby
+/// has no failover slots.
 fn is_automatic(config: &Config) -> bool {
-    config.given.get("publisher.failover").as_deref() == Some("auto")
+    config.given.get("publisher.failover").as_deref() == Some("auto") && !is_on_standby(config)
+}
+
+/// Whether `publisher.slot_on_standby` is on.
+pub(crate) fn is_on_standby(config: &Config) -> bool {
+    config.producer.publisher.connect.slot_standby().is_some()
+}
+
+/// Fails with the first error that `check` would report about the standby, if there is one.
+pub(crate) async fn refuse_unfit_standby(config: &Config, publisher: &Session) -> Result<(), Stop> {
+    let settings = &config.producer.publisher;
+    let findings = Box::pin(standby_server::standby_findings(publisher, settings)).await;
+    let stop = findings.iter().find_map(Finding::stop);
+    stop.cloned().map_or(Ok(()), Err)
 }
 
 /// Whether the slot is Patroni's, nothing has read it, and the topic holds no stream.
 pub(crate) async fn is_adoptable(config: &Config, publisher: &Session) -> Result<bool, Stop> {
     let (name, kafka) = (&config.producer.publisher.slot, &config.producer.kafka);
-    let is_unclaimed = slot::is_unclaimed(publisher, name).await;
-    Ok(is_unclaimed.or_stop("publisher")?
+    let server = publisher.slot_server().await?;
+    let is_unclaimed = slot::is_unclaimed(server, name).await;
+    Ok(is_unclaimed.or_stop(server.server())?
         && (topic::inspect(kafka).await?.is_none()
             || reader::inspect(kafka).await?.newest.is_none()))
 }
@@ -61,19 +77,24 @@ pub(crate) async fn create<T, F: Future<Output = Result<T, Stop>>>(
 ) -> Result<T, Stop> {
     let mut settings = config.producer.publisher.clone();
     let name = &config.producer.publisher.slot;
-    let is_managed = slot::is_under_patroni(publisher).await;
-    let is_managed = is_managed.or_stop("publisher")?;
+    let server = publisher.slot_server().await?;
+    if is_on_standby(config) {
+        // The old slot must not be dropped if the new one would be refused.
+        refuse_unfit_standby(config, publisher).await?;
+    }
+    let is_managed = slot::is_under_patroni(server).await;
+    let is_managed = is_managed.or_stop(server.server())?;
     let (mut attempts, mut is_permanent) = (0, false);
     loop {
         attempts += 1;
-        let old = slot::inspect(publisher, name).await.or_stop("publisher")?;
+        let old = publisher.inspect_slot(name).await?;
         is_permanent |= is_managed && old.is_some_and(|old| old.failover != Some(true));
         if is_automatic(config) {
             settings.failover = publisher.server_version().major >= 17 && !is_permanent;
         }
         let attempt = async {
             if replaces {
-                slot::drop(publisher, name).await.or_stop("publisher")?;
+                publisher.drop_slot(name).await?;
             }
             create(settings.clone()).await
         };
@@ -82,7 +103,7 @@ pub(crate) async fn create<T, F: Future<Output = Result<T, Stop>>>(
             outcome => return outcome,
         };
         tokio::time::sleep(ATTEMPT_PAUSE).await;
-        let is_back = slot::is_unclaimed(publisher, name).await;
+        let is_back = slot::is_unclaimed(server, name).await;
         if attempts == ATTEMPTS_MAX || !is_back.unwrap_or(false) {
             return Err(stop);
         }
@@ -90,14 +111,18 @@ pub(crate) async fn create<T, F: Future<Output = Result<T, Stop>>>(
     }
 }
 
-/// Whether the stream would survive a failover of the publisher now.
+/// Whether the stream would survive a failover of the publisher now. `None` if the slot is on the
+/// standby, where no setting of the primary protects it.
 pub(crate) async fn assess_protection(
     config: &Config,
     application: &str,
-) -> Result<FailoverProtection, Stop> {
+) -> Result<Option<FailoverProtection>, Stop> {
+    if is_on_standby(config) {
+        return Ok(None);
+    }
     let publisher = session::primary(config, application).await?;
     let mut settings = config.producer.publisher.clone();
     settings.connect = settings.connect.with_default_application_name(application);
     let assessed = FailoverProtection::assess(&publisher, &settings, is_automatic(config)).await;
-    assessed.or_stop("publisher")
+    assessed.or_stop("publisher").map(Some)
 }

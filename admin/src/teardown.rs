@@ -11,6 +11,7 @@
 //! the publisher: a slot of that name may be another's.
 
 mod capture;
+mod clone;
 mod export;
 mod ownership;
 mod reopening;
@@ -39,6 +40,7 @@ use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::stream_state::StreamState;
 use crate::subscriber::fan_out::SHARED;
+use crate::subscriber::pending_clone::AwaitedClone;
 use crate::subscriber::unknown_stream;
 
 /// What to do about unapplied transactions.
@@ -59,6 +61,9 @@ pub async fn tear_down(
     on_loss: OnLoss,
     report: &mut TeardownReport,
 ) -> Result<(), Stop> {
+    if !options.export_only && AwaitedClone::find(config).await.is_some() {
+        return Box::pin(clone::remove_unjoined(config, options, on_loss, report)).await;
+    }
     let export = ExportTeardown::prepare(config, options, on_loss, report).await?;
     if !options.export_only && config.lone_export().is_none() {
         remove_from(config, options, on_loss, report).await?;
@@ -193,12 +198,7 @@ async fn warn_of_missing_keys(subscriber: &Session, stream: &Stream) -> Result<(
 async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Stop> {
     let publisher = session::primary(config, "walbraid teardown").await?;
     refuse_other_publisher(config, stream).await?;
-    if let Some(holder) = slot::holder(&publisher, &stream.slot)
-        .await
-        .or_stop("publisher")?
-    {
-        return Err(slot::in_use(&stream.slot, Some(&holder)));
-    }
+    publisher.refuse_held_slot(&stream.slot).await?;
     Ok(publisher)
 }
 
@@ -214,13 +214,10 @@ async fn remove_shared(
 ) -> Result<(), Stop> {
     match publisher {
         Some(publisher) => {
-            if slot::drop(publisher, &stream.slot)
-                .await
-                .or_stop("publisher")?
-            {
+            if publisher.drop_slot(&stream.slot).await? {
                 report.removed.push(format!("slot \"{}\"", stream.slot));
             }
-            if slot::is_under_patroni(publisher)
+            if slot::is_under_patroni(publisher.slot_server().await?)
                 .await
                 .or_stop("publisher")?
             {
@@ -321,8 +318,8 @@ fn subjects_are_ours(whose: TopicOwnership, made_topic: bool, ready: bool) -> bo
 fn warn_of_slot(stream: &Stream) {
     tracing::warn!(
         event = "slot_not_removed",
-        "slot \"{}\" was not removed: if it still exists on the old publisher and is inactive, \
-         remove it there with pg_drop_replication_slot",
+        "slot \"{}\" was not removed: if it still exists on the old publisher or its standby and \
+         is inactive, remove it there with pg_drop_replication_slot",
         stream.slot
     );
 }

@@ -120,7 +120,10 @@ fn needs(command: &CliCommand) -> ServerSides {
         CliCommand::Tail(_) | CliCommand::Export(_) => ServerSides::NEITHER,
         CliCommand::Doctor(_) => ServerSides::EITHER,
         CliCommand::Produce => ServerSides::PUBLISHER,
-        CliCommand::Setup(options) if options.print_capture => ServerSides::PUBLISHER,
+        CliCommand::Setup(options) if options.print_capture || options.for_clone => {
+            ServerSides::PUBLISHER
+        }
+        CliCommand::Setup(options) if options.from_clone.is_some() => ServerSides::BOTH,
         CliCommand::Consume(_)
         | CliCommand::Promote(_)
         | CliCommand::Explain(_)
@@ -133,9 +136,9 @@ fn needs(command: &CliCommand) -> ServerSides {
         CliCommand::Teardown(options) if options.without_slot => {
             ServerSides::SUBSCRIBER.or_export()
         }
-        CliCommand::Setup(_) | CliCommand::Wait(_) | CliCommand::Teardown(_) => {
-            ServerSides::BOTH.or_export()
-        }
+        // A stream that waits for a clone has no subscriber.
+        CliCommand::Teardown(_) => ServerSides::PUBLISHER,
+        CliCommand::Setup(_) | CliCommand::Wait(_) => ServerSides::BOTH.or_export(),
         CliCommand::Demo(_) => ServerSides::BOTH,
     }
 }
@@ -143,7 +146,9 @@ fn needs(command: &CliCommand) -> ServerSides {
 /// The commands that must not run during a switch. `cutover` and `promote` check that themselves.
 fn find_guard(command: &CliCommand) -> Option<GuardedCommand> {
     match command {
-        CliCommand::Setup(options) if !options.print_capture => Some(GuardedCommand::Setup),
+        CliCommand::Setup(options) if !options.print_capture && !options.for_clone => {
+            Some(GuardedCommand::Setup)
+        }
         CliCommand::Teardown(options) if !options.export_only => Some(GuardedCommand::Teardown {
             without_slot: options.without_slot,
         }),

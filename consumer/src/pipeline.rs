@@ -92,15 +92,11 @@ fn box_consumer(
 }
 
 async fn follow_stream(
-    mut config: Config,
+    config: Config,
     options: Options,
     metrics: Metrics,
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
-    if options.conflicts.any(|rules| rules.compares_times()) {
-        // Each row must carry the commit time of its own transaction.
-        config.apply.group_transactions_max = 1;
-    }
     metrics.set_delay(options.delay);
     let (config, options) = (Arc::new(config), Arc::new(options));
     while let Some(known) = prepare(&config, &shutdown).await? {

@@ -14,6 +14,7 @@ mod backlog;
 mod beside;
 mod bulk;
 mod canary;
+mod clone;
 mod conflicts;
 mod database;
 mod ddl;
@@ -63,6 +64,7 @@ async fn main() -> ExitCode {
             let part = part.filter(|part| *part != "streamed").unwrap_or("all");
             bulk::run(part, number(2).unwrap_or(1), streamed).await
         }
+        Some("clone") => clone::run(number(1).unwrap_or(200_000)).await,
         Some("conflicts") => conflicts::run(number(1).unwrap_or(3)).await,
         Some("ddl") => {
             ddl::run(

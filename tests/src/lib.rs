@@ -19,6 +19,7 @@ pub mod bank;
 pub mod bed;
 mod bytes;
 pub mod clients;
+pub mod cluster;
 pub mod committed;
 pub mod config;
 pub mod connect;

@@ -3,13 +3,12 @@
 use futures_util::{StreamExt, stream};
 use walbraid_producer::inspect::Sample;
 use walbraid_producer::log::survey;
-use walbraid_producer::source::slot;
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 use walbraid_subscriber::store::lanes::status;
 
 use crate::config::Config;
-use crate::session::{self, OrStop};
+use crate::session;
 use crate::subscriber::{progress, unknown_stream};
 
 const RECORDS: &str = "kafka: unapplied records";
@@ -107,9 +106,7 @@ async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), S
     if is_complete.is_none()
         && let Ok(publisher) = session::primary(config, "walbraid check").await
     {
-        let slot = slot::inspect(&publisher, &stream.slot)
-            .await
-            .or_stop("publisher")?;
+        let slot = publisher.inspect_slot(&stream.slot).await?;
         let rows = status::read(&subscriber, &stream.name).await?;
         let row = rows.iter().find(|row| row.lane == lane);
         let read = row.map_or(applied, |row| row.quiet_until_lsn.max(applied));

@@ -8,14 +8,15 @@ use super::{NOT_THERE, access, unchecked};
 use crate::config::Config;
 use crate::copies::copy_targets;
 use crate::session::{self, Session};
+use crate::stream_slot;
 use crate::subscriber::SetUp;
 
 const APPLICATION: &str = "walbraid check";
 
-/// What is free once the stream has its own slot and walsender. Temporary slots count as free.
+/// What is free once the stream has `$2` slots and walsenders there. Temporary slots count as free.
 const FREE_SLOTS: &str = "
-SELECT current_setting('max_replication_slots')::int8 - 1 - count(*),
-       current_setting('max_wal_senders')::int8 - 1 - (
+SELECT current_setting('max_replication_slots')::int8 - $2::int8 - count(*),
+       current_setting('max_wal_senders')::int8 - $2::int8 - (
            SELECT count(*) FROM pg_stat_replication r WHERE NOT EXISTS (
                SELECT FROM pg_replication_slots
                WHERE active_pid = r.pid AND (temporary OR slot_name = $1)))
@@ -67,8 +68,12 @@ async fn databases(
     let Ok(publisher) = session::primary(config, APPLICATION).await else {
         return Ok(());
     };
-    findings.push(connections(config, &publisher).await?);
-    findings.push(temporary_slot(config, &publisher).await?);
+    if let Ok(standby) = publisher.standby().await {
+        let source = standby.unwrap_or(&publisher);
+        let has_slot = standby.is_none() || stream_slot::is_on_standby(config);
+        findings.push(connections(config, source).await?);
+        findings.push(temporary_slot(config, source, has_slot).await?);
+    }
     let tables = copy_targets::replicated(config, &publisher).await?;
     findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
     if let (Some(subscriber), SetUp::No | SetUp::Begun) = (&subscriber, set_up)
@@ -95,10 +100,11 @@ async fn connections(config: &Config, session: &Session) -> Result<Finding, Stop
     })
 }
 
-async fn temporary_slot(config: &Config, publisher: &Session) -> Result<Finding, Stop> {
-    let free = publisher
-        .fetch_one(FREE_SLOTS, &[&config.producer.publisher.slot])
-        .await?;
+/// `has_slot` says whether the copies' `source` also holds the stream's slot.
+async fn temporary_slot(config: &Config, source: &Session, has_slot: bool) -> Result<Finding, Stop> {
+    let (slot, server) = (&config.producer.publisher.slot, source.server());
+    let own_slots = i64::from(has_slot);
+    let free = source.fetch_one(FREE_SLOTS, &[slot, &own_slots]).await?;
     let mut settings = ["max_replication_slots", "max_wal_senders"]
         .into_iter()
         .enumerate();
@@ -110,9 +116,9 @@ async fn temporary_slot(config: &Config, publisher: &Session) -> Result<Finding,
                 format!("{setting} leaves no room for a table copy"),
             )
             .detail("A copy needs a temporary slot and a walsender besides those of the stream.")
-            .hint(format!("Raise {setting} and restart the publisher."))
+            .hint(format!("Raise {setting} and restart the {server}."))
         });
-    Ok(Finding::of("publisher: slot for copies", stop))
+    Ok(Finding::of(&format!("{server}: slot for copies"), stop))
 }
 
 const TOPICS: &str = "kafka: topics for copies";

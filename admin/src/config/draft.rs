@@ -27,6 +27,9 @@ const DERIVED_NAMES: [&str; 3] = [
     "export.group_id",
 ];
 
+/// The new publisher has no standby that walbraid knows of.
+const STANDBY_KEYS: [&str; 2] = ["publisher.standby_url", "publisher.slot_on_standby"];
+
 /// Keys and their values, which have not been validated together.
 #[derive(Clone, Default)]
 pub(crate) struct ConfigDraft(BTreeMap<String, RawSetting>);
@@ -100,6 +103,7 @@ impl ConfigDraft {
             reverse.set(key, reverse_name(first.trim()));
         }
         (reverse.0).retain(|key, _| !DERIVED_NAMES.contains(&key.as_str()));
+        (reverse.0).retain(|key, _| !STANDBY_KEYS.contains(&key.as_str()));
         if read("snapshot.mode") == "initial" {
             reverse.set("snapshot.mode", "as_needed");
         }

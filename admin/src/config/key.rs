@@ -142,6 +142,8 @@ pub(crate) fn list_keys() -> impl Iterator<Item = &'static ConfigKey> + Clone {
 const KEYS: &[ConfigKey] = &[
     key("stream", Text, Required, ""),
     key("publisher.url", Text, Required, ""),
+    key("publisher.standby_url", Text, Optional, ""),
+    key("publisher.slot_on_standby", Flag, Default("false"), ""),
     key("publisher.publication", List, Required, ""),
     key("publisher.slot", Text, Required, ""),
     key("publisher.two_phase", Flag, Default("false"), ""),

@@ -13,6 +13,7 @@ mod registry;
 mod replication;
 mod routing;
 mod snapshot;
+mod standby;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -132,7 +133,10 @@ pub(crate) fn validate(
     consumer_options.registry = producer_options.registry.clone();
     check.names();
     check.between_keys();
-    let publisher = publisher.map(|connect| check.publisher(connect));
+    let publisher = publisher.map(|primary| {
+        let connect = standby::attach(&mut check, primary, surroundings, &consumer_options);
+        check.publisher(connect)
+    });
     let subscriber = subscriber.map(|connect| check.subscriber(connect));
     let shutdown_timeout_ms = check.number("consumer.shutdown_timeout_ms");
     let (Some(publisher), Some(subscriber)) = (publisher, subscriber) else {
@@ -199,15 +203,17 @@ impl ConfigValidator {
         if self.sides.omits(name) {
             return ConnectOptions::parse(NO_SERVER, &Environment::empty()).ok();
         }
+        let options = self.parse_url(name, surroundings)?.with_default_primary();
+        Some(options.with_primary_for_read_write().with_failover_watch())
+    }
+
+    fn parse_url(&mut self, name: &str, surroundings: &Environment) -> Option<ConnectOptions> {
         let url = self.text(name);
         if url.is_empty() {
             return None;
         }
         match ConnectOptions::parse(&url, surroundings) {
-            Ok(options) => {
-                let options = options.with_default_primary().with_primary_for_read_write();
-                Some(options.with_failover_watch())
-            }
+            Ok(options) => Some(options),
             Err(error) => {
                 let message = format!("key \"{name}\": {error}");
                 self.refuse(Some(name), message, error.hint());

@@ -18,7 +18,8 @@ SELECT slot_name, slot_type, active OR (j ->> 'synced')::bool IS TRUE AND pg_is_
         - restart_lsn)::int8 AS retained,
        wal_status IS NOT DISTINCT FROM 'unreserved' AS endangered,
        coalesce(j ->> 'invalidation_reason',
-                CASE wal_status WHEN 'lost' THEN 'wal_removed' END) AS invalidated,
+                CASE WHEN (j ->> 'conflicting')::bool THEN 'recovery conflict'
+                     WHEN wal_status = 'lost' THEN 'wal_removed' END) AS invalidated,
        extract(epoch FROM clock_timestamp() -
            CASE WHEN NOT active THEN (j ->> 'inactive_since')::timestamptz
                 WHEN current_setting('track_commit_timestamp')::bool

@@ -72,9 +72,7 @@ pub(crate) async fn diagnose(
         .or_stop("publisher")?;
     let began = Instant::now();
     loop {
-        let slot = slot::inspect(&publisher, &stream.slot)
-            .await
-            .or_stop("publisher")?;
+        let slot = publisher.inspect_slot(&stream.slot).await?;
         let recovery = match examination.run(slot.as_ref()).await {
             Ok(recovery) => recovery,
             Err(error) => Some(recover_from_batch(error)?),
@@ -92,11 +90,8 @@ pub(crate) async fn diagnose(
             return Ok(recovery);
         }
         if began.elapsed() > PRODUCER_PATIENCE {
-            let holder = slot::holder(&publisher, &stream.slot).await;
-            return Err(slot::in_use(
-                &stream.slot,
-                holder.or_stop("publisher")?.as_ref(),
-            ));
+            publisher.refuse_held_slot(&stream.slot).await?;
+            return Err(slot::in_use(&stream.slot, None));
         }
         // New WAL makes an idle producer write. It then either refills the topic or exits.
         publisher.run("SELECT pg_current_xact_id()").await?;

@@ -4,19 +4,19 @@
 //! and the topic. Makes nothing. What changes between the look and the making is found again there.
 
 use walbraid_producer::log::{reader, topic};
-use walbraid_producer::source::slot;
 use walbraid_schemas::{Incarnation, Stop, StopKind};
+use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::store::schema::{self, VERSION};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupRun, copy};
+use crate::copies::copy_targets;
 use crate::operator::Operator;
-use crate::session::OrStop;
 use crate::startup::same_database;
 use crate::stream_slot;
 use crate::subscriber;
 use crate::subscriber::fan_out::JoinableStream;
-use crate::subscriber::{locale, unknown_stream};
+use crate::subscriber::{locale, pending_clone, unknown_stream};
 
 impl SetupRun<'_> {
     /// Fails if something of the stream could not be made. Returns the stream to join, if any.
@@ -28,6 +28,9 @@ impl SetupRun<'_> {
         same_database::refuse(self.publisher, self.subscriber).await?;
         let known = self.known(stream).await?;
         let is_ready = matches!(known, Some((_, true)));
+        if !is_ready {
+            self.refuse_clone().await?;
+        }
         let unannounced = known.is_none().then_some(self.subscriber);
         let adopts =
             !is_ready && stream_slot::may_adopt(self.config, self.publisher, unannounced).await?;
@@ -51,6 +54,24 @@ impl SetupRun<'_> {
         self.refuse_foreign_topic(incarnation).await?;
         self.check_copy_targets().await?;
         Ok(None)
+    }
+
+    /// Fails if the subscriber is a clone with published rows. A reverse or two-way stream may lead
+    /// to such a database, and cannot use `--from-clone`.
+    async fn refuse_clone(&self) -> Result<(), Stop> {
+        if self.is_reversal
+            || is_two_way(&self.config.consumer_options)
+            || !pending_clone::is_clone(self.publisher, self.subscriber).await?
+        {
+            return Ok(());
+        }
+        let tables = copy_targets::replicated(self.config, self.publisher).await?;
+        match copy_targets::require_empty(self.subscriber, &tables).await {
+            Err(stop) if stop.kind == StopKind::Usage => {
+                Err(pending_clone::describe_clone(StopKind::Usage))
+            }
+            other => other,
+        }
     }
 
     /// Only a new database can match another encoding or locale, so this comes before the copy. The
@@ -89,8 +110,7 @@ impl SetupRun<'_> {
         known: Option<&(Stream, bool)>,
         adopts: bool,
     ) -> Result<(), Stop> {
-        let slot = slot::inspect(self.publisher, name).await;
-        let Some(slot) = slot.or_stop("publisher")? else {
+        let Some(slot) = self.publisher.inspect_slot(name).await? else {
             return Ok(());
         };
         let Some((stream, is_ready)) = known else {

@@ -22,7 +22,7 @@ use walbraid_subscriber::store::streams;
 use super::SetupRun;
 use crate::copies::copied;
 use crate::operator::Operator;
-use crate::session::{self, OrStop};
+use crate::session;
 use crate::shell::ShellProcess;
 use crate::signals::Interrupts;
 use crate::stream_slot;
@@ -53,6 +53,9 @@ impl SetupRun<'_> {
         let copied = async {
             interrupts.end(self.mark_copy(start)).await?;
             operator.report(&format!("copying the rows of snapshot {name}"));
+            if stream_slot::is_on_standby(self.config) {
+                operator.report("the snapshot is on the standby, so the command must read there");
+            }
             run(command, name, &mut interrupts).await
         }
         .await;
@@ -88,7 +91,7 @@ impl SetupRun<'_> {
         let name = &self.config.producer.publisher.slot;
         let dropped = async {
             let publisher = session::publisher(self.config, "walbraid setup").await?;
-            slot::drop(&publisher, name).await.or_stop("publisher")
+            publisher.drop_slot(name).await
         };
         let limit = Duration::from_millis(DROP_TIMEOUT_MS);
         let why = match tokio::time::timeout(limit, dropped).await {

@@ -1,26 +1,21 @@
 //! Setup's part of the export, and the setup of a stream that has an export and no subscriber.
 //!
-//! Such an export enters the list of subscribers, which records what the subscriber's row would:
-//! that the slot is the stream's. It does so before it creates the slot, so that an interrupted run
-//! can be repeated or torn down. If the slot already serves the topic, the export joins it.
+//! Such an export is the stream's `founder`. If the slot already serves the topic, it joins them.
 
-use uuid::Uuid;
 use walbraid_export::{ExportConfig, check_state_topic, check_topic_collisions, create_export};
 use walbraid_kafka::snapshot::Subscriber;
-use walbraid_producer::join;
-use walbraid_producer::log::{growth, reader, topic};
-use walbraid_producer::source::slot::{self, Slot};
-use walbraid_schemas::{Incarnation, Stop, StopKind};
+use walbraid_producer::log::growth;
+use walbraid_schemas::{Stop, StopKind};
 
+use super::SetupProgress;
+use super::founder::ExistingStream;
 use super::source::SourceSetup;
-use super::{SetupProgress, before};
 use crate::config::Config;
 use crate::copies::copy_targets;
 use crate::export::{list_tables, roster_id};
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::session::{OrStop, Session};
-use crate::stream_slot;
+use crate::session::Session;
 use crate::subscriber::fan_out;
 
 /// Fails if the export could not start. Changes nothing.
@@ -78,96 +73,35 @@ impl SourceSetup<'_> {
             let message = "--copy and --create-schema need a subscriber";
             return Err(Stop::new(StopKind::Usage, message).hint("Set \"subscriber.url\"."));
         }
-        let (config, producer) = (self.config, &self.config.producer);
-        config.reach_registry().await?;
-        let name = &producer.publisher.slot;
-        let slot = slot::inspect(self.publisher, name)
-            .await
-            .or_stop("publisher")?;
-        let newest = match topic::inspect(&producer.kafka).await? {
-            Some(_) => reader::inspect(&producer.kafka).await?.newest,
-            None => None,
-        };
-        let (id, roster) = (roster_id(export), fan_out::roster(config).read().await?);
-        let own = roster.into_iter().find(|one| one.id == id && !one.has_left);
-        let is_unknown = slot.is_some() && newest.is_none() && own.is_none();
-        if is_unknown && !stream_slot::is_adoptable(config, self.publisher).await? {
-            return Err(foreign_slot(config));
-        }
         let mut made = SetupProgress::new(operator);
-        match (slot, newest) {
-            (None, Some(_)) if own.is_some() => {
-                let hint =
-                    "Run \"walbraid teardown\" and \"walbraid setup\" to start a new export.";
-                return self.usable(None, name).map_err(|stop| stop.hint(hint));
-            }
-            (None, Some(newest)) => {
-                return Err(before::foreign_log(
-                    &producer.kafka.topic,
-                    newest.envelope.incarnation,
-                ));
-            }
-            (Some(slot), Some(_)) => {
-                self.prepare_publisher(&mut made).await?;
-                self.join_stream(export, &slot, own, &mut made).await?;
-            }
-            (_, None) => {
-                self.prepare_publisher(&mut made).await?;
-                let created = self.create_stream(export, own, &mut made).await;
-                created.map_err(|stop| made.left(stop, false))?;
-            }
+        let mut entry = self.describe_founder(roster_id(export));
+        entry.group = Some(export.group());
+        if let Some(existing) = self.create_missing_stream(entry.clone(), &mut made).await? {
+            self.prepare_publisher(&mut made).await?;
+            self.join_stream(entry, existing, &mut made).await?;
         }
-        create_topics(config, &mut made).await?;
+        create_topics(self.config, &mut made).await?;
         made.conclude();
         Ok(())
     }
 
-    async fn create_stream(
-        &self,
-        export: &ExportConfig,
-        own: Option<Subscriber>,
-        made: &mut SetupProgress,
-    ) -> Result<(), Stop> {
-        let (config, settings) = (self.config, &self.config.producer.publisher);
-        let has_created = self.create_topic(async { Ok(()) }, made).await?;
-        let mut entry = self.describe_export(export, &config.stream);
-        entry.created_topic = has_created || own.is_some_and(|own| own.created_topic);
-        fan_out::register_founder(config, entry).await?;
-        let (found, adopts) = self.find_own_slot(&settings.slot).await?;
-        let start = match found {
-            Some(start) => start,
-            None => self.create_slot(adopts).await?,
-        };
-        made.note_slot(found.is_none(), adopts, &settings.slot, start);
-        let incarnation = Incarnation(Uuid::new_v4().into_bytes());
-        self.first_heartbeat(incarnation, start, made)
-            .await
-            .map(drop)
-    }
-
     async fn join_stream(
         &self,
-        export: &ExportConfig,
-        slot: &Slot,
-        own: Option<Subscriber>,
+        mut entry: Subscriber,
+        existing: ExistingStream,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         let (config, producer) = (self.config, &self.config.producer);
-        self.usable(Some(slot), &producer.publisher.slot)?;
-        let confirmed = slot.confirmed_flush_lsn.unwrap_or_default();
-        let owner =
-            join::topic_owner(producer, &self.identity.system_identifier, confirmed).await?;
-        let (producer_stream, incarnation) = owner.ok_or_else(|| foreign_slot(config))?;
-        let (slot, topic) = (&producer.publisher.slot, &producer.kafka.topic);
-        made.say(false, &format!("slot \"{slot}\" and topic \"{topic}\""));
-        if own.is_none() {
-            fan_out::register_entry(config, self.describe_export(export, &producer_stream)).await?;
+        self.report_existing(made);
+        if !existing.is_listed {
+            entry.producer_stream = existing.producer_stream;
+            fan_out::register_entry(config, entry).await?;
             made.say(
                 true,
                 "entry in the list of subscribers; the producer needs [export] too",
             );
-        } else if producer_stream == config.stream
-            && growth::add_lanes(producer, &config.producer_options, incarnation).await?
+        } else if existing.producer_stream == config.stream
+            && growth::add_lanes(producer, &config.producer_options, existing.incarnation).await?
         {
             made.say(
                 true,
@@ -176,25 +110,4 @@ impl SourceSetup<'_> {
         }
         Ok(())
     }
-
-    fn describe_export(&self, export: &ExportConfig, producer_stream: &str) -> Subscriber {
-        let mut entry = Subscriber::default();
-        (entry.id, entry.group) = (roster_id(export), Some(export.group()));
-        producer_stream.clone_into(&mut entry.producer_stream);
-        let slot = self.config.producer.publisher.slot.clone();
-        entry.source = Some((self.identity.system_identifier.clone(), slot));
-        entry
-    }
-}
-
-fn foreign_slot(config: &Config) -> Stop {
-    let (slot, topic) = (
-        &config.producer.publisher.slot,
-        &config.producer.kafka.topic,
-    );
-    let message = format!("slot \"{slot}\" exists and does not serve topic \"{topic}\"");
-    Stop::new(StopKind::SlotForeign, message).hint(
-        "Choose another \"publisher.slot\". walbraid cannot continue on the slot of another \
-         program, such as Debezium.",
-    )
 }

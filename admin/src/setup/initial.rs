@@ -6,8 +6,27 @@ use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
+use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets;
+
+impl SourceSetup<'_> {
+    pub(super) async fn create_side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {
+        if self.config.consumer_options.snapshot.initial {
+            let created = copy_targets::create_side_topics(self.config).await?;
+            let topics = copy_targets::side_topics(self.config);
+            made.say(
+                created,
+                &format!(
+                    "topics \"{}\" and \"{}\"",
+                    topics.control(),
+                    topics.snapshot()
+                ),
+            );
+        }
+        Ok(())
+    }
+}
 
 impl SetupRun<'_> {
     /// Whether the existing rows come through Kafka. A `--copy` command takes precedence.
@@ -63,22 +82,6 @@ impl SetupRun<'_> {
                         tables that differ.",
                 "marked out of sync, because the copy is older than this stream: {}",
                 copy_targets::list(&marked)
-            );
-        }
-        Ok(())
-    }
-
-    pub(super) async fn side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {
-        if self.config.consumer_options.snapshot.initial {
-            let created = copy_targets::create_side_topics(self.config).await?;
-            let topics = copy_targets::side_topics(self.config);
-            made.say(
-                created,
-                &format!(
-                    "topics \"{}\" and \"{}\"",
-                    topics.control(),
-                    topics.snapshot()
-                ),
             );
         }
         Ok(())

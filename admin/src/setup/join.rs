@@ -6,18 +6,16 @@
 use std::collections::BTreeSet;
 
 use walbraid_producer::join;
-use walbraid_producer::source::slot;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::fan_out as local;
 use walbraid_subscriber::store::streams::Stream;
 
 use super::create_schema::SchemaCreation;
 use super::{SetupProgress, SetupRun};
-use crate::session::OrStop;
 use crate::subscriber::fan_out::{self, JoinableStream};
 use crate::subscriber::out_of_sync;
 
-const BEGIN: &str = "BEGIN; SET LOCAL synchronous_commit = on";
+pub(super) const BEGIN: &str = "BEGIN; SET LOCAL synchronous_commit = on";
 
 impl SetupRun<'_> {
     /// The stream to join, if the slot is another subscriber's. `is_announced` says that an earlier
@@ -31,9 +29,7 @@ impl SetupRun<'_> {
             false => None,
         };
         let name = &self.config.producer.publisher.slot;
-        let slot = slot::inspect(self.publisher, name)
-            .await
-            .or_stop("publisher")?;
+        let slot = self.publisher.inspect_slot(name).await?;
         if own_id.is_some() {
             self.source().usable(slot.as_ref(), name)?;
         }
@@ -51,13 +47,13 @@ impl SetupRun<'_> {
         if self.copies_through_kafka() {
             fan_out::refuse_prepared_ddl(self.publisher).await?;
         }
-        self.compare_publications(&joinable).await?;
+        self.compare_publications(&joinable.producer_stream).await?;
         Ok(Some(joinable))
     }
 
-    async fn compare_publications(&self, joinable: &JoinableStream) -> Result<(), Stop> {
+    pub(super) async fn compare_publications(&self, producer_stream: &str) -> Result<(), Stop> {
         let mut producer = self.config.producer.clone();
-        producer.stream.clone_from(&joinable.producer_stream);
+        producer_stream.clone_into(&mut producer.stream);
         let configured = BTreeSet::from_iter(&producer.publisher.publications);
         if let Some(written) = join::publications(&producer).await?
             && BTreeSet::from_iter(&written) != configured
@@ -95,7 +91,7 @@ impl SetupRun<'_> {
             ),
         );
         fan_out::register(config, &id, &joinable.producer_stream).await?;
-        self.side_topics(made).await?;
+        self.source().create_side_topics(made).await?;
         subscriber.run(BEGIN).await?;
         // A subscriber that replays the topic takes the first inventory in it as its baseline.
         if self.copies_through_kafka() {

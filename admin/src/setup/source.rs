@@ -10,7 +10,7 @@ use walbraid_wire::replication::SystemIdentity;
 
 use super::{SetupProgress, before};
 use crate::config::Config;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 use crate::stream_slot;
 
 /// How often a slot that another session holds is looked at.
@@ -68,8 +68,7 @@ impl SourceSetup<'_> {
         let began = Instant::now();
         let mut told = false;
         loop {
-            let found = slot::inspect(self.publisher, name).await;
-            let Some(slot) = found.or_stop("publisher")? else {
+            let Some(slot) = self.publisher.inspect_slot(name).await? else {
                 return Ok(None);
             };
             self.usable(Some(&slot), name)?;
@@ -77,8 +76,8 @@ impl SourceSetup<'_> {
                 return Ok(Some(start));
             }
             if patience_ms > 0 && began.elapsed() >= Duration::from_millis(patience_ms) {
-                let holder = slot::holder(self.publisher, name).await;
-                return Err(slot::in_use(name, holder.or_stop("publisher")?.as_ref()));
+                self.publisher.refuse_held_slot(name).await?;
+                return Err(slot::in_use(name, None));
             }
             if !told {
                 tracing::warn!(

@@ -10,7 +10,8 @@ use crate::config::Config;
 use crate::startup::refusal::PATIENCE;
 use crate::stream_slot;
 
-/// The protection of a stream against a failover. Empty if the publisher was not reached.
+/// The protection of a stream against a failover. Empty if the publisher was not reached, or if the
+/// slot is on a standby.
 #[derive(Default)]
 pub struct FailoverReport(Option<FailoverProtection>);
 
@@ -19,7 +20,7 @@ impl FailoverReport {
     pub(super) async fn read(config: &Config) -> Self {
         let assessed = Box::pin(stream_slot::assess_protection(config, "walbraid status"));
         let assessed = tokio::time::timeout(PATIENCE, assessed).await;
-        Self(assessed.ok().and_then(Result::ok))
+        Self(assessed.ok().and_then(Result::ok).flatten())
     }
 
     /// The remark in the verdict's line, if a protection is lost.
@@ -47,14 +48,7 @@ impl FailoverReport {
         let shown = self.0.iter().filter(|_| self.describe().is_some());
         let warnings = shown.flat_map(FailoverProtection::list_warnings);
         let limit = self.0.as_ref().and_then(FailoverProtection::describe_limit);
-        let risks = warnings.map(|warning| {
-            let (message, detail, hint) = warning.parts();
-            Reason {
-                message: message.to_owned(),
-                detail: detail.map(str::to_owned),
-                hint: hint.map(str::to_owned),
-            }
-        });
+        let risks = warnings.map(super::describe_finding);
         Vec::from_iter(risks.chain(limit.map(Reason::of)))
     }
 

@@ -12,11 +12,13 @@ use super::export::ExportReport;
 use super::failover::FailoverReport;
 use super::lane::{LaneReport, count_millis, describe_lag};
 use super::silence::ProducerLag;
+use super::standby::StandbyReport;
 use super::verdict::StreamVerdict;
 use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::Config;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
+use crate::stream_slot;
 use crate::stream_state::{StreamAnswer, StreamState};
 use crate::switch_state::UnfinishedSwitch;
 
@@ -37,6 +39,7 @@ pub struct StreamReport<'a> {
     pub subscriber: Option<SubscriberStatus>,
     pub export: Option<ExportReport>,
     pub failover: FailoverReport,
+    pub standby: Option<StandbyReport>,
     /// Why the registry cannot be used, if it cannot.
     pub(super) registry_away: Option<Stop>,
     /// The errors of the servers that failed.
@@ -65,7 +68,15 @@ impl StreamReport<'_> {
         self.lanes.iter().filter_map(|lane| lane.link_lsn).max()
     }
 
-    /// The WAL that the publisher keeps for the stream's slot.
+    /// The name of the server that holds the stream's slot.
+    pub(super) fn name_slot_server(&self) -> &'static str {
+        match stream_slot::is_on_standby(self.config) {
+            true => "standby",
+            false => "publisher",
+        }
+    }
+
+    /// The WAL that is kept for the stream's slot.
     pub fn retained_bytes(&self) -> Option<u64> {
         let publisher = self.publisher.as_ref()?;
         let restart_lsn = self.state.slot.as_ref()?.row.as_ref()?.restart_lsn?;
@@ -156,6 +167,7 @@ impl StreamReport<'_> {
             "schema_change": schema_change.map(RunningSchemaChange::to_json),
             "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
             "failover": self.failover.to_json(),
+            "standby": self.standby.as_ref().map(StandbyReport::to_json),
             "switch": self.switch().map(|switch| switch.to_json(render_hint)),
             "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),
             "not_configured": self.config.sides.omitted().as_slice(),

@@ -12,7 +12,9 @@ use crate::session::Session;
 const STALL_FACTS: &str = "
 standby AS (
     SELECT name, coalesce(p.active, false) AS is_active,
-           coalesce(p.restart_lsn < pg_catalog.pg_current_wal_flush_lsn(), true) AS is_behind
+           CASE WHEN NOT pg_catalog.pg_is_in_recovery()
+                THEN coalesce(p.restart_lsn < pg_catalog.pg_current_wal_flush_lsn(), true)
+           END AS is_behind
     FROM awaited
     LEFT JOIN pg_catalog.pg_replication_slots p
         ON p.slot_name::text = name AND p.slot_type = 'physical')
@@ -43,9 +45,9 @@ pub(super) struct StallFacts {
 }
 
 impl StallFacts {
-    pub(super) async fn read(publisher: &Session, slot: &str) -> Result<Self, Stop> {
+    pub(super) async fn read(server: &Session, slot: &str) -> Result<Self, Stop> {
         let select = format!("WITH {AWAITED_SLOTS}, {STALL_FACTS}");
-        let row = publisher.fetch_optional(&select, &[&slot]).await?;
+        let row = server.fetch_optional(&select, &[&slot]).await?;
         Ok(row.map_or_else(Self::default, |row| Self {
             inactive_standbys: row.get(0),
             awaited_standbys: row.get(1),

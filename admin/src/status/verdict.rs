@@ -148,8 +148,9 @@ impl StreamVerdict {
             StreamHealth::Unknown => format!("the health of stream \"{stream}\" is unknown"),
         };
         let why = self.explain().map_or(String::new(), |why| why + "; ");
+        let server = report.name_slot_server();
         let retained = match report.retained_bytes() {
-            Some(bytes) => format!("{} of WAL retained on the publisher", HumanBytes(bytes)),
+            Some(bytes) => format!("{} of WAL retained on the {server}", HumanBytes(bytes)),
             None => "retained WAL unknown".to_owned(),
         };
         format!("{health}: {why}lag {}, {retained}", report.describe_lag())
@@ -225,6 +226,17 @@ impl StreamVerdict {
         for stop in &report.away {
             self.add(ProblemKind::Unreachable, "unavailable", Some(stop.into()));
         }
+        if let Some(standby) = &report.standby {
+            let (kind, title) = match standby.replay_lag_bytes {
+                Some(_) => (ProblemKind::Down, "the standby is unfit"),
+                None => (ProblemKind::Unreachable, "the standby is unavailable"),
+            };
+            for reason in standby.list_errors() {
+                self.add(kind, title, Some(reason));
+            }
+            let warnings = standby.list_warnings().into_iter();
+            self.remarks.extend(warnings.map(|warning| warning.message));
+        }
         if let Some(side) = report.unqueried_side() {
             let reason = Reason::of(format!("\"{side}.url\" is not set"));
             let title = format!("the {side} was not queried");
@@ -236,10 +248,11 @@ impl StreamVerdict {
             .as_ref()
             .and_then(|slot| slot.row.as_ref());
         if slot.is_some_and(|slot| slot.wal_status.as_deref() == Some("unreserved")) {
+            let server = report.name_slot_server();
             let reason = Reason {
                 message: "it retains more WAL than max_slot_wal_keep_size allows".to_owned(),
-                detail: Some("The publisher's next checkpoint invalidates it.".to_owned()),
-                hint: Some("Raise max_slot_wal_keep_size on the publisher now.".to_owned()),
+                detail: Some(format!("The {server}'s next checkpoint invalidates it.")),
+                hint: Some(format!("Raise max_slot_wal_keep_size on the {server} now.")),
             };
             self.add(ProblemKind::Down, "the slot is at risk", Some(reason));
         }
@@ -254,7 +267,7 @@ impl StreamVerdict {
         let is_working = |state: &str| ProblemKind::of_state(state).is_none();
         let is_silent = report.producer_lag.is_some_and(|lag| lag.silent.is_some());
         if report.state.is_producer_alive() == StreamAnswer::Yes && !is_silent {
-            let cause = (report.publisher.as_ref()).and_then(|one| one.stall.explain());
+            let cause = report.explain_stall();
             let lag = report.producer_lag.map(|lag| lag.waited);
             self.judge_lag("producer", lag, limit, cause, PRODUCER_HINT);
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio_postgres::types::PgLsn;
 use walbraid_producer::inspect;
 use walbraid_producer::source::slot::{self, Slot};
+use walbraid_producer::source::standby_server;
 use walbraid_schemas::{Lsn, Stop};
 
 use super::{BacklogFinding, poll_within};
@@ -15,7 +16,7 @@ use crate::startup::refusal::PATIENCE;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
-/// A slot as the publisher lists it.
+/// A slot as the publisher or its standby lists it.
 pub struct SlotState {
     pub name: String,
     /// `None` if the slot does not exist.
@@ -28,11 +29,16 @@ pub struct SlotState {
 
 impl SlotState {
     pub async fn read(config: &Config, publisher: &Session, name: &str) -> Result<Self, Stop> {
-        let row = slot::inspect(publisher, name).await.or_stop("publisher")?;
+        let server = publisher.slot_server().await?;
+        let row = slot::inspect(server, name).await.or_stop(server.server())?;
+        let misplaced = match row {
+            Some(_) => None,
+            None => publisher.find_misplaced_slot(name).await,
+        };
         let database = config.producer.publisher.connect.database();
         Ok(Self {
             name: name.to_owned(),
-            unfit: slot::unfit(row.as_ref(), name, database),
+            unfit: misplaced.or_else(|| slot::unfit(row.as_ref(), name, database)),
             row,
             is_catching_up: false,
         })
@@ -45,10 +51,11 @@ impl SlotState {
         name: &str,
     ) -> Result<Self, Stop> {
         let mut state = Self::read(config, publisher, name).await?;
+        let server = publisher.slot_server().await?;
         state.is_catching_up = state.is_read()
-            && slot::is_reserved(publisher, name)
+            && slot::is_reserved(server, name)
                 .await
-                .or_stop("publisher")?;
+                .or_stop(server.server())?;
         Ok(state)
     }
 
@@ -78,17 +85,24 @@ impl SlotState {
         }
         let mut settings = config.producer.publisher.clone();
         settings.slot.clone_from(&self.name);
+        let server = publisher.slot_server().await?;
         let decode = async {
-            if !await_flush(publisher).await? {
+            let Some(end) = await_flush(publisher).await? else {
                 return Ok(unread("the publisher has not flushed its WAL"));
+            };
+            if settings.connect.slot_standby().is_some() {
+                let has_replayed = standby_server::wait_for_replay(server, end, PATIENCE).await;
+                if !has_replayed.or_stop(server.server())? {
+                    return Ok(unread("the standby has not replayed the publisher's WAL"));
+                }
             }
-            let has_rows = inspect::slot_has_changes(publisher, &settings, after).await;
-            match has_rows.or_stop("publisher")? {
+            let has_rows = inspect::slot_has_changes(server, &settings, after).await;
+            match has_rows.or_stop(server.server())? {
                 Some(true) => Ok(Some(BacklogFinding::RowsInSlot)),
                 None => Ok(unread("its backlog is too long to inspect")),
                 Some(false) if config.producer_options.replicates_ddl => {
-                    let has_ddl = slot_has_schema_changes(publisher, &settings, after).await;
-                    let has_ddl = has_ddl.or_stop("publisher")?;
+                    let has_ddl = slot_has_schema_changes(server, &settings, after).await;
+                    let has_ddl = has_ddl.or_stop(server.server())?;
                     Ok(has_ddl.then_some(BacklogFinding::SchemaChangesInSlot))
                 }
                 Some(false) => Ok(None),
@@ -96,7 +110,7 @@ impl SlotState {
         };
         let set_limit = async |limit: Duration| {
             let set = format!("SET statement_timeout = {}", limit.as_millis());
-            publisher.run(&set).await
+            server.run(&set).await
         };
         set_limit(limit).await?;
         let found = (decode.await).unwrap_or_else(|stop: Stop| unread(&stop.message));
@@ -107,13 +121,15 @@ impl SlotState {
     }
 }
 
-/// Waits until everything that is committed can be decoded. Returns false if that takes too long.
-async fn await_flush(publisher: &Session) -> Result<bool, Stop> {
+/// Waits until everything that is committed is flushed, and returns its end. `None` if that takes
+/// too long.
+async fn await_flush(publisher: &Session) -> Result<Option<Lsn>, Stop> {
     let end = inspect::committed_lsn(publisher).await;
-    let end = PgLsn::from(end.or_stop("publisher")?.0);
+    let end = end.or_stop("publisher")?;
+    let target = PgLsn::from(end.0);
     let flushed = poll_within(PATIENCE, POLL, async || {
         let select = "SELECT WHERE pg_current_wal_flush_lsn() >= $1";
-        publisher.fetch_optional(select, &[&end]).await
+        publisher.fetch_optional(select, &[&target]).await
     });
-    Ok(flushed.await?.is_some())
+    Ok(flushed.await?.map(|_| end))
 }

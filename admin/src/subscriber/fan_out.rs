@@ -20,6 +20,9 @@ use crate::subscriber::unknown_stream;
 /// The id of the subscriber whose setup created the slot.
 pub(crate) const FIRST: &str = "first";
 
+/// The id under which `setup --for-clone` holds the stream until a clone joins it.
+pub(crate) const AWAITED_CLONE: &str = "clone";
+
 /// The schema and name under which the registry records that a stream is shared. No table of this
 /// schema is replicated.
 pub(crate) const SHARED: (&str, &str) = (names::OWN_SCHEMA, "subscribers");
@@ -46,6 +49,11 @@ pub(crate) fn roster(config: &Config) -> Roster {
     Roster::new(&kafka.topic, &kafka.properties)
 }
 
+/// Whether the entry stands for a clone that has not joined yet.
+pub(crate) fn is_awaited_clone(entry: &Subscriber) -> bool {
+    entry.id == AWAITED_CLONE && !entry.has_left
+}
+
 /// This subscriber's id, if it joined an existing stream.
 pub(crate) async fn joined_as(
     config: &Config,
@@ -70,15 +78,38 @@ pub(crate) async fn producer_config(config: &Config) -> walbraid_producer::Confi
 }
 
 /// Checks that a subscriber which does not own `slot` can join its stream. Changes nothing.
-///
-/// A wrong `stream` or `subscriber.url` also leads here. It is told from a join by a matching
-/// stream on this subscriber, or by a consumer group that is already taken.
 pub(crate) async fn joinable(
     config: &Config,
     subscriber: &Session,
     slot: &Slot,
     own_id: Option<&str>,
 ) -> Result<JoinableStream, Stop> {
+    let (producer_stream, incarnation) =
+        find_shared_stream(config, subscriber, slot, own_id, false).await?;
+    let copies = config.consumer_options.snapshot.initial;
+    let from = slot.confirmed_flush_lsn.filter(|_| copies);
+    let kafka = &config.producer.kafka;
+    let (start_lsn, positions) = join::start_positions(kafka, incarnation, from).await?;
+    Ok(JoinableStream {
+        producer_stream,
+        incarnation,
+        start_lsn,
+        positions,
+    })
+}
+
+/// The producer's name and the incarnation of the stream that `slot` serves, if this subscriber may
+/// join it. The first clone may take the producer's default consumer group.
+///
+/// A wrong `stream` or `subscriber.url` also leads here. It is told from a join by a matching
+/// stream on this subscriber, or by a consumer group that is already taken.
+pub(crate) async fn find_shared_stream(
+    config: &Config,
+    subscriber: &Session,
+    slot: &Slot,
+    own_id: Option<&str>,
+    is_clone: bool,
+) -> Result<(String, Incarnation), Stop> {
     let producer = &config.producer;
     let foreign = unknown_stream::foreign_slot(config, subscriber, slot).await;
     let unfit = slot::unfit(
@@ -96,7 +127,20 @@ pub(crate) async fn joinable(
     else {
         return Err(foreign);
     };
-    if is_group_taken(config, &producer_stream, own_id).await? {
+    let subscribers = roster(config).read().await?;
+    let awaits_clone = subscribers.iter().any(is_awaited_clone);
+    // The first subscriber's group is registered only when it leaves.
+    let is_first = |one: &Subscriber| one.id == FIRST && one.group.is_some();
+    let is_reserved = config.consumer.group_id() == format!("walbraid.{producer_stream}")
+        && !subscribers.iter().any(is_first);
+    let is_reserved = is_reserved && !(is_clone && awaits_clone);
+    if is_group_taken(config, &subscribers, is_reserved, own_id).await? {
+        if awaits_clone && is_reserved {
+            return Err(foreign.hint(
+                "The stream waits for a clone. If this is one, run \"walbraid setup \
+                 --from-clone\". Any other subscriber needs its own \"kafka.group.id\".",
+            ));
+        }
         return Err(foreign.hint(format!(
             "Check \"stream\" and \"subscriber.url\": another subscriber reads this slot's topic \
              with consumer group \"{}\". To add this database as a further subscriber, give it its \
@@ -105,40 +149,23 @@ pub(crate) async fn joinable(
             config.consumer.group_id()
         )));
     }
-    let from = config
-        .consumer_options
-        .snapshot
-        .initial
-        .then_some(confirmed);
-    let (start_lsn, positions) = join::start_positions(&producer.kafka, incarnation, from).await?;
-    Ok(JoinableStream {
-        producer_stream,
-        incarnation,
-        start_lsn,
-        positions,
-    })
+    Ok((producer_stream, incarnation))
 }
 
+/// `is_reserved` says that the group belongs to a subscriber which the list may not name.
 async fn is_group_taken(
     config: &Config,
-    producer_stream: &str,
+    subscribers: &[Subscriber],
+    is_reserved: bool,
     own_id: Option<&str>,
 ) -> Result<bool, Stop> {
     let (roster, group) = (roster(config), config.consumer.group_id());
-    let subscribers = roster.read().await?;
     let users: Vec<&Subscriber> = subscribers
         .iter()
         .filter(|one| one.group.as_ref() == Some(&group))
         .collect();
     match users.is_empty() {
-        // The first subscriber's group is registered only when it leaves.
-        true => {
-            let is_first = |one: &Subscriber| one.id == FIRST && one.group.is_some();
-            Ok(
-                group == format!("walbraid.{producer_stream}") && !subscribers.iter().any(is_first)
-                    || roster.is_group_used(&group).await?,
-            )
-        }
+        true => Ok(is_reserved || roster.is_group_used(&group).await?),
         false => Ok(users
             .iter()
             .any(|one| !one.has_left && own_id != Some(one.id.as_str()))),
@@ -153,7 +180,7 @@ pub(crate) async fn register(config: &Config, id: &str, producer_stream: &str) -
     register_entry(config, entry).await
 }
 
-/// Adds the export that creates the stream. No subscriber is then the first one.
+/// Adds the export or awaited clone that creates the stream. No subscriber is then the first one.
 pub(crate) async fn register_founder(config: &Config, entry: Subscriber) -> Result<(), Stop> {
     let mut first = entry.clone();
     (first.id, first.has_left) = (FIRST.to_owned(), true);

@@ -73,7 +73,8 @@ impl<'a> ExportTeardown<'a> {
         if config.lone_export().is_some() && !options.export_only {
             let newest = ends.first().and_then(|end| end.newest.as_ref());
             let incarnation = newest.map(|newest| newest.envelope.incarnation);
-            stream = find_own_stream(config, export, options, incarnation, report).await?;
+            let id = roster_id(export);
+            stream = find_own_stream(config, id, options, incarnation, report).await?;
         }
         if let Some(((stream, _, Some(publisher)), lsn)) = stream.as_ref().zip(exported_lsn) {
             let accounted = lsn.max(link_lsn.unwrap_or_default());
@@ -136,15 +137,15 @@ async fn serves_others(config: &Config, export: &ExportConfig) -> Result<bool, S
     Ok(roster.iter().any(|one| !one.has_left && one.id != id))
 }
 
-/// The stream, if the export is in its roster and no other subscriber needs it.
-async fn find_own_stream(
+/// The stream, if its roster has the export or awaited clone `id` and no one else needs it.
+pub(super) async fn find_own_stream(
     config: &Config,
-    export: &ExportConfig,
+    id: String,
     options: &TeardownArgs,
     incarnation: Option<Incarnation>,
     report: &mut TeardownReport,
 ) -> Result<Option<(Stream, StreamSharing, Option<Session>)>, Stop> {
-    let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
+    let roster = fan_out::subscribers(config).await?;
     let own = roster.iter().find(|one| one.id == id && !one.has_left);
     let Some((publisher_system_identifier, slot)) = own.and_then(|own| own.source.clone()) else {
         return Ok(None);
@@ -158,7 +159,7 @@ async fn find_own_stream(
         topic: config.producer.kafka.topic.clone(),
         start_lsn: Lsn::INVALID,
     };
-    let sharing = StreamSharing::of_export(config, id, roster, options.all_subscribers);
+    let sharing = StreamSharing::of_entry(config, id, roster, options.all_subscribers);
     if !sharing.is_last() {
         report.kept.push(sharing.kept(&stream));
         return Ok(None);

@@ -3,7 +3,6 @@
 //! A switch leaves the stream's publisher closed. That server is the subscriber of the reverse
 //! stream, so the configuration of either stream can reopen it.
 
-use walbraid_producer::source::slot;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::streams;
 
@@ -41,8 +40,8 @@ pub(super) async fn reopen_databases(
     if !is_left_by(&publisher, &config.stream).await? {
         return Ok(());
     }
-    let own_slot = slot::inspect(&publisher, &config.producer.publisher.slot).await;
-    let has_slot = own_slot.or_stop("publisher")?.is_some();
+    let own_slot = publisher.inspect_slot(&config.producer.publisher.slot).await?;
+    let has_slot = own_slot.is_some();
     let has_reverse = streams::find_if_installed(&publisher, &reverse)
         .await?
         .is_some();

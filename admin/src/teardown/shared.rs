@@ -49,8 +49,8 @@ impl StreamSharing {
         })
     }
 
-    /// The place of an export that is in the roster.
-    pub(super) fn of_export(
+    /// The place of an export or an awaited clone that is in the roster.
+    pub(super) fn of_entry(
         config: &Config,
         id: String,
         roster: Vec<Subscriber>,
@@ -117,6 +117,7 @@ impl StreamSharing {
     pub(super) fn kept(&self, stream: &Stream) -> String {
         let name = |one: &Subscriber| match &one.group {
             Some(group) => format!("group \"{group}\""),
+            None if fan_out::is_awaited_clone(one) => "a clone that has not joined".to_owned(),
             None => "the first subscriber".to_owned(),
         };
         let reason = match &self.others().map(name).collect::<Vec<_>>()[..] {

@@ -21,6 +21,7 @@ use walbraid_admin::promote::target::consume_until;
 use walbraid_admin::session::as_producer;
 use walbraid_admin::signals::listen;
 use walbraid_admin::startup::{resume, reversed, switched};
+use walbraid_admin::subscriber::pending_clone;
 use walbraid_admin::switch_state;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
@@ -176,6 +177,7 @@ fn consumer(
         match early::alongside(early::of_subscriber(&early), pipeline).await {
             Ok(()) => Ok(()),
             Err(stop) => {
+                let stop = Box::pin(pending_clone::advise_joining(&early, stop)).await;
                 let stop = Box::pin(switch_state::explain_error(&early, stop)).await;
                 Box::pin(switched::outlast_switch(&early, stop, &shutdown)).await
             }

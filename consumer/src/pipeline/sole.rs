@@ -45,11 +45,8 @@ pub struct SoleConsumer {
 impl SoleConsumer {
     /// Reads the stream's setup from the subscriber.
     pub async fn open(config: &Config, options: &Options, metrics: Metrics) -> Result<Self, Stop> {
-        let (mut config, mut options) = (config.clone(), options.clone());
+        let (config, mut options) = (config.clone(), options.clone());
         (options.delay, options.waits_on_error) = (Duration::ZERO, false);
-        if options.conflicts.any(|rules| rules.compares_times()) {
-            config.apply.group_transactions_max = 1;
-        }
         Ok(Self {
             known: stream_setup::read(&config).await?,
             config: Arc::new(config),

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::column::pairs;
 use super::{ALTERED, Difference, Inventory, Member, MemberColumn, Storage};
+use crate::Lsn;
 
 /// The capture's account of one table.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -59,6 +60,23 @@ impl Inventory {
     #[doc(hidden)]
     pub fn is_table_captured_until(&self, next: &Self, oid: u32) -> bool {
         self.is_captured_until(next) && self.is_trail_unbroken(next, oid)
+    }
+
+    /// Orders this inventory at the position of a clone. Its clock is 0, unlike a producer's.
+    #[doc(hidden)]
+    pub fn date_as_clone(&mut self, timeline: u32, lsn: Lsn) {
+        self.taken = (timeline, lsn.0, 0);
+    }
+
+    /// A clone has lost the capture's memory. If its inventory still lacks the trails, this takes
+    /// them from an `earlier` one and returns true.
+    #[doc(hidden)]
+    pub fn adopt_trails(&mut self, earlier: Self) -> bool {
+        let lacks_trails = self.taken.2 == 0 && self.capture != 0 && self.trails.is_empty();
+        if lacks_trails {
+            (self.capture, self.trails) = (earlier.capture, earlier.trails);
+        }
+        lacks_trails
     }
 
     /// Whether a trail has started again between this inventory and `next`.
@@ -125,6 +143,17 @@ mod tests {
             trails: trails.map(TableTrail::from).collect(),
             ..Inventory::default()
         }
+    }
+
+    #[test]
+    fn a_clone_notices_a_broken_trail_once_it_has_adopted_earlier_trails() {
+        let (earlier, later) = (inventory(1, Some((20, 10))), inventory(1, Some((30, 25))));
+        let mut clone = inventory(1, None);
+        clone.trails.clear();
+        clone.date_as_clone(1, Lsn(40));
+        assert!(clone.adopt_trails(earlier));
+        assert!(!clone.is_table_captured_until(&later, 7));
+        assert!(!clone.adopt_trails(later));
     }
 
     #[test]

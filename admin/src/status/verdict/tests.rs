@@ -1,5 +1,6 @@
 //! Tests of the verdict.
 
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::notice::{FailedTransaction, LaneStop};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Environment;
@@ -9,6 +10,7 @@ use crate::config::{self, ServerSides};
 use crate::status::failover::FailoverReport;
 use crate::status::lane::tests::lane;
 use crate::status::silence::ProducerLag;
+use crate::status::standby::StandbyReport;
 use crate::stream_state::StreamState;
 use crate::stream_state::tests::slot;
 
@@ -34,6 +36,7 @@ fn check(has_publisher: bool, change: fn(&mut StreamReport<'_>), expected: &str)
         subscriber: None,
         export: None,
         failover: FailoverReport::default(),
+        standby: None,
         registry_away: None,
         away: Vec::new(),
     };
@@ -214,4 +217,31 @@ fn a_long_message_is_cut_between_characters() {
     let start = "é".repeat(SUMMARY_CHARS_MAX);
     let expected = format!("stopped: {start}... (and 1 more problem)");
     assert_eq!(verdict.explain(), Some(expected));
+}
+
+#[test]
+fn an_error_of_the_standby_is_a_problem_and_a_warning_is_a_remark() {
+    fn standby(replay_lag_bytes: Option<u64>, is_error: bool) -> Option<StandbyReport> {
+        let finding = match is_error {
+            true => Finding::error("standby", Stop::new(StopKind::Usage, "wrong")),
+            false => Finding::warning("standby", "replay is paused", ""),
+        };
+        let findings = vec![finding];
+        Some(StandbyReport { has_slot: true, replay_lag_bytes, findings })
+    }
+    check(
+        true,
+        |report| report.standby = standby(None, true),
+        r#"stream "shop" is not healthy: the standby is unavailable: wrong"#,
+    );
+    check(
+        true,
+        |report| report.standby = standby(Some(0), true),
+        r#"stream "shop" is not healthy: the standby is unfit: wrong"#,
+    );
+    check(
+        true,
+        |report| report.standby = standby(Some(8), false),
+        r#"stream "shop" is healthy: replay is paused; "#,
+    );
 }

@@ -51,9 +51,13 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     if let Some(state) = report.failover.describe() {
         line(format_args!("failover: {state}"));
         for reason in report.failover.list_reasons() {
-            for text in qualify_commands(&reason.text()).lines() {
-                line(format_args!("  {text}"));
-            }
+            print_indented(&reason.text());
+        }
+    }
+    if let Some(standby) = &report.standby {
+        line(format_args!("standby: {}", standby.describe()));
+        for reason in standby.list_warnings() {
+            print_indented(&reason.text());
         }
     }
     let is_lagging = |(_, lag): &(&str, Option<Duration>)| *lag >= Some(STAGE_LAG_MIN);
@@ -84,6 +88,12 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     if let Some(export) = &report.export {
         let lines = export.describe(report.topic_lsn(), is_verbose);
         lines.iter().for_each(line);
+    }
+}
+
+fn print_indented(text: &str) {
+    for text in qualify_commands(text).lines() {
+        line(format_args!("  {text}"));
     }
 }
 

@@ -6,30 +6,50 @@
 //!
 //! A net UPDATE stands at the place of the row's last change, so another row can take a unique
 //! value before this one has released it. A fold that keeps every UPDATE avoids that.
+//!
+//! A *guarded* fold is that of a table under `last_update_wins`. Each net change competes with the
+//! commit time of the row's last change, and resolves its conflict instead of counting rows.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_schemas::envelope::{Change, OldKind, OldTuple};
+use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::row::{self, Reader, Value};
 
 use crate::change::batch::{Form, JOIN_ROWS_MAX, ROW_BYTES_MAX, Run};
 use crate::change::binding::Builder;
 use crate::change::failure::Place;
 use crate::mapping::Mapped;
+use crate::sql::statement::guarded::ChangeVerb;
+
+/// The xid, commit LSN and commit time of a transaction.
+pub(crate) type Source = (u32, Lsn, i64);
 
 /// The net effect of a row's changes. Statements are written in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum NetEffect {
     /// Inserted and deleted. The subscriber must not have the key, or the INSERT was a conflict.
     Transient,
     Delete,
     Update,
     Insert,
+    /// The key of an INSERT in a guarded fold, which must not have a later delete.
+    InsertedKey,
 }
 
 impl NetEffect {
+    /// The guarded statement for this effect in a guarded fold, unless a plain one does.
+    fn guarded_verb(self) -> Option<ChangeVerb> {
+        match self {
+            Self::Transient | Self::Insert => None,
+            Self::Delete => Some(ChangeVerb::Delete),
+            Self::Update => Some(ChangeVerb::Update),
+            Self::InsertedKey => Some(ChangeVerb::Insert),
+        }
+    }
+
     /// The combined effect, or `None` if the sequence is impossible for a single row.
     fn then(self, next: Self) -> Option<Self> {
         match (self, next) {
@@ -42,7 +62,7 @@ impl NetEffect {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct NetRow {
     effect: NetEffect,
     /// The newest version, or the old tuple of a DELETE.
@@ -73,10 +93,15 @@ pub(crate) struct NetRun {
     pub(crate) run: Run,
     /// The statement only proves that its keys are absent.
     pub(crate) expects_no_rows: bool,
+    /// Set if the rows end with their source, and need this guarded statement.
+    pub(crate) guarded: Option<ChangeVerb>,
 }
 
 impl NetRun {
     pub(crate) fn statement_count(&self) -> u64 {
+        if self.guarded.is_some() {
+            return 1;
+        }
         let single = self.run.rows().len() as u64;
         self.run.statement().map_or(single, |_| 1)
     }
@@ -90,15 +115,17 @@ pub(crate) struct TableFold {
     rows: HashMap<Vec<u8>, NetRow>,
     /// No two changes are combined into an UPDATE.
     keeps_updates: bool,
+    is_guarded: bool,
 }
 
 impl TableFold {
-    pub(crate) fn new(mapped: &Arc<Mapped>, keeps_updates: bool) -> Self {
+    pub(crate) fn new(mapped: &Arc<Mapped>, keeps_updates: bool, is_guarded: bool) -> Self {
         Self {
             mapped: Arc::clone(mapped),
             folded: FoldedCounts::default(),
             rows: HashMap::new(),
             keeps_updates,
+            is_guarded,
         }
     }
 
@@ -113,7 +140,8 @@ impl TableFold {
             Change::Truncate { .. } | Change::Message { .. } => return None,
         };
         let (key, is_complete) = read_key(&self.mapped, row)?;
-        if effect == NetEffect::Insert && !is_complete {
+        let needs_all = effect == NetEffect::Insert || effect == NetEffect::Update && self.is_guarded;
+        if needs_all && !is_complete {
             return None;
         }
         if let Change::Update { old: Some(old), .. } = change
@@ -142,21 +170,30 @@ impl TableFold {
         Some(row.len())
     }
 
-    /// The statements, in order. `None` if one cannot be built.
-    pub(crate) fn into_runs(self, builder: &mut Builder) -> Option<Vec<NetRun>> {
+    /// The statements, in order. `None` if one cannot be built. `sources` are those of the unit.
+    pub(crate) fn into_runs(self, builder: &mut Builder, sources: &[Source]) -> Option<Vec<NetRun>> {
         let mut rows: Vec<NetRow> = self.rows.into_values().collect();
+        if self.is_guarded {
+            let inserted = rows.iter().filter(|net| net.effect == NetEffect::Insert);
+            let keys = Vec::from_iter(inserted.map(|net| NetRow {
+                effect: NetEffect::InsertedKey,
+                ..net.clone()
+            }));
+            rows.extend(keys);
+        }
         rows.sort_unstable_by_key(|net| (net.effect, net.place.transaction, net.place.change));
         let targets = [Ok(Arc::clone(&self.mapped))];
         let mut runs: Vec<NetRun> = Vec::new();
         // UPDATEs that lack different TOAST values need different statements.
-        let mut open: HashMap<(u64, bool), usize> = HashMap::new();
-        for NetRow { effect, row, place } in rows {
+        let mut open: HashMap<(u64, NetEffect), usize> = HashMap::new();
+        for (number, NetRow { effect, row, place }) in rows.into_iter().enumerate() {
             let (form, change) = net_change(effect, row);
             let single = builder.build_text(&change, &targets).ok()??;
-            let expects_no_rows = effect == NetEffect::Transient;
-            let index = open
-                .entry((single.id(), expects_no_rows))
-                .or_insert(usize::MAX);
+            let guarded = effect.guarded_verb().filter(|_| self.is_guarded);
+            if guarded.is_some() {
+                builder.bind_net_source(number, *sources.get(place.transaction)?);
+            }
+            let index = open.entry((single.id(), effect)).or_insert(usize::MAX);
             if runs
                 .get(*index)
                 .is_none_or(|net| net.run.rows().len() >= JOIN_ROWS_MAX)
@@ -165,7 +202,8 @@ impl TableFold {
                 let run = Run::new(form, &self.mapped, &single, builder.absent());
                 runs.push(NetRun {
                     run,
-                    expects_no_rows,
+                    expects_no_rows: effect == NetEffect::Transient,
+                    guarded,
                 });
             }
             runs[*index].run.push(builder, place);
@@ -186,7 +224,7 @@ fn net_change(effect: NetEffect, row: Bytes) -> (Form, Change) {
                 new: row,
             },
         ),
-        NetEffect::Delete | NetEffect::Transient => {
+        NetEffect::Delete | NetEffect::Transient | NetEffect::InsertedKey => {
             let old = OldTuple {
                 kind: OldKind::Key,
                 row,

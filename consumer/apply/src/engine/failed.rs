@@ -17,6 +17,9 @@
 //!    again first, once.
 //! 6. It is a stop.
 //!
+//! Before all these: a guarded group that has met a lock, or another stream, runs again one
+//! transaction at a time.
+//!
 //! That tables have changed may also be told ([`crate::protocol::event::Event::TablesChanged`])
 //! before anything goes wrong, and perhaps nothing would: values would be cut to what a column was.
 //! So what waits is read from the log again, once what was sent before is through; and so is what
@@ -35,6 +38,7 @@ use crate::mapping::MappingError;
 use crate::protocol::action::{Action, Report, TakeOver};
 use crate::schedule::retry_rule::{self, Cause, Verdict};
 use crate::schedule::scheduler::WorkerId;
+use crate::sql::statement::guarded::group::OTHER_STREAM_SQLSTATE;
 use crate::transaction::unit::{Ending, Transaction, Unit, UnitId};
 
 /// A unit that is repeated, known by its oldest transaction.
@@ -67,6 +71,9 @@ impl Engine {
         };
         let read_again = fallen.must_read_again;
         match failure_verdict(failure) {
+            _ if self.splits_guarded_group(now_ms, &fallen, failure) => {
+                self.read_again_if(read_again, actions);
+            }
             Verdict::Desynchronized if self.is_first_doubt(&fallen.unit) => {
                 self.take_over(TakeOver::OutcomeUnknown, actions);
             }
@@ -123,6 +130,27 @@ impl Engine {
             }
             Verdict::Definite(kind) => self.refuse(&fallen, failure, kind, actions),
         }
+    }
+
+    /// Splits the head if it is a guarded group that must not run again as one. A group locks rows
+    /// in its own order and cannot wait for long, so a lock would fail it again and again.
+    fn splits_guarded_group(&mut self, now_ms: u64, fallen: &FailedUnit, failure: &Failure) -> bool {
+        if fallen.unit.group_skew_ms().is_none() {
+            return false;
+        }
+        let cause = match failure_verdict(failure) {
+            Verdict::Transient(cause @ (Cause::LockTimeout | Cause::Deadlock)) => cause,
+            _ if failure.sqlstate() == Some(OTHER_STREAM_SQLSTATE) => {
+                self.suspend_groups(now_ms);
+                Cause::Batch
+            }
+            _ => return false,
+        };
+        if fallen.is_head {
+            self.count_retry(cause);
+            self.pending.split_head();
+        }
+        fallen.is_head
     }
 
     /// No sessions were opened anew for the sake of any of these transactions so far. While the

@@ -21,6 +21,8 @@ const BURST_RECORDS: u32 = 100;
 const QUEUED_MAX: usize = 2_048;
 /// A distant subscriber gets this many times as much, because most of it is only on its way.
 const DISTANT_FACTOR: usize = 4;
+/// After the subscriber has refused a group, none is formed for this long.
+const UNGROUPED_MS: u64 = 60_000;
 
 /// Tracks how fast records arrive.
 #[derive(Debug, Default)]
@@ -37,6 +39,8 @@ pub(super) struct ArrivalRate {
     /// The Unix time at which the engine's clock was 0.
     epoch_us: Option<i64>,
     is_distant: bool,
+    /// Until then, each transaction is a unit of its own.
+    ungrouped_until_ms: u64,
 }
 
 impl Engine {
@@ -49,6 +53,11 @@ impl Engine {
     #[doc(hidden)]
     pub fn set_distant(&mut self, is_distant: bool) {
         self.filling.is_distant = is_distant;
+    }
+
+    /// Forms no groups for a while.
+    pub(super) fn suspend_groups(&mut self, now_ms: u64) {
+        self.filling.ungrouped_until_ms = now_ms + UNGROUPED_MS;
     }
 
     /// Counts a record that was buffered. A transaction that cannot be grouped ends a burst.
@@ -69,6 +78,9 @@ impl Engine {
     pub(super) fn next_unit(&mut self, now_ms: u64) -> Option<GroupLimits> {
         self.filling.until_ms = None;
         let mut limits = self.config.group;
+        if now_ms < self.filling.ungrouped_until_ms {
+            limits.transactions_max = 1;
+        }
         let workers = self.pending.scheduler.effective();
         limits.transactions_max = self.pace.group(workers, limits.transactions_max);
         if workers > 1 {

@@ -50,30 +50,31 @@ pub(crate) fn update(mapped: &ColumnMap, absent: &Mask) -> Statement {
     let relation = mapped.relation();
     let operation = Operation::UpdateByNew;
     let mut arrays = JoinArrays::default();
-    let mut assignments = Vec::new();
     let mut values = vec![String::new(); mapped.columns().len()];
     for (place, target) in mapped.columns().iter().enumerate() {
-        if absent.contains(place) || !operation.takes(target) {
-            continue;
+        if !absent.contains(place) && operation.takes(target) {
+            values[place] = arrays.add_column(&relation.columns[target.column]);
         }
-        let column = &relation.columns[target.column];
-        let value = match (column.array_oid, parsed_type(column)) {
-            (None, Some(parsed)) => from_text(column, parsed, &arrays.add(Some(TEXT_ARRAY_OID))),
-            (array_oid, _) => arrays.add(array_oid),
-        };
-        if operation.assigns(target) {
-            assignments.push(format!("{} = {value}", quote::identifier(&column.name)));
+    }
+    arrays.statement(Expect::UpdatedRow, |from| update_sql(mapped, &values, from))
+}
+
+/// An UPDATE joined with `from`. `values` are by published column, and empty for an absent one.
+pub(super) fn update_sql(mapped: &ColumnMap, values: &[String], from: &str) -> String {
+    let relation = mapped.relation();
+    let mut assignments = Vec::new();
+    for (target, value) in mapped.columns().iter().zip(values) {
+        if !value.is_empty() && Operation::UpdateByNew.assigns(target) {
+            let name = quote::identifier(&relation.columns[target.column].name);
+            assignments.push(format!("{name} = {value}"));
         }
-        values[place] = value;
     }
     if assignments.is_empty() {
         assignments.extend(touch(mapped));
     }
-    let condition = condition(mapped, |place| values[place].clone());
+    let condition = condition(mapped, values);
     let (target, set) = (relation.target_sql(), assignments.join(", "));
-    arrays.statement(Expect::UpdatedRow, |from| {
-        format!("UPDATE {target} AS t SET {set} FROM {from} WHERE {condition}")
-    })
+    format!("UPDATE {target} AS t SET {set} FROM {from} WHERE {condition}")
 }
 
 /// DELETE of rows that are found by their old key.
@@ -96,32 +97,47 @@ pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
             Expect::DeletedRow,
         );
     }
-    let condition = condition(mapped, |place| values[place].clone());
-    arrays.statement(Expect::DeletedRow, |from| {
-        format!("DELETE FROM {target} AS t USING {from} WHERE {condition}")
-    })
+    arrays.statement(Expect::DeletedRow, |from| delete_sql(mapped, &values, from))
 }
 
-fn condition(mapped: &ColumnMap, value: impl Fn(usize) -> String) -> String {
+/// A DELETE joined with `from`. `values` are by published column.
+pub(super) fn delete_sql(mapped: &ColumnMap, values: &[String], from: &str) -> String {
+    let (target, condition) = (mapped.relation().target_sql(), condition(mapped, values));
+    format!("DELETE FROM {target} AS t USING {from} WHERE {condition}")
+}
+
+fn condition(mapped: &ColumnMap, values: &[String]) -> String {
     let columns = mapped.lookup().columns().iter();
-    let terms = columns.map(|found| equal_looked_up(mapped, found, "t", &value(found.source)));
+    let terms = columns.map(|found| equal_looked_up(mapped, found, "t", &values[found.source]));
     terms.collect::<Vec<_>>().join(" AND ")
 }
 
 /// The arrays that a join reads its rows from.
 #[derive(Default)]
-struct JoinArrays {
+pub(super) struct JoinArrays {
     types: Vec<u32>,
 }
 
 impl JoinArrays {
     /// One more; how its values are named. A column that has no array type has no join.
-    fn add(&mut self, array_oid: Option<u32>) -> String {
+    pub(super) fn add(&mut self, array_oid: Option<u32>) -> String {
         self.types.push(array_oid.unwrap_or_default());
         format!("v.c{}", self.types.len())
     }
 
-    fn statement(self, expect: Expect, sql: impl FnOnce(&str) -> String) -> Statement {
+    /// One more for the values of a column, which are parsed from text if it has no array type.
+    pub(super) fn add_column(&mut self, column: &Column) -> String {
+        match (column.array_oid, parsed_type(column)) {
+            (None, Some(parsed)) => from_text(column, parsed, &self.add(Some(TEXT_ARRAY_OID))),
+            (array_oid, _) => self.add(array_oid),
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.types.len()
+    }
+
+    pub(super) fn statement(self, expect: Expect, sql: impl FnOnce(&str) -> String) -> Statement {
         let numbers = 1..=self.types.len();
         let arrays = numbers
             .clone()

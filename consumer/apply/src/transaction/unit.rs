@@ -26,6 +26,8 @@ pub struct Piece {
     size_bytes: usize,
     truncates: bool,
     defers: bool,
+    /// The clock skew that the stream allows, if it compares commit times.
+    skew_ms: Option<u64>,
     mapping_error: Option<Arc<MappingError>>,
     stored: Option<StoredRecord>,
 }
@@ -60,8 +62,11 @@ impl Piece {
         let mapping_error = changes
             .iter()
             .find_map(|change| mapping_error(change, &targets));
+        let handling = targets.iter().flatten().find_map(|one| one.handling());
+        let guarded = handling.filter(|handling| handling.guards_groups);
         let mut mapped = targets.iter().flatten();
         Self {
+            skew_ms: guarded.map(|handling| handling.clock_skew_ms),
             mapping_error: mapping_error.cloned(),
             defers: mapped.any(|mapped| mapped.relation().triggers.deferred),
             targets,
@@ -274,6 +279,16 @@ impl Unit {
     /// True if further pieces follow.
     pub fn is_open(&self) -> bool {
         self.ending().is_none()
+    }
+
+    /// The allowed clock skew if the unit is a *guarded group*: it has several transactions of a
+    /// stream that compares commit times.
+    pub(crate) fn group_skew_ms(&self) -> Option<u64> {
+        if self.transactions.len() < 2 {
+            return None;
+        }
+        let mut pieces = self.transactions.iter().flat_map(|one| &one.pieces);
+        pieces.find_map(|piece| piece.skew_ms)
     }
 
     /// Offset of the first record.

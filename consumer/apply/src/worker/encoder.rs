@@ -2,6 +2,7 @@
 
 mod fallback;
 mod folding;
+mod group;
 mod guarded;
 
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use walbraid_schemas::envelope::Change;
 
 use self::fallback::{Fallbacks, TableFallback};
 use self::folding::Folding;
+use self::group::GroupGuard;
 use self::guarded::Guards;
 use super::pending::{ExpectedReply, StatementOutput};
 use super::settings::Settings;
@@ -43,6 +45,7 @@ pub(super) struct ChangeEncoder {
     /// The unit's statements check their own counts.
     checks_in_sql: bool,
     pub(super) guards: Guards,
+    group: GroupGuard,
     pub(super) folding: Folding,
     pub(super) fallbacks: Fallbacks,
 }
@@ -59,6 +62,7 @@ impl ChangeEncoder {
             is_distant: false,
             checks_in_sql: false,
             guards: Guards::default(),
+            group: GroupGuard::default(),
             folding: Folding::default(),
             fallbacks: Fallbacks::default(),
         }
@@ -104,9 +108,11 @@ impl ChangeEncoder {
     ) -> Result<(), BuildError> {
         let mapped = table_of(change, targets);
         let fallback = mapped.and_then(|mapped| self.fallbacks.get(mapped.relation().oid));
-        if self.fold(change, targets, fallback, place, out)
-            || self.write_guarded(change, targets, place, out)?
-        {
+        if self.fold(change, targets, fallback, place, out) {
+            return Ok(());
+        }
+        self.count_group_change(out);
+        if self.write_guarded(change, targets, place, out)? {
             return Ok(());
         }
         let sharing = match (self.sharing, fallback) {

@@ -303,10 +303,13 @@ impl Worker {
             Reply::Completed(rows) => (rows, CommitTag::RollBack),
             Reply::Committed => (0, CommitTag::Commit),
             Reply::Resolved(resolved) => {
-                if let Some(ExpectedReply::Change {
-                    mapped: Some(mapped),
-                    ..
-                }) = self.pending.front()
+                if let Some(
+                    ExpectedReply::Change {
+                        mapped: Some(mapped),
+                        ..
+                    }
+                    | ExpectedReply::Net { mapped, .. },
+                ) = self.pending.front()
                     && let Some(flight) = self.flights.front_mut()
                 {
                     flight.resolved(mapped, *resolved);

@@ -116,6 +116,7 @@ impl UnitWriter {
         self.encoder.begin(Sharing::of(unit, singly), unit, commit);
         out.expecting(ExpectedReply::Control).begin_unit(unit);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
+        self.encoder.begin_group(unit, out);
         for (index, transaction) in unit.transactions.iter().enumerate() {
             self.cursor.queued = 0;
             for piece in &transaction.pieces {

@@ -1,7 +1,7 @@
 //! Decides how a mapped table's conflicts are detected and resolved.
 
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::resolution::{Handling, Resolution, Uniqueness};
+use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
 use walbraid_reader::config::{Config, OnMissing, Options};
 use walbraid_reader::error::Failure;
 
@@ -40,7 +40,9 @@ pub async fn set_handling(
     let rules = settings.rules_for(&relation.schema, &relation.name);
     let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
     let handling = Handling::new(&config.stream, rules, on_missing, skew_ms, uniqueness);
-    let handling = handling.with_shape_check(options.is_two_way());
+    let handling = handling
+        .with_shape_check(options.is_two_way())
+        .with_guarded_groups(settings.any(Rules::compares_times));
     mapped.set_handling(handling.with_update_rule(obstacles.try_get(1)?));
     Ok(())
 }

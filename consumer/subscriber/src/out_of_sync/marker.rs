@@ -285,8 +285,14 @@ impl MarkTracker {
                 InventoryUpdate::Whole(next) => next.taken,
                 InventoryUpdate::Delta(delta) => delta.after.taken,
             };
-            let is_ahead = |baseline: &Baseline| taken <= baseline.inventory.taken;
-            if self.baseline.as_ref().is_some_and(is_ahead) {
+            if let Some(baseline) = &mut self.baseline
+                && taken <= baseline.inventory.taken
+            {
+                if let InventoryUpdate::Whole(earlier) = update
+                    && baseline.inventory.adopt_trails(*earlier)
+                {
+                    (baseline.stored, self.baseline_changed) = (None, true);
+                }
                 continue;
             }
             match update {

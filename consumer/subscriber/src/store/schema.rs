@@ -82,6 +82,7 @@ pub const STEPS: [&str; VERSION as usize] = [
     concat!(
         include_str!("schema/version_6/start.sql"),
         include_str!("schema/version_6/lanes.sql"),
+        include_str!("schema/version_6/anchors.sql"),
         include_str!("schema/version_6/stream_ends.sql"),
         include_str!("schema/version_6/switches.sql"),
         include_str!("schema/version_6/reports.sql"),
@@ -92,6 +93,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_6/readers.sql"),
         include_str!("schema/version_6/watch.sql"),
         include_str!("schema/version_6/own_writes.sql"),
+        include_str!("schema/version_6/groups.sql"),
         // It gives the new objects the schema's owner.
         include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_6/finish.sql"),

@@ -5,6 +5,7 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::row::{Reader, Value};
 
 use super::{BuildError, Builder, unreadable};
+use crate::change::fold::Source;
 use crate::mapping::Mapped;
 use crate::resolution::{ConflictType, Handling};
 use crate::sql::statement::Mask;
@@ -77,6 +78,19 @@ impl Builder {
             time.to_be_bytes(),
         ] {
             self.parameters.push(Value::Bytes(&bytes), true);
+        }
+    }
+
+    /// Appends the number and the source of a net change, in text format.
+    pub(crate) fn bind_net_source(&mut self, number: usize, (xid, commit_lsn, time_us): Source) {
+        let commit_lsn = commit_lsn.to_string();
+        for value in [
+            Value::Int(number as i64),
+            Value::Int(xid.into()),
+            Value::Text(&commit_lsn),
+            Value::Int(time_us),
+        ] {
+            self.parameters.push(value, false);
         }
     }
 

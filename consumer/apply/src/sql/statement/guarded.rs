@@ -7,6 +7,8 @@
 //! Its parameters are the sent values of the new row, the lookup's values, and the transaction's
 //! xid, commit LSN and commit time.
 
+pub(crate) mod group;
+
 use serde_json::{Map, Value, json};
 
 use super::{Expect, Mask, Statement, StatementText, assign, move_sql};
@@ -109,15 +111,7 @@ struct GuardedBuilder<'a> {
 /// The guarded statement for changes of this shape.
 pub(crate) fn guarded(map: &ColumnMap, handling: &Handling, shape: &GuardedShape) -> Statement {
     let mut text = StatementText::default();
-    let mut guarded = GuardedBuilder {
-        map,
-        handling,
-        shape,
-        outer: GuardOperands::default(),
-        inner: GuardOperands::default(),
-        texts: Vec::new(),
-        names: Default::default(),
-    };
+    let mut guarded = GuardedBuilder::new(map, handling, shape);
     for place in 0..map.columns().len() {
         let (outer, inner) = match shape.verb == ChangeVerb::Delete || shape.absent.contains(place)
         {
@@ -195,7 +189,19 @@ fn add_source(text: &mut StatementText) {
     text.binary.extend([true; 3]);
 }
 
-impl GuardedBuilder<'_> {
+impl<'a> GuardedBuilder<'a> {
+    fn new(map: &'a ColumnMap, handling: &'a Handling, shape: &'a GuardedShape) -> Self {
+        Self {
+            map,
+            handling,
+            shape,
+            outer: GuardOperands::default(),
+            inner: GuardOperands::default(),
+            texts: Vec::new(),
+            names: Default::default(),
+        }
+    }
+
     fn column(&self, place: usize) -> &Column {
         &self.map.relation().columns[self.map.columns()[place].column]
     }
@@ -207,28 +213,28 @@ impl GuardedBuilder<'_> {
         is_key: bool,
         text: &mut StatementText,
     ) -> (String, String) {
-        let (relation, mapped) = (self.map.relation(), &self.map.columns()[place]);
-        let column = &relation.columns[mapped.column];
-        let outer = text.parameter(relation, mapped);
+        let outer = text.parameter(self.map.relation(), &self.map.columns()[place]);
+        let inner = self.operand(place, is_key, &outer);
+        (outer, inner)
+    }
+
+    /// Passes the value `outer` to the function, and returns its inner expression.
+    fn operand(&mut self, place: usize, is_key: bool, outer: &str) -> String {
+        let column = &self.map.relation().columns[self.map.columns()[place].column];
         self.texts.push(match column.type_oid {
             // The cast would drop trailing spaces.
             BPCHAR => format!("textin(bpcharout({outer}))"),
-            _ => format!("({}) COLLATE \"default\"", to_text(column, &outer)),
+            _ => format!("({}) COLLATE \"default\"", to_text(column, outer)),
         });
         let position = self.texts.len();
         let name = column.name.replace('\\', "\\\\").replace('"', "\\\"");
         self.names[usize::from(is_key)].push(format!("\"{name}\""));
         let element = format!("$1[{position}]");
-        (
-            outer,
-            from_text(column, type_without_length(column), &element),
-        )
+        from_text(column, type_without_length(column), &element)
     }
 
-    fn sql(&self) -> String {
-        let first = self.texts.len() + 1;
-        let time = format!("${}", first + 2);
-        let source = format!("${first}, ${}, {time}", first + 1);
+    /// The tombstone keys of the old and the new row.
+    fn hashes(&self) -> (String, String) {
         let has_key = matches!(self.map.lookup(), Lookup::Unique(_));
         let hash = |key: &[String], is_needed: bool| {
             let hash = self
@@ -242,11 +248,23 @@ impl GuardedBuilder<'_> {
             &self.new_key(&self.outer),
             has_key && verb != ChangeVerb::Delete,
         );
-        let call = format!(
+        (old_hash, new_hash)
+    }
+
+    fn call(&self, source: &str) -> String {
+        let (old_hash, new_hash) = self.hashes();
+        format!(
             "walbraid.apply_change({}, ARRAY[{}]::text[], {old_hash}, {new_hash}, {source})",
             quote::literal(&self.plan().to_string()),
             self.texts.join(", "),
-        );
+        )
+    }
+
+    fn sql(&self) -> String {
+        let (first, verb) = (self.texts.len() + 1, self.shape.verb);
+        let time = format!("${}", first + 2);
+        let source = format!("${first}, ${}, {time}", first + 1);
+        let (call, (old_hash, new_hash)) = (self.call(&source), self.hashes());
         if !self.can_try_first() {
             return format!("SELECT WHERE {call}");
         }

@@ -61,24 +61,26 @@ impl ChangeEncoder {
             self.folding.bytes = 0;
             self.write_folds(|_| true, out);
         }
-        if !mapped.batch().allowed.fold
-            || fallback == Some(TableFallback::Unfolded)
-            || self.guards.apply_to(mapped)
-        {
-            self.write_folds(|other| interact(mapped, other), out);
-            return false;
-        }
         let known = self
             .folding
             .tables
             .iter()
             .position(|fold| fold.mapped.id() == mapped.id());
+        let is_guarded = self.guards.apply_to(mapped);
+        let can_guard = || self.group.is_active() && self.guards.can_fold(mapped);
+        if !mapped.batch().allowed.fold
+            || fallback == Some(TableFallback::Unfolded)
+            || is_guarded && known.is_none() && !can_guard()
+        {
+            self.write_folds(|other| interact(mapped, other), out);
+            return false;
+        }
         let index = known.unwrap_or_else(|| {
             self.gathering.make_way(change, targets);
             self.write_ready(out);
             self.write_folds(|other| interact(mapped, other), out);
             let keeps_updates = fallback == Some(TableFallback::Ordered);
-            let fold = TableFold::new(mapped, keeps_updates);
+            let fold = TableFold::new(mapped, keeps_updates, is_guarded);
             self.folding.tables.push(fold);
             self.folding.tables.len() - 1
         });
@@ -107,7 +109,7 @@ impl ChangeEncoder {
 
     fn write_fold(&mut self, fold: TableFold, out: &mut StatementOutput<'_, impl Sink>) {
         let (mapped, mut folded) = (Arc::clone(&fold.mapped), fold.folded);
-        let Some(runs) = fold.into_runs(&mut self.builder) else {
+        let Some(runs) = fold.into_runs(&mut self.builder, &self.guards.sources) else {
             let relation = mapped.relation().sql();
             self.folding.failure = Some(Box::new(Failure::Batch {
                 error: None,
@@ -120,8 +122,25 @@ impl ChangeEncoder {
         for NetRun {
             run,
             expects_no_rows,
+            guarded,
         } in runs
         {
+            self.review_lock_timeout(out);
+            if let Some(statement) = guarded.and_then(|verb| self.guards.fold_statement(&mapped, verb))
+            {
+                let prepared = self.cache.prepare(&statement, out);
+                let step = ExpectedReply::Net {
+                    rows: run.rows().len() as u64,
+                    is_checked: true,
+                    folded: std::mem::take(&mut folded),
+                    mapped: Arc::clone(&mapped),
+                };
+                out.expecting(step).batch(prepared, &run);
+                continue;
+            }
+            if expects_no_rows {
+                self.await_local_commits(out);
+            }
             let batch = run.statement();
             let expected = match batch {
                 _ if expects_no_rows => ExpectedCount::Zero,

@@ -9,10 +9,12 @@ use walbraid_schemas::lsn::Lsn;
 use super::ChangeEncoder;
 use crate::change::binding::BuildError;
 use crate::change::failure::Place;
+use crate::change::fold::Source;
 use crate::change::json;
 use crate::change::key_effect::KeyEffect;
 use crate::mapping::{Mapped, Target, target};
 use crate::resolution::{FEEDBACK_PREFIX, Handling};
+use crate::sql::statement::guarded::group::{can_guard_folds, guarded_fold};
 use crate::sql::statement::guarded::{
     ChangeVerb, GuardedShape, TableShape, check_inserts, guarded, guarded_truncate, store_skipped,
 };
@@ -37,8 +39,10 @@ static STORE_SKIPPED: LazyLock<Statement> = LazyLock::new(store_skipped);
 #[derive(Debug, Default)]
 pub(in crate::worker) struct Guards {
     statements: HashMap<(u64, GuardedShape), Arc<Statement>>,
-    /// The xid, commit LSN and commit time of each transaction of the unit.
-    sources: Vec<(u32, Lsn, i64)>,
+    /// The statements for net changes.
+    folds: HashMap<(u64, ChangeVerb), Arc<Statement>>,
+    /// One for each transaction of the unit.
+    pub(super) sources: Vec<Source>,
     /// Up to this commit LSN, every change that can violate a unique index is guarded.
     pub(in crate::worker) examine_until: Lsn,
     examines: bool,
@@ -109,7 +113,28 @@ impl Guards {
         })
     }
 
-    fn source(&self, place: Place) -> (u32, Lsn, i64) {
+    /// Whether a guarded group can fold this table, provided that any unit could.
+    pub(super) fn can_fold(&self, mapped: &Mapped) -> bool {
+        let can_guard = |handling| can_guard_folds(mapped.column_map(), handling);
+        !self.examines && mapped.handling().is_some_and(can_guard)
+    }
+
+    /// The statement for net changes of a guarded fold. `None` if the table has no handling.
+    pub(super) fn fold_statement(
+        &mut self,
+        mapped: &Mapped,
+        verb: ChangeVerb,
+    ) -> Option<Arc<Statement>> {
+        let handling = mapped.handling()?;
+        if self.folds.len() >= STATEMENTS_MAX {
+            self.folds.clear();
+        }
+        let build = || Arc::new(guarded_fold(mapped.column_map(), handling, verb));
+        let statement = self.folds.entry((mapped.id(), verb)).or_insert_with(build);
+        Some(Arc::clone(statement))
+    }
+
+    fn source(&self, place: Place) -> Source {
         self.sources
             .get(place.transaction)
             .copied()
@@ -172,7 +197,13 @@ impl ChangeEncoder {
         if !is_guarded && !may_collide {
             return Ok(false);
         }
-        self.finish(out);
+        if self.group.is_active() {
+            // The folds that must precede the change are written. The others may go on growing.
+            self.gathering.make_way(change, targets);
+            self.write_ready(out);
+        } else {
+            self.finish(out);
+        }
         // Fails for the same changes as without detection.
         self.builder.build(change, targets)?;
         let shape = GuardedShape {

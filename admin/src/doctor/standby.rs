@@ -1,0 +1,31 @@
+//! Findings about the standby that only a comparison with its primary shows.
+
+use walbraid_producer::source::standby_server;
+use walbraid_schemas::finding::{Finding, Standing, Statement};
+
+use super::finding::{DoctorFinding, FindingLevel};
+use crate::config::Config;
+use crate::session;
+
+/// Adds nothing if the primary does not answer. Its own report says so.
+pub(super) async fn add_findings(config: &Config, findings: &mut Vec<DoctorFinding>) {
+    if let Ok(primary) = session::primary(config, "walbraid doctor").await {
+        let found = standby_server::standby_findings(&primary, &config.producer.publisher).await;
+        findings.extend(found.iter().filter_map(convert_finding));
+    }
+}
+
+fn convert_finding(found: &Finding) -> Option<DoctorFinding> {
+    let level = match found.standing {
+        Standing::Good(_) => return None,
+        Standing::Warning { .. } => FindingLevel::Warning,
+        Standing::Error(_) => FindingLevel::Critical,
+    };
+    let (message, detail, hint) = found.parts();
+    Some(DoctorFinding {
+        cost: Vec::from_iter(detail.map(str::to_owned)),
+        hint: hint.unwrap_or_default().to_owned(),
+        sql: Statement::merge(&found.statements),
+        ..DoctorFinding::new(level, "unfit_standby", &found.subject, message.to_owned())
+    })
+}

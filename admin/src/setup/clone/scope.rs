@@ -1,0 +1,45 @@
+//! Refuses the streams that cannot start from a clone.
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::inspect::conflicts::is_two_way;
+
+use crate::config::Config;
+use crate::copies::copy_targets;
+use crate::session::Session;
+
+const COPY_HINT: &str = "Start from an empty subscriber, with snapshot.mode = \"initial\".";
+
+/// The tables with a row filter or a column list. PostgreSQL 14 has neither column.
+const PARTIAL_TABLES: &str = "
+SELECT n.nspname::text, c.relname::text
+FROM pg_publication p
+JOIN pg_publication_rel r ON r.prpubid = p.oid
+JOIN pg_class c ON c.oid = r.prrelid
+JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE p.pubname = ANY ($1)
+  AND coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL";
+
+/// Fails if the stream is two-way, or publishes only a part of a replicated table.
+pub(super) async fn refuse_unsuitable(config: &Config, publisher: &Session) -> Result<(), Stop> {
+    if is_two_way(&config.consumer_options) {
+        let message = "a two-way stream cannot start from a clone";
+        return Err(Stop::new(StopKind::Usage, message).hint(COPY_HINT));
+    }
+    let publications = &config.producer.publisher.publications;
+    let rows = publisher.fetch_all(PARTIAL_TABLES, &[publications]).await?;
+    let tables = rows
+        .iter()
+        .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)));
+    let tables = copy_targets::select(config, tables);
+    if tables.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "a stream with a row filter or a column list cannot start from a clone: {}",
+        copy_targets::list(&tables)
+    );
+    Err(Stop::new(StopKind::Usage, message)
+        .detail("The clone has rows or columns that the stream would not keep current.")
+        .hint(format!("{COPY_HINT} Or publish the whole tables.")))
+}

@@ -1,0 +1,100 @@
+//! The state of the standby of `publisher.standby_url`, in each form of a report.
+
+use indicatif::HumanBytes;
+use serde_json::{Value, json};
+use walbraid_producer::inspect;
+use walbraid_producer::source::standby_server;
+use walbraid_schemas::finding::{Finding, Standing};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::lanes::reason::Reason;
+
+use crate::config::Config;
+use crate::session::{self, OrStop, Session};
+use crate::startup::refusal::PATIENCE;
+
+/// The standby that serves the copies, and perhaps the slot.
+#[derive(Default)]
+pub struct StandbyReport {
+    pub(super) has_slot: bool,
+    /// The WAL that it has not replayed. `None` if it cannot be used at all.
+    pub(super) replay_lag_bytes: Option<u64>,
+    /// The errors and the warnings.
+    pub(super) findings: Vec<Finding>,
+}
+
+impl StandbyReport {
+    /// `None` without a standby, or if the primary does not answer. Another part reports that.
+    pub(super) async fn read(config: &Config) -> Option<Self> {
+        let connect = &config.producer.publisher.connect;
+        connect.standby()?;
+        let primary = tokio::time::timeout(PATIENCE, session::primary(config, "walbraid status"));
+        let primary = primary.await.ok()?.ok()?;
+        let mut report = Self {
+            has_slot: connect.slot_standby().is_some(),
+            ..Self::default()
+        };
+        let examined = tokio::time::timeout(PATIENCE, report.examine(config, &primary)).await;
+        let examined = examined.unwrap_or_else(|_| {
+            let message = format!("standby: no response within {} s", PATIENCE.as_secs());
+            Err(Stop::new(StopKind::ServerUnreachable, message)
+                .hint("Check the standby and \"publisher.standby_url\"."))
+        });
+        if let Err(stop) = examined {
+            (report.findings).push(Finding::error("standby: connection", stop));
+        }
+        Some(report)
+    }
+
+    async fn examine(&mut self, config: &Config, primary: &Session) -> Result<(), Stop> {
+        // Its error says what the loss of a standby with the slot means.
+        primary.slot_server().await?;
+        let Some(standby) = primary.standby().await? else {
+            return Ok(());
+        };
+        let (end, _) = inspect::wal_position(primary).await.or_stop("publisher")?;
+        let replayed = standby_server::read_replay_lsn(standby).await;
+        self.replay_lag_bytes = Some(end.0.saturating_sub(replayed.or_stop("standby")?.0));
+        self.findings = standby_server::standby_findings(primary, &config.producer.publisher).await;
+        (self.findings).retain(|finding| !matches!(finding.standing, Standing::Good(_)));
+        Ok(())
+    }
+
+    /// For example "serves the copies, 16 B of WAL not replayed".
+    pub fn describe(&self) -> String {
+        let duty = match self.has_slot {
+            true => "serves the copies and the slot",
+            false => "serves the copies",
+        };
+        match self.replay_lag_bytes {
+            Some(bytes) => format!("{duty}, {} of WAL not replayed", HumanBytes(bytes)),
+            None => format!("{duty}, but is unavailable"),
+        }
+    }
+
+    /// The errors, each of which makes the stream unhealthy.
+    pub(super) fn list_errors(&self) -> Vec<Reason> {
+        let stops = self.findings.iter().filter_map(Finding::stop);
+        Vec::from_iter(stops.map(Reason::from))
+    }
+
+    /// The warnings, such as a paused replay.
+    pub fn list_warnings(&self) -> Vec<Reason> {
+        let warnings = self.findings.iter().filter(|one| one.stop().is_none());
+        Vec::from_iter(warnings.map(super::describe_finding))
+    }
+
+    /// The likely cause of a producer's lag, if the producer reads this standby.
+    pub(super) fn explain_lag(&self) -> Option<Reason> {
+        let is_behind = self.has_slot && self.replay_lag_bytes > Some(0);
+        (self.list_warnings().into_iter().next()).filter(|_| is_behind)
+    }
+
+    /// The names are stable.
+    pub(super) fn to_json(&self) -> Value {
+        json!({
+            "has_slot": self.has_slot,
+            "replay_lag_bytes": self.replay_lag_bytes,
+            "problems": Vec::from_iter(self.findings.iter().map(|one| one.parts().0)),
+        })
+    }
+}

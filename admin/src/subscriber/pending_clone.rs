@@ -1,0 +1,204 @@
+//! Recognizes a stream that waits for a clone, and a clone that has not joined its stream.
+
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanDuration};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use walbraid_producer::log::topic::{self, Topic};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::streams;
+
+use super::fan_out;
+use crate::config::Config;
+use crate::session::{self, Session};
+use crate::startup::refusal::PATIENCE;
+use crate::startup::same_database;
+
+const APPLICATION: &str = "walbraid";
+
+const JOIN_HINT: &str = "Run \"walbraid setup --from-clone\".";
+
+/// Servers that were built from one image share the first two values, so the oldest tables are
+/// compared too. The row of `ctid` names the transaction that created a table.
+const IDENTITY: &str = "
+SELECT (SELECT system_identifier FROM pg_control_system()),
+       (SELECT oid FROM pg_database WHERE datname = current_database()),
+       ARRAY(SELECT format('%s %s', c.oid, a.xmin)
+             FROM pg_class c JOIN pg_attribute a ON (a.attrelid, a.attnum) = (c.oid, -1)
+             WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.oid >= 16384
+             ORDER BY c.oid LIMIT 20)";
+
+const MAY_IDENTIFY: &str = "SELECT has_function_privilege('pg_control_system()', 'EXECUTE')";
+
+/// A stream that `setup --for-clone` has created, and that no clone has joined.
+#[derive(Clone, Debug)]
+pub struct AwaitedClone {
+    stream: String,
+    /// The topic's settings, as far as they can be read.
+    topic: Topic,
+}
+
+impl AwaitedClone {
+    /// `None` also if the configured subscriber has the stream, or if Kafka does not answer.
+    pub(crate) async fn find(config: &Config) -> Option<Self> {
+        if timeout(PATIENCE, Box::pin(has_stream(config))).await == Ok(true) {
+            return None;
+        }
+        Self::read_roster(config).await
+    }
+
+    /// Like [`Self::find`], for a caller that has already asked the subscriber.
+    pub(crate) async fn read_roster(config: &Config) -> Option<Self> {
+        let read = async {
+            let roster = fan_out::roster(config).read().await.ok()?;
+            let entry = roster.iter().find(|one| fan_out::is_awaited_clone(one))?;
+            (entry.producer_stream == config.stream).then_some(())?;
+            let topic = topic::inspect(&config.producer.kafka).await.ok().flatten();
+            Some(Self {
+                stream: config.stream.clone(),
+                topic: topic.unwrap_or_default(),
+            })
+        };
+        timeout(PATIENCE, Box::pin(read)).await.ok()?
+    }
+
+    /// Removes the awaited clone from the list of subscribers, if it is there.
+    pub(crate) async fn end_waiting(config: &Config) -> Result<(), Stop> {
+        let roster = fan_out::roster(config);
+        let mut entries = roster.read().await?.into_iter();
+        if let Some(mut entry) = entries.find(fan_out::is_awaited_clone) {
+            entry.has_left = true;
+            roster.write(&[entry]).await?;
+        }
+        Ok(())
+    }
+
+    /// Describes the state, with the time that the topic leaves for the restore.
+    pub(crate) fn to_stop(&self) -> Stop {
+        let message = format!("stream \"{}\" waits for a clone", self.stream);
+        let mut stop = Stop::new(StopKind::NotSetUp, message).hint(
+            "Keep the producer running, start the clone at \"subscriber.url\", and run \"walbraid \
+             setup --from-clone\". To remove the stream instead, run \"walbraid teardown\".",
+        );
+        stop.detail = describe_limits(&self.topic).map(|limits| format!("The topic {limits}."));
+        stop
+    }
+
+    /// The value of `awaited_clone` in the JSON form of `status`.
+    pub(crate) fn to_json(&self) -> Value {
+        json!({
+            "retention_ms": self.topic.retention_ms,
+            "retention_bytes": self.topic.retention_bytes,
+        })
+    }
+}
+
+async fn has_stream(config: &Config) -> bool {
+    let Ok(subscriber) = session::subscriber(config, APPLICATION).await else {
+        return false;
+    };
+    let found = streams::find_if_installed(&subscriber, &config.stream).await;
+    // A clone can inherit another stream of that name.
+    matches!(found, Ok(Some((stream, _))) if stream.topic == config.producer.kafka.topic)
+}
+
+/// Says how long the topic keeps a clone's backlog, if its settings can be read.
+pub(crate) async fn describe_retention(config: &Config) -> Option<String> {
+    let topic = topic::inspect(&config.producer.kafka).await.ok()??;
+    Some(format!("the topic {}", describe_limits(&topic)?))
+}
+
+fn describe_limits(topic: &Topic) -> Option<String> {
+    let time = u64::try_from(topic.retention_ms?).ok();
+    let time = time.map(|ms| HumanDuration(Duration::from_millis(ms)).to_string());
+    let size = topic.retention_bytes.and_then(|max| u64::try_from(max).ok());
+    let size = size.map(|bytes| format!("{} per lane", HumanBytes(bytes)));
+    let limits = Vec::from_iter(time.into_iter().chain(size)).join(" and ");
+    Some(match limits.is_empty() {
+        true => "keeps its records forever, so the restore has no time limit".to_owned(),
+        false => format!(
+            "keeps at most {limits} of records, and the clone needs all that are newer than it"
+        ),
+    })
+}
+
+/// Whether the subscriber is a physical copy of the publisher's database.
+pub(crate) async fn is_clone(publisher: &Session, subscriber: &Session) -> Result<bool, Stop> {
+    let identify = async |server: &Session| {
+        if !server.fetch_one(MAY_IDENTIFY, &[]).await?.get::<_, bool>(0) {
+            return Ok::<_, Stop>(None);
+        }
+        let row = server.fetch_one(IDENTITY, &[]).await?;
+        let database: (i64, u32) = (row.get(0), row.get(1));
+        Ok(Some((database, row.get::<_, Vec<String>>(2))))
+    };
+    let both = identify(publisher).await?.zip(identify(subscriber).await?);
+    let is_copy = both.is_some_and(|((database, tables), (other, copies))| {
+        database == other && copies.iter().any(|table| tables.contains(table))
+    });
+    Ok(is_copy && same_database::refuse(publisher, subscriber).await.is_ok())
+}
+
+/// The error for a command that finds a clone without the stream.
+pub(crate) fn describe_clone(kind: StopKind) -> Stop {
+    let message = "the subscriber is a clone of the publisher, and has not joined the stream";
+    Stop::new(kind, message)
+        .detail("From any other position than the clone's, changes would be repeated or lost.")
+        .hint(format!(
+            "{JOIN_HINT} A new stream needs \"walbraid setup --for-clone\" before the clone is \
+             taken. To copy the rows instead, empty the published tables on the subscriber."
+        ))
+}
+
+/// Whether the configured subscriber is a clone that lacks the stream. False if that is unknown.
+pub(crate) async fn is_unjoined_clone(config: &Config) -> bool {
+    let ask = async {
+        if !config.sides.publisher || has_stream(config).await {
+            return None;
+        }
+        let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
+        let publisher = session::publisher(config, APPLICATION).await.ok()?;
+        is_clone(&publisher, &subscriber).await.ok()
+    };
+    timeout(PATIENCE, Box::pin(ask)).await == Ok(Some(true))
+}
+
+/// Gives the error of a missing stream the hint for a clone, if that is the cause.
+pub async fn advise_joining(config: &Config, stop: Stop) -> Stop {
+    if stop.kind != StopKind::NotSetUp {
+        return stop;
+    }
+    match AwaitedClone::find(config).await {
+        Some(awaited) => awaited.to_stop(),
+        None if is_unjoined_clone(config).await => stop.hint(format!(
+            "The subscriber is a clone of the publisher. {JOIN_HINT}"
+        )),
+        None => stop,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limits_of_the_topic_are_named() {
+        for (retention_ms, retention_bytes, expected) in [
+            (None, None, None),
+            (Some(-1), Some(-1), Some("keeps its records forever")),
+            (Some(7_200_000), Some(-1), Some("keeps at most 2 hours of")),
+            (Some(-1), Some(1_024), Some("keeps at most 1.00 KiB per")),
+            (Some(7_200_000), Some(1), Some("keeps at most 2 hours and")),
+        ] {
+            let topic = Topic {
+                retention_ms,
+                retention_bytes,
+                ..Topic::default()
+            };
+            let text = describe_limits(&topic);
+            let start = expected.and_then(|start| text.as_ref()?.get(..start.len()));
+            assert_eq!((start, text.is_some()), (expected, expected.is_some()));
+        }
+    }
+}

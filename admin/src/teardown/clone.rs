@@ -1,0 +1,48 @@
+//! Teardown of a stream that waits for a clone. It does not need a subscriber.
+
+use walbraid_producer::log::reader;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::export::{ExportTeardown, find_own_stream};
+use super::report::TeardownReport;
+use super::{OnLoss, remove_shared, unapplied};
+use crate::config::Config;
+use crate::options::TeardownArgs;
+use crate::subscriber::fan_out::AWAITED_CLONE;
+use crate::subscriber::pending_clone::AwaitedClone;
+
+/// Removes the stream and its export. If others read the stream, it only ends the waiting.
+pub(super) async fn remove_unjoined(
+    config: &Config,
+    options: &TeardownArgs,
+    on_loss: OnLoss,
+    report: &mut TeardownReport,
+) -> Result<(), Stop> {
+    let mut config = config.clone();
+    config.sides.subscriber = false;
+    let config = &config;
+    let newest = match reader::inspect(&config.producer.kafka).await {
+        Err(stop) if stop.kind == StopKind::TopicMissing => None,
+        end => end?.newest,
+    };
+    let incarnation = newest.map(|newest| newest.envelope.incarnation);
+    let id = AWAITED_CLONE.to_owned();
+    let stream = find_own_stream(config, id, options, incarnation, report).await?;
+    let mut export = None;
+    if stream.is_some() {
+        export = ExportTeardown::prepare(config, options, on_loss, report).await?;
+        let loss = "no clone has joined, and one that was taken needs the changes in the topic";
+        unapplied::confirm(&config.stream, &[loss.to_owned()], on_loss).await?;
+    }
+    if let Some(export) = export {
+        Box::pin(export.remove(options, report)).await?;
+    }
+    let Some((stream, sharing, publisher)) = stream else {
+        AwaitedClone::end_waiting(config).await?;
+        let entry = "the awaited clone's entry in the list of subscribers";
+        report.removed.push(entry.to_owned());
+        return Ok(());
+    };
+    let (publisher, stream) = (publisher.as_ref(), (&stream, true));
+    remove_shared(config, options, publisher, None, stream, &sharing, report).await
+}

@@ -1,0 +1,94 @@
+//! Writes the statements that make a guarded group safe. `version_6/groups.sql` in the subscriber's
+//! schema explains them.
+
+use std::sync::{Arc, LazyLock};
+
+use super::ChangeEncoder;
+use crate::change::fold::Source;
+use crate::change::failure::Place;
+use crate::sql::statement::Statement;
+use crate::sql::statement::guarded::group::{await_commits, begin_group, limit_waits};
+use crate::transaction::unit::Unit;
+use crate::worker::pending::{ExpectedReply, StatementOutput};
+use crate::worker::sink::Sink;
+
+/// The lock timeout is reviewed after so many changes that were not folded.
+const REVIEW_CHANGES: u32 = 64;
+
+static AWAIT_COMMITS: LazyLock<Statement> = LazyLock::new(await_commits);
+static LIMIT_WAITS: LazyLock<Statement> = LazyLock::new(limit_waits);
+
+/// An encoder's state for guarded groups.
+#[derive(Debug, Default)]
+pub(super) struct GroupGuard {
+    /// The transaction with the latest commit time, if the unit is a guarded group.
+    latest: Option<Source>,
+    unreviewed_changes: u32,
+    /// The statement that begins a group, with the clock skew that it allows.
+    begin: Option<(u64, Arc<Statement>)>,
+}
+
+impl GroupGuard {
+    pub(super) fn is_active(&self) -> bool {
+        self.latest.is_some()
+    }
+}
+
+impl ChangeEncoder {
+    /// Follows BEGIN. Writes nothing unless the unit is a guarded group.
+    pub(in crate::worker) fn begin_group(
+        &mut self,
+        unit: &Unit,
+        out: &mut StatementOutput<'_, impl Sink>,
+    ) {
+        self.group.latest = None;
+        let Some(skew_ms) = unit.group_skew_ms() else {
+            return;
+        };
+        let sources = self.guards.sources.iter().copied();
+        self.group.latest = sources.max_by_key(|(.., time_us)| *time_us);
+        self.group.unreviewed_changes = 0;
+        let begin = &mut self.group.begin;
+        begin.take_if(|(known_ms, _)| *known_ms != skew_ms);
+        let (_, statement) = begin.get_or_insert_with(|| (skew_ms, Arc::new(begin_group(skew_ms))));
+        let statement = Arc::clone(statement);
+        self.call_in_group(&statement, out);
+    }
+
+    /// Counts a change that was not folded.
+    pub(super) fn count_group_change(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+        if self.group.is_active() {
+            self.group.unreviewed_changes += 1;
+            if self.group.unreviewed_changes >= REVIEW_CHANGES {
+                self.review_lock_timeout(out);
+            }
+        }
+    }
+
+    pub(super) fn review_lock_timeout(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+        self.group.unreviewed_changes = 0;
+        self.call_in_group(&LIMIT_WAITS, out);
+    }
+
+    /// Lets the next statement see every local row that is older than the group.
+    pub(super) fn await_local_commits(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+        self.call_in_group(&AWAIT_COMMITS, out);
+    }
+
+    /// Writes nothing outside a guarded group.
+    fn call_in_group(&mut self, statement: &Statement, out: &mut StatementOutput<'_, impl Sink>) {
+        let Some((xid, commit_lsn, commit_time_us)) = self.group.latest else {
+            return;
+        };
+        self.builder.forget_parameters();
+        self.builder.bind_source(xid, commit_lsn, commit_time_us);
+        let place = Place {
+            transaction: 0,
+            change: 0,
+        };
+        let prepared = self.cache.prepare(statement, out);
+        out.expecting(ExpectedReply::Control)
+            .change(prepared, self.builder.parameters(), place);
+        self.builder.forget_parameters();
+    }
+}

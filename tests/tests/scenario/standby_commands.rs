@@ -1,0 +1,122 @@
+//! The commands examine the publisher's standby, and find the slot there.
+
+mod long {
+    use serde_json::Value;
+    use walbraid_tests::bed::Pipeline;
+    use walbraid_tests::clients::Client;
+    use walbraid_tests::cluster::{ClusterBed, StandbyOptions};
+    use walbraid_tests::process::run;
+    use walbraid_tests::wait::{PATIENCE, until};
+
+    use crate::backups::bed_for;
+    use crate::ddl_commands::assert_has;
+    use crate::leaving::InitializedStream;
+
+    const LOGICAL_SLOTS: &str = "
+        SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary";
+    const CRITICAL: i32 = 9;
+
+    /// The output of a command that must fail.
+    async fn refusal(pipeline: &Pipeline, arguments: &[&str]) -> String {
+        let outcome = pipeline.run(arguments).await;
+        assert_ne!(outcome.code, 0, "{outcome:?}");
+        outcome.stdout + &outcome.stderr
+    }
+
+    async fn read_json(pipeline: &Pipeline, command: &str) -> Value {
+        serde_json::from_str(&pipeline.run(&[command, "--json"]).await.stdout).unwrap()
+    }
+
+    async fn start_processes(pipeline: &mut Pipeline) {
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+    }
+
+    #[tokio::test]
+    async fn a_slot_on_a_standby_is_checked_lost_recreated_and_reversed() {
+        let rig = ClusterBed::with_subscriber(18).await;
+        let (bed, publisher) = (&rig.bed, rig.bed.publisher().await);
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let standby = rig.start_standby(StandbyOptions::PLAIN).await;
+        let mut config = bed.config();
+        config.text("publisher", "standby_url", &standby.url());
+        config.set("publisher", "slot_on_standby", true);
+        config.text("publisher", "failover", "auto");
+        config.text("ddl", "mode", "replicate");
+        let mut pipeline = bed.not_set_up(&config);
+        let settings = ["hot_standby_feedback", "primary_slot_name"];
+        assert_has(&refusal(&pipeline, &["check"]).await, &settings);
+        assert_has(&refusal(&pipeline, &["setup"]).await, &settings[..1]);
+        let has_capture = "SELECT to_regnamespace('walbraid_ddl') IS NOT NULL";
+        assert!(!publisher.holds(has_capture).await);
+
+        rig.start_standby(StandbyOptions::PROTECTED).await;
+        for command in ["check", "setup", "check"] {
+            pipeline.run(&[command]).await.expect(0);
+        }
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        start_processes(&mut pipeline).await;
+        let status = read_json(&pipeline, "status").await;
+        assert_eq!(status["health"], "healthy", "{status}");
+        assert_eq!(status["standby"]["has_slot"], true);
+        assert_eq!(publisher.value(LOGICAL_SLOTS).await, "0");
+        pipeline.terminate().await;
+
+        let elsewhere = ["teardown", "--yes", "--set=publisher.slot_on_standby=false"];
+        assert_has(&refusal(&pipeline, &elsewhere).await, &["standby"]);
+        let session = standby.session().await;
+        assert_eq!(session.value(LOGICAL_SLOTS).await, "1");
+        session.run("ALTER SYSTEM SET hot_standby_feedback = off").await;
+        session.run("SELECT pg_reload_conf()").await;
+        until("status notices the setting", PATIENCE, async || {
+            let problems = read_json(&pipeline, "status").await["problems"].to_string();
+            problems.contains("the standby is unfit").then_some(())
+        })
+        .await;
+        let report = pipeline.run(&["doctor"]).await.expect(CRITICAL).stdout;
+        assert_has(&report, &["publisher: Postg", "standby: Postg", settings[0]]);
+
+        standby.kill().await;
+        let status = pipeline.run(&["status"]).await.stdout;
+        assert_has(&status, &["the standby is unavailable", "a-lost-standby"]);
+        let report = refusal(&pipeline, &["doctor"]).await;
+        assert_has(&report, &["publisher: Postg", "standby: not examined"]);
+        assert_has(&refusal(&pipeline, &["teardown", "--yes"]).await, &["a-lost-standby"]);
+
+        publisher.run("INSERT INTO t VALUES (2)").await;
+        rig.start_standby(StandbyOptions::PROTECTED).await;
+        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        start_processes(&mut pipeline).await;
+        bed.assert_equal().await;
+
+        pipeline.producer().expect_in_log("");
+        pipeline.consumer().expect_in_log("");
+        let cutover = ["cutover", "--quiet-period=0", "--accept=schema", "--reverse"];
+        pipeline.run(&cutover).await.expect(0);
+        pipeline.consumer().stops(31).await;
+        pipeline.producer.take().unwrap().terminate().await;
+        let file = pipeline.config.with_extension("reverse.toml");
+        assert!(!std::fs::read_to_string(&file).unwrap().contains("standby"));
+        assert_eq!(standby.session().await.value(LOGICAL_SLOTS).await, "0");
+        run(&file, &["teardown", "--yes"]).await.expect(0);
+    }
+
+    #[tokio::test]
+    async fn init_grants_the_function_for_a_standby_and_its_undo_revokes_it() {
+        let programs = Client::find_version("pg_dump", 18).await;
+        let bed = bed_for(&programs).await;
+        let (role, publisher) = (&bed.name, bed.publisher().await);
+        publisher.run(&format!("CREATE ROLE {role} LOGIN")).await;
+        // init connects to no server.
+        let options = ["--standby", &bed.publisher_url, "--slot-on-standby"];
+        let stream = InitializedStream::new(&bed, &programs, role, &options).await;
+        let may_execute = format!(
+            "SELECT has_function_privilege('{role}', 'pg_log_standby_snapshot()', 'EXECUTE')"
+        );
+        for (options, is_granted) in [(&[][..], true), (&["--undo"], false)] {
+            stream.run_script("publisher", options).await.expect(0);
+            assert_eq!(publisher.holds(&may_execute).await, is_granted);
+        }
+    }
+}
