@@ -215,7 +215,9 @@ fn unchecked(subject: &str, cause: &Stop) -> Finding {
 async fn set_up_by_producer_side(config: &Config) -> SetUp {
     let has_slot = async {
         let publisher = session::publisher(config, "walbraid check").await.ok()?;
-        let slot = publisher.inspect_slot(&config.producer.publisher.slot).await;
+        let slot = publisher
+            .inspect_slot(&config.producer.publisher.slot)
+            .await;
         let is_adoptable = stream_slot::is_adoptable(config, &publisher).await;
         Some(slot.ok()?.is_some() && !is_adoptable.ok()?)
     };

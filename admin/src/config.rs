@@ -147,11 +147,15 @@ pub fn rotate_credentials(config: &mut Config, path: &Path, arguments: &[String]
         })
     };
     let publisher = map_standby(config.producer.publisher.connect.clone(), |standby| {
-        rotate(standby, |new| new.producer.publisher.connect.standby().cloned())
+        rotate(standby, |new| {
+            new.producer.publisher.connect.standby().cloned()
+        })
     });
-    config.producer.publisher.connect = rotate(publisher, |new| Some(new.producer.publisher.connect));
+    config.producer.publisher.connect =
+        rotate(publisher, |new| Some(new.producer.publisher.connect));
     let subscriber = config.consumer.subscriber.connect.clone();
-    config.consumer.subscriber.connect = rotate(subscriber, |new| Some(new.consumer.subscriber.connect));
+    config.consumer.subscriber.connect =
+        rotate(subscriber, |new| Some(new.consumer.subscriber.connect));
 }
 
 /// Changes the options of the publisher's standby, if there is one.

@@ -39,7 +39,11 @@ pub async fn examine_configured(config: &Config, options: &DoctorArgs) -> Doctor
     let mut targets = Vec::new();
     if config.sides.publisher {
         let (slot, is_on_standby) = (&*publisher.slot, stream_slot::is_on_standby(config));
-        targets.push(("publisher", &publisher.connect, (!is_on_standby).then_some(slot)));
+        targets.push((
+            "publisher",
+            &publisher.connect,
+            (!is_on_standby).then_some(slot),
+        ));
         if let Some(standby) = publisher.connect.standby() {
             targets.push(("standby", standby, is_on_standby.then_some(slot)));
         }

@@ -37,7 +37,11 @@ impl Session {
         let sql = walbraid_wire::sql(options, settings)
             .await
             .or_stop(server)?;
-        Ok(Self { sql, server, standby: None })
+        Ok(Self {
+            sql,
+            server,
+            standby: None,
+        })
     }
 
     /// The server's name in messages.

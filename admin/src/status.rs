@@ -366,7 +366,10 @@ async fn unreachable_registry(config: &Config) -> Option<Stop> {
 }
 
 /// Leaves out a slot on the standby, whose failure must not hide the publisher's answers.
-async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, Option<SlotState>), Stop> {
+async fn ask_publisher(
+    config: &Config,
+    slot: &str,
+) -> Result<(PublisherStatus, Option<SlotState>), Stop> {
     let publisher = session::primary(config, "walbraid status").await?;
     let (lsn, now) = inspect::wal_position(&publisher)
         .await

@@ -101,7 +101,11 @@ async fn connections(config: &Config, session: &Session) -> Result<Finding, Stop
 }
 
 /// `has_slot` says whether the copies' `source` also holds the stream's slot.
-async fn temporary_slot(config: &Config, source: &Session, has_slot: bool) -> Result<Finding, Stop> {
+async fn temporary_slot(
+    config: &Config,
+    source: &Session,
+    has_slot: bool,
+) -> Result<Finding, Stop> {
     let (slot, server) = (&config.producer.publisher.slot, source.server());
     let own_slots = i64::from(has_slot);
     let free = source.fetch_one(FREE_SLOTS, &[slot, &own_slots]).await?;

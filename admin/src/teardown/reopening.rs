@@ -40,7 +40,9 @@ pub(super) async fn reopen_databases(
     if !is_left_by(&publisher, &config.stream).await? {
         return Ok(());
     }
-    let own_slot = publisher.inspect_slot(&config.producer.publisher.slot).await?;
+    let own_slot = publisher
+        .inspect_slot(&config.producer.publisher.slot)
+        .await?;
     let has_slot = own_slot.is_some();
     let has_reverse = streams::find_if_installed(&publisher, &reverse)
         .await?

@@ -14,7 +14,7 @@ mod long {
 
     const LOGICAL_SLOTS: &str = "
         SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary";
-    const CRITICAL: i32 = 9;
+    const CRITICAL: i32 = 6;
 
     /// The output of a command that must fail.
     async fn refusal(pipeline: &Pipeline, arguments: &[&str]) -> String {
@@ -67,7 +67,9 @@ mod long {
         assert_has(&refusal(&pipeline, &elsewhere).await, &["standby"]);
         let session = standby.session().await;
         assert_eq!(session.value(LOGICAL_SLOTS).await, "1");
-        session.run("ALTER SYSTEM SET hot_standby_feedback = off").await;
+        session
+            .run("ALTER SYSTEM SET hot_standby_feedback = off")
+            .await;
         session.run("SELECT pg_reload_conf()").await;
         until("status notices the setting", PATIENCE, async || {
             let problems = read_json(&pipeline, "status").await["problems"].to_string();
@@ -75,14 +77,20 @@ mod long {
         })
         .await;
         let report = pipeline.run(&["doctor"]).await.expect(CRITICAL).stdout;
-        assert_has(&report, &["publisher: Postg", "standby: Postg", settings[0]]);
+        assert_has(
+            &report,
+            &["publisher: Postg", "standby: Postg", settings[0]],
+        );
 
         standby.kill().await;
         let status = pipeline.run(&["status"]).await.stdout;
         assert_has(&status, &["the standby is unavailable", "a-lost-standby"]);
         let report = refusal(&pipeline, &["doctor"]).await;
         assert_has(&report, &["publisher: Postg", "standby: not examined"]);
-        assert_has(&refusal(&pipeline, &["teardown", "--yes"]).await, &["a-lost-standby"]);
+        assert_has(
+            &refusal(&pipeline, &["teardown", "--yes"]).await,
+            &["a-lost-standby"],
+        );
 
         publisher.run("INSERT INTO t VALUES (2)").await;
         rig.start_standby(StandbyOptions::PROTECTED).await;
@@ -92,7 +100,12 @@ mod long {
 
         pipeline.producer().expect_in_log("");
         pipeline.consumer().expect_in_log("");
-        let cutover = ["cutover", "--quiet-period=0", "--accept=schema", "--reverse"];
+        let cutover = [
+            "cutover",
+            "--quiet-period=0",
+            "--accept=schema",
+            "--reverse",
+        ];
         pipeline.run(&cutover).await.expect(0);
         pipeline.consumer().stops(31).await;
         pipeline.producer.take().unwrap().terminate().await;

@@ -90,7 +90,10 @@ mod tests {
         ] {
             let config = read(settings).unwrap();
             let connect = &config.producer.publisher.connect;
-            let found = (connect.standby().is_some(), connect.slot_standby().is_some());
+            let found = (
+                connect.standby().is_some(),
+                connect.slot_standby().is_some(),
+            );
             assert_eq!(found, expected, "{settings:?}");
             assert!(!format!("{config:?}").contains("hunter2"));
             let reverse = config.given.reverse();
@@ -111,7 +114,10 @@ mod tests {
         ] {
             let text = read(settings).unwrap_err();
             assert!(text.contains(expected), "{text}");
-            assert!(text.contains("has 1 error") && !text.contains("hunter2"), "{text}");
+            assert!(
+                text.contains("has 1 error") && !text.contains("hunter2"),
+                "{text}"
+            );
         }
     }
 }

@@ -227,7 +227,11 @@ fn an_error_of_the_standby_is_a_problem_and_a_warning_is_a_remark() {
             false => Finding::warning("standby", "replay is paused", ""),
         };
         let findings = vec![finding];
-        Some(StandbyReport { has_slot: true, replay_lag_bytes, findings })
+        Some(StandbyReport {
+            has_slot: true,
+            replay_lag_bytes,
+            findings,
+        })
     }
     check(
         true,
