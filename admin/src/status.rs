@@ -113,7 +113,7 @@ impl<'a> StreamReport<'a> {
         let slot = &config.producer.publisher.slot;
         // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
         // count against the databases' timeouts.
-        let (ends, registry_away, mut export, subscriber, mut publisher, failover, standby) = tokio::join!(
+        let answers = tokio::join!(
             inspect_all(&config.producer.kafka, refusal::PATIENCE),
             unreachable_registry(config),
             Box::pin(ask_export(config)),
@@ -122,6 +122,8 @@ impl<'a> StreamReport<'a> {
             Box::pin(FailoverReport::read(config)),
             Box::pin(StandbyReport::read(config)),
         );
+        let (ends, registry_away, mut export, subscriber, mut publisher, failover, standby) =
+            answers;
         match &subscriber {
             Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
             // The slot that setup recorded counts, whatever the configuration says now.

@@ -22,8 +22,8 @@ use crate::session::{OrStop, Session};
 pub(crate) const CAPTURE_NAME: &str = "DDL capture (schema \"walbraid_ddl\") on the publisher";
 
 /// Selects the database's pgoutput slots. The publisher does not know which of them are walbraid's,
-/// so any of them may need the capture. It cannot see a standby's slots either. A physical slot that
-/// holds back the catalog stands for those while a producer is connected to the database.
+/// so any of them may need the capture. It cannot see a standby's slots either. A physical slot
+/// that holds back the catalog stands for those while a producer is connected to the database.
 pub(crate) const SLOTS_OF_DATABASE: &str = "SELECT slot_name FROM pg_replication_slots
     WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
         OR slot_type = 'physical' AND catalog_xmin IS NOT NULL AND EXISTS (
