@@ -6,6 +6,7 @@
 
 mod access;
 mod backlog;
+mod clone;
 mod copies;
 pub(crate) mod ddl;
 mod delay;
@@ -44,6 +45,19 @@ const SWITCH: &str = "subscriber: switch";
 
 /// Checks everything. Also returns whether the stream is set up.
 pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
+    let Some(pending) = Box::pin(clone::find_pending(config)).await else {
+        let side = config.sides.omitted();
+        let note = side.filter(|_| config.lone_export().is_none()).map(omitted);
+        return Box::pin(examine_sides(config, note)).await;
+    };
+    let mut config = config.clone();
+    config.sides.subscriber = false;
+    let (findings, _) = Box::pin(examine_sides(&config, Some(pending))).await;
+    (findings, SetUp::Begun)
+}
+
+/// Checks the configured sides. `note` says why one of them is left out.
+async fn examine_sides(config: &Config, note: Option<Finding>) -> (Vec<Finding>, SetUp) {
     // The publisher may wait for a client of the producer's name.
     let producer = session::as_producer(config);
     let mut findings = Vec::new();
@@ -76,8 +90,7 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
         Box::pin(differences::check(config, probe, &mut findings)).await;
     }
     findings.extend(delay::findings(config).await);
-    let side = config.sides.omitted();
-    findings.extend(side.filter(|_| config.lone_export().is_none()).map(omitted));
+    findings.extend(note);
     match set_up {
         SetUp::Yes if !config.sides.publisher => {}
         SetUp::Yes => match lost_slot(config).await {

@@ -3,6 +3,7 @@
 //! The session is read-only and locks no user table, so the command works on a server that is
 //! stuck. Query texts are classified on the server and never fetched: they can contain row values.
 
+mod clone;
 pub mod finding;
 mod holders;
 mod indexes;
@@ -63,6 +64,7 @@ pub async fn examine_configured(config: &Config, options: &DoctorArgs) -> Doctor
         let adding = Box::pin(switch::add_finding(config, &mut report.findings));
         let _ = tokio::time::timeout(TIMEOUT, adding).await;
     }
+    Box::pin(clone::add_finding(config, &mut reports)).await;
     reports
 }
 

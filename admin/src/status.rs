@@ -42,6 +42,7 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
 use crate::drift::is_watched;
+use crate::pending_clone::{self, AwaitedClone};
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
 use crate::stream_slot;
@@ -124,8 +125,18 @@ impl<'a> StreamReport<'a> {
         );
         let (ends, registry_away, mut export, subscriber, mut publisher, failover, standby) =
             answers;
+        let awaited_clone = match (&subscriber, &ends) {
+            (Ok(Some(_)), _) | (_, Err(_)) => None,
+            _ => AwaitedClone::read_roster(config).await,
+        };
+        let subscriber = match awaited_clone {
+            Some(_) => Ok(None),
+            None => subscriber,
+        };
         match &subscriber {
-            Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
+            Err(stop) if stop.kind == StopKind::NotSetUp => {
+                return Err(Box::pin(pending_clone::advise_joining(config, stop.clone())).await);
+            }
             // The slot that setup recorded counts, whatever the configuration says now.
             Ok(Some((found, _)))
                 if found.stream.slot != *slot && matches!(publisher, Ok(Some(_))) =>
@@ -174,6 +185,7 @@ impl<'a> StreamReport<'a> {
             export: export.ok().flatten(),
             failover,
             standby,
+            awaited_clone,
             state,
             lanes: Vec::new(),
             ends,

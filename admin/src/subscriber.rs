@@ -5,7 +5,6 @@ pub(crate) mod delay;
 pub(crate) mod fan_out;
 pub(crate) mod locale;
 pub mod out_of_sync;
-pub mod pending_clone;
 pub(crate) mod progress;
 pub(crate) mod statistics;
 pub mod tables;

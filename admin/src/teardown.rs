@@ -36,11 +36,11 @@ use crate::config::Config;
 use crate::copies::copied;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
+use crate::pending_clone::AwaitedClone;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::stream_state::StreamState;
 use crate::subscriber::fan_out::SHARED;
-use crate::subscriber::pending_clone::AwaitedClone;
 use crate::subscriber::unknown_stream;
 
 /// What to do about unapplied transactions.

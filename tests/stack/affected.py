@@ -41,7 +41,8 @@ _COMMANDS = {
     "resync": _scenarios("recovery.rs recovery/schema copy_commands export/again")
     + _faults("unreadable_batch"),
     "schema": _scenarios("schema_changes recovery/schema"),
-    "setup": _scenarios("setup copy copy_commands create_schema commands ddl_commands fan_out")
+    "setup": _scenarios("setup copy copy_commands create_schema commands ddl_commands fan_out "
+                        "clone")
     + ("cli/tests/agreement.rs",),
     "status": _scenarios("commands status_page split recovery/on_error capture/drift") + _INTERFACE,
     "teardown": _scenarios("leaving advice commands fan_out conflicts/leaving tutorials/reversal"),
@@ -54,6 +55,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     "admin/src/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
+    "admin/src/pending_clone": _scenarios("clone"),
     "admin/src/status/failover": _faults("site failover_slot"),
     "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,

@@ -5,18 +5,17 @@
 
 use walbraid_producer::log::{reader, topic};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
-use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::store::schema::{self, VERSION};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupRun, copy};
-use crate::copies::copy_targets;
 use crate::operator::Operator;
+use crate::pending_clone;
 use crate::startup::same_database;
 use crate::stream_slot;
 use crate::subscriber;
 use crate::subscriber::fan_out::JoinableStream;
-use crate::subscriber::{locale, pending_clone, unknown_stream};
+use crate::subscriber::{locale, unknown_stream};
 
 impl SetupRun<'_> {
     /// Fails if something of the stream could not be made. Returns the stream to join, if any.
@@ -28,8 +27,12 @@ impl SetupRun<'_> {
         same_database::refuse(self.publisher, self.subscriber).await?;
         let known = self.known(stream).await?;
         let is_ready = matches!(known, Some((_, true)));
-        if !is_ready {
-            self.refuse_clone().await?;
+        // A reverse stream leads to the clone's original.
+        if !is_ready
+            && !self.is_reversal
+            && pending_clone::has_cloned_rows(self.config, self.publisher, self.subscriber).await?
+        {
+            return Err(pending_clone::describe_clone(StopKind::Usage));
         }
         let unannounced = known.is_none().then_some(self.subscriber);
         let adopts =
@@ -54,24 +57,6 @@ impl SetupRun<'_> {
         self.refuse_foreign_topic(incarnation).await?;
         self.check_copy_targets().await?;
         Ok(None)
-    }
-
-    /// Fails if the subscriber is a clone with published rows. A reverse or two-way stream may lead
-    /// to such a database, and cannot use `--from-clone`.
-    async fn refuse_clone(&self) -> Result<(), Stop> {
-        if self.is_reversal
-            || is_two_way(&self.config.consumer_options)
-            || !pending_clone::is_clone(self.publisher, self.subscriber).await?
-        {
-            return Ok(());
-        }
-        let tables = copy_targets::replicated(self.config, self.publisher).await?;
-        match copy_targets::require_empty(self.subscriber, &tables).await {
-            Err(stop) if stop.kind == StopKind::Usage => {
-                Err(pending_clone::describe_clone(StopKind::Usage))
-            }
-            other => other,
-        }
     }
 
     /// Only a new database can match another encoding or locale, so this comes before the copy. The

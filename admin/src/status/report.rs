@@ -18,6 +18,7 @@ use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::Config;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
+use crate::pending_clone::AwaitedClone;
 use crate::stream_slot;
 use crate::stream_state::{StreamAnswer, StreamState};
 use crate::switch_state::UnfinishedSwitch;
@@ -40,6 +41,7 @@ pub struct StreamReport<'a> {
     pub export: Option<ExportReport>,
     pub failover: FailoverReport,
     pub standby: Option<StandbyReport>,
+    pub(super) awaited_clone: Option<AwaitedClone>,
     /// Why the registry cannot be used, if it cannot.
     pub(super) registry_away: Option<Stop>,
     /// The errors of the servers that failed.
@@ -168,6 +170,7 @@ impl StreamReport<'_> {
             "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
             "failover": self.failover.to_json(),
             "standby": self.standby.as_ref().map(StandbyReport::to_json),
+            "awaited_clone": self.awaited_clone.as_ref().map(AwaitedClone::to_json),
             "switch": self.switch().map(|switch| switch.to_json(render_hint)),
             "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),
             "not_configured": self.config.sides.omitted().as_slice(),

@@ -237,7 +237,10 @@ impl StreamVerdict {
             let warnings = standby.list_warnings().into_iter();
             self.remarks.extend(warnings.map(|warning| warning.message));
         }
-        if let Some(side) = report.unqueried_side() {
+        if let Some(awaited) = &report.awaited_clone {
+            let reason = Reason::from(&awaited.to_stop());
+            self.add(ProblemKind::Unknown, "no subscriber yet", Some(reason));
+        } else if let Some(side) = report.unqueried_side() {
             let reason = Reason::of(format!("\"{side}.url\" is not set"));
             let title = format!("the {side} was not queried");
             self.add(ProblemKind::Unknown, title, Some(reason));

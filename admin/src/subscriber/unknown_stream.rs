@@ -12,7 +12,6 @@ use walbraid_subscriber::store::{queries, schema};
 use crate::config::Config;
 use crate::config::draft::reverse_name;
 use crate::session::Session;
-use crate::subscriber::pending_clone;
 use crate::switch_state::explain_absence;
 use crate::write_gate::read_closure;
 
@@ -52,7 +51,6 @@ async fn find_or_explain(
             if let Some(reason) = Box::pin(explain_absence(config, subscriber)).await {
                 return Err(reason);
             }
-            stop = Box::pin(pending_clone::advise_joining(config, stop)).await;
             if has_schema {
                 stop.hint = suggestion(config, subscriber).await.or(stop.hint);
             }

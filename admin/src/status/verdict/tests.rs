@@ -37,6 +37,7 @@ fn check(has_publisher: bool, change: fn(&mut StreamReport<'_>), expected: &str)
         export: None,
         failover: FailoverReport::default(),
         standby: None,
+        awaited_clone: None,
         registry_away: None,
         away: Vec::new(),
     };

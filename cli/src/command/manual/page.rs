@@ -32,6 +32,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Start", "start", "privileges"),
     page!("Start", "start", "authentication"),
     page!("Guides", "guides", "copy-and-resync"),
+    page!("Guides", "guides", "clone"),
     page!("Guides", "guides", "standby"),
     page!("Guides", "guides", "out-of-sync"),
     page!("Guides", "guides", "shared-tables"),

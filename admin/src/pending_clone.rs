@@ -7,13 +7,16 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use walbraid_producer::log::topic::{self, Topic};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::store::streams;
 
-use super::fan_out;
 use crate::config::Config;
+use crate::copies::copy_targets;
 use crate::session::{self, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::startup::same_database;
+use crate::subscriber::fan_out;
+use crate::switch_state::explain_absence;
 
 const APPLICATION: &str = "walbraid";
 
@@ -112,7 +115,9 @@ pub(crate) async fn describe_retention(config: &Config) -> Option<String> {
 fn describe_limits(topic: &Topic) -> Option<String> {
     let time = u64::try_from(topic.retention_ms?).ok();
     let time = time.map(|ms| HumanDuration(Duration::from_millis(ms)).to_string());
-    let size = topic.retention_bytes.and_then(|max| u64::try_from(max).ok());
+    let size = topic
+        .retention_bytes
+        .and_then(|max| u64::try_from(max).ok());
     let size = size.map(|bytes| format!("{} per lane", HumanBytes(bytes)));
     let limits = Vec::from_iter(time.into_iter().chain(size)).join(" and ");
     Some(match limits.is_empty() {
@@ -123,21 +128,55 @@ fn describe_limits(topic: &Topic) -> Option<String> {
     })
 }
 
-/// Whether the subscriber is a physical copy of the publisher's database.
-pub(crate) async fn is_clone(publisher: &Session, subscriber: &Session) -> Result<bool, Stop> {
-    let identify = async |server: &Session| {
+/// Whether the subscriber is a physical copy of the publisher that has published rows. A two-way
+/// stream cannot use `--from-clone`, so its subscriber never counts.
+pub(crate) async fn has_cloned_rows(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<bool, Stop> {
+    if is_two_way(&config.consumer_options) {
+        return Ok(false);
+    }
+    let original = DatabaseOrigin::read(publisher).await?;
+    let both = original.zip(DatabaseOrigin::read(subscriber).await?);
+    if !both.is_some_and(|(original, other)| original.is_shared_with(&other))
+        || same_database::refuse(publisher, subscriber).await.is_err()
+    {
+        return Ok(false);
+    }
+    let tables = copy_targets::replicated(config, publisher).await?;
+    // A table that this role cannot read may have rows too.
+    Ok(copy_targets::require_empty(subscriber, &tables)
+        .await
+        .is_err())
+}
+
+/// The facts that a physical copy shares with its original.
+struct DatabaseOrigin {
+    system_identifier: i64,
+    oid: u32,
+    oldest_tables: Vec<String>,
+}
+
+impl DatabaseOrigin {
+    /// `None` if the role may not read the system identifier.
+    async fn read(server: &Session) -> Result<Option<Self>, Stop> {
         if !server.fetch_one(MAY_IDENTIFY, &[]).await?.get::<_, bool>(0) {
-            return Ok::<_, Stop>(None);
+            return Ok(None);
         }
         let row = server.fetch_one(IDENTITY, &[]).await?;
-        let database: (i64, u32) = (row.get(0), row.get(1));
-        Ok(Some((database, row.get::<_, Vec<String>>(2))))
-    };
-    let both = identify(publisher).await?.zip(identify(subscriber).await?);
-    let is_copy = both.is_some_and(|((database, tables), (other, copies))| {
-        database == other && copies.iter().any(|table| tables.contains(table))
-    });
-    Ok(is_copy && same_database::refuse(publisher, subscriber).await.is_ok())
+        Ok(Some(Self {
+            system_identifier: row.get(0),
+            oid: row.get(1),
+            oldest_tables: row.get(2),
+        }))
+    }
+
+    fn is_shared_with(&self, other: &Self) -> bool {
+        (self.system_identifier, self.oid) == (other.system_identifier, other.oid)
+            && (self.oldest_tables.iter()).any(|table| other.oldest_tables.contains(table))
+    }
 }
 
 /// The error for a command that finds a clone without the stream.
@@ -159,7 +198,11 @@ pub(crate) async fn is_unjoined_clone(config: &Config) -> bool {
         }
         let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
         let publisher = session::publisher(config, APPLICATION).await.ok()?;
-        is_clone(&publisher, &subscriber).await.ok()
+        let is_clone = has_cloned_rows(config, &publisher, &subscriber)
+            .await
+            .ok()?;
+        // After a switch, the former clone has no stream either.
+        Some(is_clone && explain_absence(config, &subscriber).await.is_none())
     };
     timeout(PATIENCE, Box::pin(ask)).await == Ok(Some(true))
 }

@@ -1,0 +1,111 @@
+//! The commands before and after a clone joins its stream.
+
+mod long {
+    use serde_json::{Value, json};
+    use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
+    use walbraid_tests::cluster::{CloneMethod, ClusterBed};
+    use walbraid_tests::oracle;
+    use walbraid_tests::process::run;
+
+    use crate::ddl::replicating;
+
+    const TABLES: &str = "
+        CREATE TABLE events (n int); ALTER TABLE events REPLICA IDENTITY FULL;
+        CREATE TABLE jobs (id int PRIMARY KEY);
+        INSERT INTO events VALUES (0)";
+
+    const WAITS: &str = "waits for a clone";
+
+    async fn list_marked(pipeline: &Pipeline) -> Vec<Value> {
+        let status = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
+        let status: Value = serde_json::from_str(&status).unwrap();
+        assert_eq!(status["awaited_clone"], Value::Null);
+        let marks = status["out_of_sync"].as_array().unwrap().iter();
+        marks.map(|mark| mark["table"].clone()).collect()
+    }
+
+    async fn assert_removed(bed: &Bed) {
+        let traces = "SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical'
+                      UNION ALL SELECT nspname FROM pg_namespace WHERE nspname = 'walbraid_ddl'";
+        let traces = bed.publisher().await.rows(traces).await;
+        assert!(traces.is_empty(), "{traces:?}");
+        assert!(!bed.topic.exists().await);
+    }
+
+    /// Runs the commands while no server is at `subscriber.url`, and removes the stream again.
+    async fn abandon_stream(bed: &Bed, pipeline: &Pipeline) {
+        pipeline.run(&["setup", "--for-clone"]).await.expect(0);
+        let again = pipeline.run(&["setup", "--for-clone"]).await.expect(0);
+        assert!(again.stdout.contains("already set up"), "{}", again.stdout);
+        for command in ["status", "check", "doctor"] {
+            let report = pipeline.run(&[command]).await.expect(0).stdout;
+            assert!(report.contains(WAITS), "{report}");
+        }
+        let alone = bed.write(bed.config().remove_section("subscriber"), "alone");
+        let removed = run(&alone, &["teardown"]).await.expect(0).stdout;
+        assert!(removed.contains(".subscribers"), "{removed}");
+        assert_removed(bed).await;
+    }
+
+    #[tokio::test]
+    async fn a_stream_waits_for_its_first_clone_and_a_second_one_joins_while_it_runs() {
+        let cluster = ClusterBed::for_clone(18).await;
+        let (bed, publisher) = (&cluster.bed, cluster.bed.publisher().await);
+        publisher.run(TABLES).await;
+        let mut config = replicating(bed);
+        let mut first = bed.not_set_up(&config);
+        abandon_stream(bed, &first).await;
+
+        first.run(&["setup", "--for-clone"]).await.expect(0);
+        first.start_producer();
+        publisher.run("INSERT INTO events VALUES (1)").await;
+        cluster.make_clone(CloneMethod::PromotedStandby).await;
+        publisher
+            .run("ALTER TABLE events RENAME n TO m; INSERT INTO events VALUES (2)")
+            .await;
+        let plain = ["setup", "--set", "snapshot.mode=never"];
+        for (command, code) in [(&plain[..], 2), (&["consume"], 37)] {
+            let refusal = first.run(command).await.expect(code).stderr;
+            assert!(refusal.contains("--from-clone"), "{refusal}");
+        }
+        first.run(&["setup", "--from-clone"]).await.expect(0);
+        let again = first.run(&["setup", "--from-clone=0/1"]).await.expect(0);
+        assert!(again.stdout.contains("already set up"), "{}", again.stdout);
+        first.start_consumer();
+        first.catch_up().await;
+        bed.assert_equal().await;
+        assert!(list_marked(&first).await.is_empty());
+        let copies = "SELECT FROM walbraid.table_sync";
+        assert!(bed.subscriber().await.rows(copies).await.is_empty());
+
+        let server = cluster.server("second");
+        server
+            .clone_from("publisher", CloneMethod::PromotedStandby)
+            .await;
+        let clone = server.session().await;
+        let local_write = "INSERT INTO jobs VALUES (1); SELECT pg_stat_force_next_flush()";
+        clone.run(local_write).await;
+        publisher.run("INSERT INTO events VALUES (3)").await;
+        config.text("subscriber", "url", &server.url());
+        let same_group = bed.write(&config, "same_group");
+        run(&same_group, &["setup", "--from-clone"]).await.stops(19);
+        config.text("kafka", "group.id", &format!("{}.second", bed.name));
+        let mut second = bed.not_set_up(&replicating(bed));
+        second.config = bed.write(&config, "second");
+        second.run(&["setup", "--from-clone"]).await.expect(0);
+        second.start_consumer();
+        clone.run("DELETE FROM jobs").await;
+        second.catch_up().await;
+        assert_eq!(list_marked(&second).await, [json!("public.jobs")]);
+        let found = oracle::differences(&publisher, &clone, PUBLICATION).await;
+        assert!(found.is_empty(), "{found:?}");
+
+        second.terminate().await;
+        let kept = second.run(&["teardown"]).await.expect(0).stdout;
+        assert!(kept.contains("kept slot"), "{kept}");
+        first.terminate().await;
+        publisher.until_free(&bed.name).await;
+        first.run(&["teardown"]).await.expect(0);
+        assert_removed(bed).await;
+    }
+}
