@@ -16,6 +16,7 @@ mod schema;
 mod schema_version;
 pub(crate) mod sequence_writer;
 mod sequences;
+pub(crate) mod stale;
 pub mod switch;
 pub(crate) mod unfinished;
 pub(crate) mod unreplicated;
@@ -275,6 +276,9 @@ impl<'a> CutoverProcedure<'a> {
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
         let unreplicated = UnreplicatedData::locate(publisher, &scope, self.options).await?;
         found.extend(Box::pin(unreplicated.find_new(publisher, &[], &[])).await?);
+        let finding = stale::find_for_cutover(config, sessions, &scope.published.tables, found);
+        let stale = Box::pin(finding).await?;
+        found.extend(stale);
         let tables = (&self.tables[..], &scope);
         let (plan, obstacles) = if mode == PreparationMode::Switch {
             let (plan, obstacles) =

@@ -2,6 +2,7 @@
 
 pub mod capture;
 pub(crate) mod identity_changes;
+pub(crate) mod inheritance;
 pub(crate) mod keyless;
 pub mod partitions;
 pub(crate) mod scope;

@@ -48,13 +48,15 @@ pub enum MarkCause {
     UntrackedDeletes,
     /// It took writes on the old server of a switch, which the new server lacks.
     LateWrites,
+    /// It began in a clone, and may not have had exactly the transactions up to the clone's LSN.
+    UnprovenClone,
     /// A cause that a newer release stored.
     Other(String),
 }
 
 impl MarkCause {
     /// Every cause but [`Self::Other`].
-    pub const KNOWN: [Self; 21] = [
+    pub const KNOWN: [Self; 22] = [
         Self::Added,
         Self::Removed,
         Self::Replaced,
@@ -76,6 +78,7 @@ impl MarkCause {
         Self::OldShape,
         Self::UntrackedDeletes,
         Self::LateWrites,
+        Self::UnprovenClone,
     ];
 
     /// The stored name.
@@ -102,6 +105,7 @@ impl MarkCause {
             Self::OldShape => "old_shape",
             Self::UntrackedDeletes => "untracked_deletes",
             Self::LateWrites => "late_writes",
+            Self::UnprovenClone => "unproven_clone",
             Self::Other(name) => name.as_str(),
         }
     }
@@ -138,6 +142,7 @@ impl MarkCause {
             | Self::OldShape
             | Self::UntrackedDeletes
             | Self::LateWrites
+            | Self::UnprovenClone
             | Self::Other(_) => false,
         }
     }
@@ -165,6 +170,7 @@ impl MarkCause {
             | Self::OldShape
             | Self::UntrackedDeletes
             | Self::LateWrites
+            | Self::UnprovenClone
             | Self::Other(_) => true,
         }
     }
@@ -191,6 +197,7 @@ impl MarkCause {
             | Self::OldShape
             | Self::UntrackedDeletes
             | Self::LateWrites
+            | Self::UnprovenClone
             | Self::Other(_) => false,
         }
     }
@@ -219,6 +226,7 @@ impl MarkCause {
             | Self::OldShape
             | Self::UntrackedDeletes
             | Self::LateWrites
+            | Self::UnprovenClone
             | Self::Other(_) => false,
         }
     }
@@ -241,7 +249,7 @@ mod tests {
             list_names(|one| !matches!(one, MarkCause::Other(_))),
             "added removed replaced moved interrupted redefined truncated narrowed altered \
              migrated withheld skipped unfinished_copy update_missing overwritten joined \
-             undrained recreated old_shape untracked_deletes late_writes"
+             undrained recreated old_shape untracked_deletes late_writes unproven_clone"
         );
         for cause in MarkCause::KNOWN {
             assert_eq!(MarkCause::from_name(cause.name()), cause);

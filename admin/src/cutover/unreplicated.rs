@@ -138,8 +138,8 @@ impl UnreplicatedData {
 }
 
 /// `table` is quoted.
-async fn has_rows(publisher: &Session, table: &str) -> Result<bool, Stop> {
+pub(super) async fn has_rows(session: &Session, table: &str) -> Result<bool, Stop> {
     let probe = format!("SELECT FROM ONLY {table} LIMIT 1");
-    let rows = publisher.query_typed(&probe, &[]).await;
-    Ok(!rows.or_stop("publisher")?.is_empty())
+    let rows = session.query_typed(&probe, &[]).await;
+    Ok(!rows.or_stop(session.server())?.is_empty())
 }

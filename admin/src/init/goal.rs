@@ -25,7 +25,7 @@ pub fn write_configuration(
         draft.override_keys(settings)?;
         let config = draft.validate(SUBJECT)?;
         refuse_contradictions(options, &config)?;
-        add_passwords(&mut draft, &config);
+        add_passwords(&mut draft, &config, request.is_clone);
         let config = draft.validate(SUBJECT)?;
         if request.is_reversible {
             super::reverse::configure(&config)?;
@@ -82,6 +82,12 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
     }
     keys.into_iter()
         .for_each(|(key, text)| draft.set(key, text));
+    if let Some(url) = &options.standby {
+        draft.set("publisher.standby_url", url.as_str());
+    }
+    if options.slot_on_standby {
+        draft.set_flag("publisher.slot_on_standby", true);
+    }
     if options.whole_rows && options.goals.contains(&StreamGoal::Export) {
         draft.set_flag("export.whole_rows", true);
     }
@@ -107,16 +113,27 @@ fn refuse_contradictions(options: &InitArgs, config: &Config) -> Result<(), Stop
 }
 
 /// Generates a password for each connection string that has none. Two databases of one server
-/// share their roles, and so the password.
-fn add_passwords(draft: &mut ConfigDraft, config: &Config) {
+/// share their roles, and so the password. A clone inherits both.
+fn add_passwords(draft: &mut ConfigDraft, config: &Config, is_clone: bool) {
     let publisher = &config.producer.publisher.connect;
     let subscriber = &config.consumer.subscriber.connect;
     let generate = || Alphanumeric.sample_string(&mut rand::rng(), PASSWORD_CHARS);
     let first = generate();
-    let second = match publisher.has_same_hosts(subscriber) {
+    let is_inherited = is_clone && publisher.user() == subscriber.user();
+    let second = match is_inherited || publisher.has_same_hosts(subscriber) {
         true => first.clone(),
         false => generate(),
     };
+    // A standby has its primary's roles.
+    if let Some((standby, url)) = publisher.standby().zip(draft.get("publisher.standby_url"))
+        && standby.user() == publisher.user()
+        && publisher
+            .hash_password()
+            .or(standby.hash_password())
+            .is_none()
+    {
+        draft.set("publisher.standby_url", add_password(&url, &first));
+    }
     for (key, connect, password) in [
         ("publisher.url", publisher, first),
         ("subscriber.url", subscriber, second),

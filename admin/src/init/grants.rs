@@ -10,6 +10,7 @@
 //! The administrator of a managed server is no superuser. The script therefore tries each
 //! statement that such a server may refuse, and continues with another form of it.
 
+mod clone;
 mod objects;
 mod roles;
 
@@ -42,10 +43,17 @@ pub fn statements(
 ) -> Result<String, Stop> {
     let script = GrantScript::build(server, config, request)?;
     let hash = connection(server, config).hash_password();
-    let hash = hash.filter(|_| request.has_goal);
+    // A clone has the publisher's role, with its password.
+    let has_role =
+        script.scopes.is_on_clone() && script.role == config.producer.publisher.connect.user();
+    let hash = hash.filter(|_| request.has_goal && !has_role);
+    let settings = match script.scopes.is_on_clone() {
+        true => clone::COMMIT_LOCALLY,
+        false => "",
+    };
     let summary = ScriptSummary::new(server, config, request, &script.scopes.words);
     Ok(format!(
-        "-- On the {}, as its administrator.\n{}BEGIN;\n{}{}COMMIT;\n{}",
+        "-- On the {}, as its administrator.\n{}{settings}BEGIN;\n{}{}COMMIT;\n{}",
         server.name(),
         summary.describe_script(),
         script.scopes.create_role_and_record(hash.as_deref()),
@@ -98,6 +106,12 @@ impl<'a> GrantScript<'a> {
         };
         match server {
             SqlServer::Publisher => script.prepare_publisher(config),
+            SqlServer::Subscriber if request.is_clone => {
+                script.scopes.inherit_publisher(&config.stream);
+                script.refuse_publisher(config);
+                script.prepare_subscriber();
+                script.prepare_clone(config);
+            }
             SqlServer::Subscriber => script.prepare_subscriber(),
         }
         Ok(script)
@@ -127,6 +141,9 @@ impl<'a> GrantScript<'a> {
                 self.sql += "-- No role joins this one here. It keeps both servers' dumps equal.\n";
                 self.create_origins_role(false);
             }
+        }
+        if config.producer.publisher.connect.standby().is_some() {
+            self.allow_standby_snapshots();
         }
         self.add_publisher_scopes(request.publication.as_ref());
         if request.is_migration {

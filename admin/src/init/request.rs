@@ -37,6 +37,9 @@ pub struct SqlRequest {
     /// The SQL also prepares `cutover --reverse`.
     #[serde(skip_serializing_if = "Not::not")]
     pub(crate) is_reversible: bool,
+    /// The subscriber begins as a clone of the publisher.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) is_clone: bool,
     /// For a reverse stream, the configuration whose SQL prepared it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reverse_of: Option<PathBuf>,
@@ -67,6 +70,11 @@ impl SqlRequest {
         }
         let refuse =
             |message: &str, hint: &str| Err(Stop::new(StopKind::Usage, message).hint(hint));
+        self.is_clone |= options.is_clone;
+        if options.is_clone && !options.has_subscriber() {
+            let hint = "Omit --clone, or use --goal replica,export.";
+            return refuse("--clone needs a subscriber", hint);
+        }
         if !self.has_goal && !self.roles.is_empty() {
             return refuse(
                 "--role needs a goal",

@@ -18,8 +18,8 @@ use super::write_gate;
 use crate::config::Config;
 use crate::options::SqlServer;
 use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
-use crate::publisher::keyless;
 use crate::publisher::whole_rows::WholeRowRule;
+use crate::publisher::{inheritance, keyless};
 use crate::script::locks::{self, TableLock};
 use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 
@@ -35,6 +35,8 @@ pub(super) struct ScriptScopes {
     role: String,
     /// Tells the script from others in its database.
     script_name: String,
+    /// On a clone, the name of the publisher's script, whose record the clone has inherited.
+    inherited_name: Option<String>,
     /// Those that all databases of the server share.
     shared: Vec<String>,
     local: Vec<String>,
@@ -47,10 +49,20 @@ impl ScriptScopes {
         Self {
             role: role.to_owned(),
             script_name: format!("{} {stream}", server.name()),
+            inherited_name: None,
             shared: vec![format!("ROLE {role}")],
             local: Vec::new(),
             words: vec![vec!["ROLE".to_owned(), role.to_owned()]],
         }
+    }
+
+    /// Takes over the scopes of the publisher's script, so that the undo covers them too.
+    pub(super) fn inherit_publisher(&mut self, stream: &str) {
+        self.inherited_name = Some(format!("{} {stream}", SqlServer::Publisher.name()));
+    }
+
+    pub(super) fn is_on_clone(&self) -> bool {
+        self.inherited_name.is_some()
     }
 
     /// Adds a scope of the whole server, in the words of `undo/additions.sql`.
@@ -70,8 +82,16 @@ impl ScriptScopes {
     /// The first statement of the script. A new role gets the password that `hash` stands for.
     pub(super) fn create_role_and_record(&self, hash: Option<&str>) -> String {
         let hash = hash.map_or("NULL".to_owned(), literal);
+        let inheritance = self.inherited_name.as_ref().map_or(String::new(), |name| {
+            let name = format!("(current_database() || ' ' || {})", literal(name));
+            format!(
+                "ledger := jsonb_set(ledger, '{{scripts}}', ((ledger -> 'scripts') - {name})
+    || jsonb_build_object(script_name, coalesce(ledger -> 'scripts' -> script_name, '[]')
+        || coalesce(ledger -> 'scripts' -> {name}, '[]')));\n"
+            )
+        });
         let body = format!(
-            "DECLARE\n    password_hash text := {hash};\n    \
+            "{inheritance}DECLARE\n    password_hash text := {hash};\n    \
              takes_hash boolean := NOT ({IS_NEON});\n{}",
             include_str!("undo/record.sql")
         );
@@ -109,6 +129,12 @@ impl ScriptScopes {
         }
         if let (SqlServer::Subscriber, Some(reverse)) = (server, reverse) {
             first.extend(["\nDROP FUNCTION IF EXISTS ", &name_function(reverse), ";"]);
+        }
+        if self.is_on_clone() {
+            first.extend(["\n", &inheritance::drop_removal()]);
+            if reverse.is_none() {
+                last += &write_gate::undo(&config.stream);
+            }
         }
         let revoke = attempt(
             "EXECUTE next_table.change;",
@@ -167,6 +193,14 @@ fn refuse_stream(server: SqlServer, config: &Config) -> String {
          USING HINT = 'Run walbraid teardown first.';"
     );
     match server {
+        // The primary sees only the physical slot of the standby that has the stream's slot.
+        SqlServer::Publisher if config.producer.publisher.connect.slot_standby().is_some() => {
+            format!(
+                "IF EXISTS (SELECT FROM pg_replication_slots\n    \
+             WHERE slot_type = 'physical' AND slot_name IN ({SLOTS_OF_DATABASE}))\n\
+             THEN\n    {refuse}\nEND IF;"
+            )
+        }
         SqlServer::Publisher => format!(
             "IF {} IN ({SLOTS_OF_DATABASE}) THEN\n    {refuse}\nEND IF;",
             literal(&config.producer.publisher.slot)

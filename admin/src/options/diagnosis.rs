@@ -130,6 +130,7 @@ pub enum ObstacleKind {
     LateWrites,
     Login,
     Failover,
+    Stale,
     /// Cannot be waived.
     #[value(skip)]
     Writes,

@@ -27,6 +27,9 @@ pub struct InitArgs {
     /// the whole old and new row
     #[arg(long, requires = "goals", conflicts_with = "print_sql")]
     pub whole_rows: bool,
+    /// The subscriber will be a clone of the publisher, for setup --from-clone
+    #[arg(long = "clone")]
+    pub is_clone: bool,
     /// The stream's name, from which the slot's and the topic's names are derived
     #[arg(long, value_name = "NAME", default_value = "main")]
     pub stream: String,
@@ -37,6 +40,12 @@ pub struct InitArgs {
         default_value = "postgres://walbraid@publisher.example/app"
     )]
     pub publisher: String,
+    /// The source database on a standby, from which tables are copied
+    #[arg(long, value_name = "URL", conflicts_with = "print_sql")]
+    pub standby: Option<String>,
+    /// With --standby, keeps the slot on the standby, and decodes the stream there
+    #[arg(long, requires = "standby")]
+    pub slot_on_standby: bool,
     /// The target database
     #[arg(long, value_name = "URL", default_value = EXAMPLE_SUBSCRIBER)]
     pub subscriber: String,

@@ -2,6 +2,7 @@
 
 use walbraid_consumer::pipeline::sole::EndedCopy;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::out_of_sync;
 use walbraid_subscriber::store::promotions::AppliedHistory;
@@ -10,6 +11,7 @@ use super::history::SubscriberStream;
 use super::scope::PromotionScope;
 use crate::cutover::materialized_views::ViewList;
 use crate::cutover::obstacle::CutoverObstacle;
+use crate::cutover::stale;
 use crate::cutover::unfinished::{describe_deferred, find_invalid_indexes};
 use crate::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
 use crate::ddl::reports;
@@ -60,7 +62,13 @@ pub(super) async fn find_stored(
     });
     let mut found = Vec::from_iter(unfinished.map(|one| describe_copy(one, ended)));
     for mark in out_of_sync::read(sql, &config.stream).await? {
-        let text = format!("{mark}. Repair its rows, and run `walbraid mark-synced`.");
+        let remedy = match mark.kind() {
+            MarkCause::UnprovenClone => {
+                "Run `walbraid verify` if the publisher is running. Otherwise check its rows, and"
+            }
+            _ => "Repair its rows, and",
+        };
+        let text = format!("{mark}. {remedy} run `walbraid mark-synced`.");
         found.push(CutoverObstacle::new(
             ObstacleKind::Mark,
             mark.table.to_string(),
@@ -92,6 +100,14 @@ pub(super) async fn find_stored(
         ));
     }
     found.extend(find_unreplicated(sql, scope).await?);
+    let stale = Box::pin(stale::find_for_promotion(
+        config,
+        sql,
+        &scope.relations,
+        &found,
+    ))
+    .await?;
+    found.extend(stale);
     Ok(found)
 }
 

@@ -94,8 +94,8 @@ pub async fn warn(config: &Config, ask_publisher: bool) -> usize {
     };
     match tokio::time::timeout(LIMIT, found).await {
         Ok(Ok(Some(marks))) => {
-            for mark in &marks {
-                tracing::warn!(event = "table_out_of_sync", hint = mark.hint(), "{mark}");
+            for (mark, text) in Mark::describe_briefly(&marks) {
+                tracing::warn!(event = "table_out_of_sync", hint = mark.hint(), "{text}");
             }
             return BTreeSet::from_iter(marks.iter().map(|mark| &mark.table)).len();
         }

@@ -160,6 +160,18 @@ fn fill_template(
     };
     let keyless_tables = write_key("publisher.keyless_tables", "keyless_tables", "full");
     let ddl = write_key("ddl.mode", "[ddl]\nmode", "replicate");
+    let mut standby = String::new();
+    if let Some(url) = given
+        .remove("publisher.standby_url")
+        .or(options.standby.as_deref())
+    {
+        standby = format!("standby_url = {}\n", quoted(url));
+    }
+    match given.remove("publisher.slot_on_standby") {
+        Some(value) => standby += &format!("slot_on_standby = {}\n", quoted(value)),
+        None if options.slot_on_standby => standby += "slot_on_standby = true\n",
+        None => {}
+    }
     for key in given.keys() {
         tracing::warn!(
             event = "setting_not_written",
@@ -173,6 +185,7 @@ fn fill_template(
         stream = quoted(&options.stream),
         publisher = quoted(&options.publisher),
         publication = quoted(options.publication.as_deref().unwrap_or(slot)),
+        standby = standby,
         slot = quoted(slot),
         keyless_tables = keyless_tables,
         ddl = ddl,
@@ -203,9 +216,44 @@ fn next_steps(path: &Path, scripts: &[NewFile], options: &InitArgs) -> Vec<Strin
         "1. Review the configuration, and the list of changes at the top of each script.".into(),
         "   If you change a role or a database in the configuration, use".into(),
         format!("   \"{walbraid} init --print-sql publisher\" (or subscriber) for the new SQL."),
-        "2. Run the SQL as each server's administrator, in its database:".into(),
     ];
-    let commands = ["PUBLISHER", "SUBSCRIBER"].into_iter().zip(&scripts);
+    match options.is_clone {
+        true => steps.extend(list_clone_steps(&walbraid, &scripts)),
+        false => steps.extend(list_copy_steps(&walbraid, &scripts, options)),
+    }
+    if options.goals.contains(&StreamGoal::Migration) {
+        steps.push("\"walbraid help migration\" continues with the cutover.".into());
+    }
+    steps
+}
+
+/// The publisher's script and the stream must precede the clone.
+fn list_clone_steps(walbraid: &str, scripts: &[String]) -> Vec<String> {
+    let sides = [
+        (
+            "2. Run the publisher's SQL as its administrator, and start the stream:",
+            ("PUBLISHER", "--for-clone", "produce"),
+        ),
+        (
+            "3. Only then make the clone. Run the subscriber's SQL there, and start applying:",
+            ("SUBSCRIBER", "--from-clone", "consume"),
+        ),
+    ];
+    let mut steps = Vec::new();
+    for ((heading, (server, flag, command)), file) in sides.into_iter().zip(scripts) {
+        steps.extend([
+            heading.to_owned(),
+            format!("     psql {server}_ADMIN_URL -f {file}"),
+            format!("     {walbraid} setup {flag}"),
+            format!("     {walbraid} {command}"),
+        ]);
+    }
+    steps
+}
+
+fn list_copy_steps(walbraid: &str, scripts: &[String], options: &InitArgs) -> Vec<String> {
+    let mut steps = vec!["2. Run the SQL as each server's administrator, in its database:".into()];
+    let commands = ["PUBLISHER", "SUBSCRIBER"].into_iter().zip(scripts);
     steps.extend(commands.map(|(server, file)| format!("     psql {server}_ADMIN_URL -f {file}")));
     if options.goals.is_empty() {
         steps.extend((!options.owners.is_empty()).then(|| {
@@ -225,9 +273,6 @@ fn next_steps(path: &Path, scripts: &[NewFile], options: &InitArgs) -> Vec<Strin
         format!("     {walbraid} setup{creation}"),
         format!("     {walbraid} run"),
     ]);
-    if options.goals.contains(&StreamGoal::Migration) {
-        steps.push("\"walbraid help migration\" continues with the cutover.".into());
-    }
     steps
 }
 

@@ -2,6 +2,7 @@
 //! enums and its SQL.
 
 pub mod cleanup;
+pub mod clones;
 pub mod copy_chunks;
 pub mod ddl_state;
 pub mod deferred;

@@ -1,5 +1,6 @@
 //! The statements of a script that concern roles: their attributes, settings and memberships.
 
+use walbraid_producer::source::standby_server::GRANT_FUNCTION;
 use walbraid_schemas::quote::{identifier, literal};
 
 use super::GrantScript;
@@ -26,7 +27,7 @@ const LOGIN_GROUPS: [&str; 8] = [
 ];
 
 /// The producer sets the same limit for its session, if it may.
-const TEMP_FILE_LIMIT: &str = "2GB";
+pub(super) const TEMP_FILE_LIMIT: &str = "2GB";
 
 /// An SQL expression for a login group that `member` would enter by joining `group`, or NULL. Both
 /// are expressions for names. `pg_has_role` would count a superuser as a member of every role.
@@ -200,6 +201,24 @@ RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
             !self.request.is_reversible,
             self.test_dedication(),
             attempt(&default, "NULL;")
+        ));
+    }
+
+    /// The creation of a slot on a standby waits for the record that this function writes.
+    pub(super) fn allow_standby_snapshots(&mut self) {
+        self.scopes
+            .add_local(&["STANDBY FUNCTION", "EXECUTE", self.role, "pg_catalog"]);
+        let role = identifier(self.role);
+        self.sql += &do_block(&format!(
+            "IF current_setting('server_version_num')::integer < 160000 THEN
+    RAISE EXCEPTION 'reading from a standby needs PostgreSQL 16'
+        USING HINT = 'Remove publisher.standby_url from the configuration.';
+END IF;
+{}",
+            attempt(
+                &format!("GRANT EXECUTE ON FUNCTION {GRANT_FUNCTION} TO {role};"),
+                "RAISE WARNING 'pg_log_standby_snapshot is not granted: %', SQLERRM;"
+            )
         ));
     }
 

@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::init::request::SqlRequest;
 use crate::options::SqlServer;
+use crate::publisher::inheritance::CLONE_SCHEMA;
 use crate::publisher::keyless;
 use crate::publisher::scope::REVERSE_SCHEMA;
 use crate::text::printable;
@@ -52,6 +53,10 @@ impl<'a> ScopeGroup<'a> {
             }
             ["DATABASE", what, role] => {
                 group("", what, format!(" on this database for role {role}"), None)
+            }
+            ["STANDBY FUNCTION", what, role, _] => {
+                let after = format!(" on pg_log_standby_snapshot() for role {role}");
+                group("", what, after, None)
             }
             ["FUNCTION", what, role, "pg_catalog"] => {
                 let after = format!(" on the replication origin functions for role {role}");
@@ -149,6 +154,12 @@ impl ScriptSummary {
             additions.push(format!(
                 "a function in {GATE_SCHEMA}, with which cutover --switch closes this database \
                  to writes and reopens it"
+            ));
+        }
+        if !is_publisher && request.is_clone {
+            additions.push(format!(
+                "a function in {CLONE_SCHEMA}, with which setup --from-clone removes the \
+                 inherited capture and publication"
             ));
         }
         let mut lasting =

@@ -9,6 +9,9 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     UNION ALL SELECT 'FUNCTION', oid::regprocedure::text, oid, pronamespace, proowner, proacl, NULL
     FROM pg_proc WHERE starts_with(proname, 'pg_replication_origin_')
         OR pronamespace IN (to_regnamespace('walbraid_ddl'), to_regnamespace('walbraid_gate'))
+    UNION ALL SELECT 'STANDBY FUNCTION', oid::regprocedure::text, oid, pronamespace, proowner,
+        proacl, NULL
+    FROM pg_proc WHERE oid = to_regprocedure('pg_catalog.pg_log_standby_snapshot()')
     UNION ALL SELECT CASE defaclobjtype WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, NULL,
         nullif(defaclnamespace, 0), n.oid, 0, defaclacl,
         format('ALTER DEFAULT PRIVILEGES FOR ROLE %s IN SCHEMA %I ', defaclrole::regrole, nspname)
@@ -18,7 +21,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     SELECT CASE WHEN kind IN ('TABLE', 'SEQUENCE') AND defaults IS NULL THEN 'table' ELSE 'A' END,
         concat_ws(' ', current_database(), kind, privilege_type, rolname, nspname), id,
         concat(defaults, format('REVOKE %s ON %s FROM %I', privilege_type,
-            coalesce(kind || ' ' || name, kind || 'S'), rolname), (
+            coalesce(replace(kind, 'STANDBY ', '') || ' ' || name, kind || 'S'), rolname), (
             -- REVOKE also takes the privileges on single columns.
             SELECT format('; GRANT %s (%s) ON %s TO %I', a.privilege_type,
                 string_agg(quote_ident(attname), ', '), name, rolname)

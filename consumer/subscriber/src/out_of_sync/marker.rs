@@ -441,12 +441,13 @@ impl MarkTracker {
 
     fn report(&mut self, marks: Vec<Mark>) {
         let known: HashSet<_> = self.reported.iter().map(Mark::key).collect();
-        for mark in marks.iter().filter(|mark| !known.contains(&mark.key())) {
+        let new = marks.iter().filter(|mark| !known.contains(&mark.key()));
+        for (mark, text) in Mark::describe_briefly(new) {
             tracing::warn!(
                 event = "table_out_of_sync",
                 cause = mark.cause,
                 hint = mark.hint(),
-                "{mark}"
+                "{text}"
             );
         }
         let before: HashSet<_> = self.reported.iter().map(|mark| &mark.table).collect();

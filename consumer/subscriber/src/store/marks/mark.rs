@@ -21,6 +21,13 @@ const UNPUBLISHED_HINT: &str = "A table that is no longer published cannot be co
 const MIXED_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy a published table again. To \
     keep one that is no longer published, run `walbraid mark-synced SCHEMA.TABLE`.";
 
+/// The hint for a table of a clone, which is probably equal.
+const CLONE_HINT: &str = "Run `walbraid verify`, which clears the mark of each table that it finds \
+    equal. If a table differs, run `walbraid verify --repair`.";
+
+/// A log has a line for each of a clone's marks up to this number.
+const CLONE_LINES_MAX: usize = 10;
+
 /// The cause of a mark for a column that changed a value. Its subject is the column.
 pub const NARROWED: &str = "narrowed";
 
@@ -114,7 +121,9 @@ impl Mark {
     /// The advice for this mark.
     #[doc(hidden)]
     pub fn hint(&self) -> &'static str {
-        if self.kind() != MarkCause::Removed || !self.subject.is_empty() {
+        if self.kind() == MarkCause::UnprovenClone {
+            CLONE_HINT
+        } else if self.kind() != MarkCause::Removed || !self.subject.is_empty() {
             REPAIR_HINT
         } else if self.awaits_ddl() {
             UNPUBLISHED_HINT
@@ -129,6 +138,28 @@ impl Mark {
     pub fn choose_hint<'a>(marks: impl IntoIterator<Item = &'a Self>) -> Option<&'static str> {
         let hints = marks.into_iter().map(Self::hint);
         hints.reduce(|one, other| if one == other { one } else { MIXED_HINT })
+    }
+
+    /// The log lines for `marks`, each with a mark that has its cause and hint. A clone can have a
+    /// mark on each of thousands of tables, so most of those share one line.
+    #[doc(hidden)]
+    pub fn describe_briefly<'a>(
+        marks: impl IntoIterator<Item = &'a Self>,
+    ) -> Vec<(&'a Self, String)> {
+        let (mut lines, mut of_clone) = (Vec::new(), Vec::new());
+        for mark in marks {
+            let is_of_clone = mark.kind() == MarkCause::UnprovenClone;
+            of_clone.extend(is_of_clone.then_some(mark));
+            if !is_of_clone || of_clone.len() <= CLONE_LINES_MAX {
+                lines.push((mark, mark.to_string()));
+            }
+        }
+        if let Some(mark) = of_clone.get(CLONE_LINES_MAX) {
+            let total = of_clone.len();
+            let text = format!("{total} tables of the clone are marked out of sync in all");
+            lines.push((*mark, text));
+        }
+        lines
     }
 
     /// A stream has at most one mark for each key.
@@ -161,15 +192,27 @@ mod tests {
         let mark = |cause| Mark::with_cause(TableName::new("public", "t"), cause, "");
         let (added, removed) = (mark(MarkCause::Added), mark(MarkCause::Removed));
         let unpublished = removed.clone().until_removed(20_000);
+        let cloned = mark(MarkCause::UnprovenClone);
         let partition = unpublished.clone().about("public.part");
         for (marks, hint) in [
             (vec![], None),
             (vec![&added, &partition], Some(REPAIR_HINT)),
             (vec![&unpublished, &unpublished], Some(UNPUBLISHED_HINT)),
+            (vec![&cloned, &cloned], Some(CLONE_HINT)),
             (vec![&removed], Some(MIXED_HINT)),
             (vec![&unpublished, &added, &added], Some(MIXED_HINT)),
         ] {
             assert_eq!(Mark::choose_hint(marks), hint);
+        }
+    }
+
+    #[test]
+    fn only_the_marks_of_a_clone_share_a_log_line() {
+        let mark = |cause| Mark::with_cause(TableName::new("public", "t"), cause, "");
+        for (cloned, added, lines) in [(0, 30, 30), (10, 1, 11), (11, 0, 11), (3000, 30, 41)] {
+            let mut marks = vec![mark(MarkCause::UnprovenClone); cloned];
+            marks.extend(vec![mark(MarkCause::Added); added]);
+            assert_eq!(Mark::describe_briefly(&marks).len(), lines);
         }
     }
 }

@@ -1,0 +1,140 @@
+//! The start of a subscriber that began as a clone of the publisher, and its marks.
+
+use tokio_postgres::types::PgLsn;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_wire::Sql;
+
+use super::schema;
+use super::streams::{self, Stream};
+use crate::database::encoding::{escaped, legible};
+
+/// The source of a clone's LSN.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum CloneLsnSource {
+    /// The place where the clone's timeline left the publisher's.
+    TimelineFork,
+    /// The value of `--from-clone`.
+    Option,
+    /// A function of a managed service.
+    Provider,
+    /// The end of the clone's last recovery.
+    ReplayPosition,
+}
+
+impl CloneLsnSource {
+    /// The stored name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::TimelineFork => "timeline_fork",
+            Self::Option => "option",
+            Self::Provider => "provider",
+            Self::ReplayPosition => "replay_position",
+        }
+    }
+
+    /// A source that a newer release stored counts as a given value.
+    fn parse(name: &str) -> Self {
+        let known = [Self::TimelineFork, Self::Provider, Self::ReplayPosition];
+        let found = known.into_iter().find(|source| source.name() == name);
+        found.unwrap_or(Self::Option)
+    }
+}
+
+/// The publisher's position at which a clone was taken.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct CloneStart {
+    pub lsn: Lsn,
+    pub source: CloneLsnSource,
+    pub is_proven: bool,
+}
+
+/// Stores the start of an announced stream.
+pub async fn record(sql: &Sql, stream: &str, start: &CloneStart) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.streams
+                  SET clone_lsn = $2, clone_lsn_source = $3, clone_is_proven = $4
+                  WHERE stream = $1";
+    let (lsn, source) = (PgLsn::from(start.lsn.0), start.source.name());
+    sql.execute(update, &[&stream, &lsn, &source, &start.is_proven])
+        .await?;
+    Ok(())
+}
+
+/// The stream's start, if its subscriber began as a clone. The database may lack the schema.
+pub async fn read(sql: &Sql, stream: &str) -> Result<Option<CloneStart>, Failure> {
+    if schema::version(sql).await?.is_none() {
+        return Ok(None);
+    }
+    // Schemas before version 6 lack the columns.
+    let select = "SELECT (r ->> 'clone_lsn')::pg_lsn, r ->> 'clone_lsn_source',
+                         (r ->> 'clone_is_proven')::boolean
+                  FROM walbraid.streams s, to_jsonb(s) r
+                  WHERE s.stream = $1 AND r ->> 'clone_lsn' IS NOT NULL";
+    let Some(row) = sql.query_opt(select, &[&stream]).await? else {
+        return Ok(None);
+    };
+    Ok(Some(CloneStart {
+        lsn: Lsn(row.try_get::<_, PgLsn>(0)?.into()),
+        source: CloneLsnSource::parse(row.try_get(1)?),
+        is_proven: row.try_get(2)?,
+    }))
+}
+
+/// Marks tables whose rows may differ from the publisher's at the clone's start. A table that has
+/// such a mark keeps its reason.
+pub async fn mark_tables(
+    sql: &Sql,
+    stream: &str,
+    tables: &[TableName],
+    reason: &str,
+) -> Result<(), Failure> {
+    let insert = "
+        INSERT INTO walbraid.out_of_sync_writer
+            (stream, table_schema, table_name, cause, subject, reason)
+        SELECT $1::text, t.space, t.name, $4::text, '', $5::text
+        FROM unnest($2::text[], $3::text[]) t (space, name)
+        ON CONFLICT DO NOTHING";
+    let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
+    let names = (tables.iter()).map(|table| (stored(&table.schema), stored(&table.name)));
+    let (schemas, names): (Vec<String>, Vec<String>) = names.unzip();
+    let cause = MarkCause::UnprovenClone;
+    let reason = legible(sql.server_encoding(), reason.to_owned());
+    sql.execute(insert, &[&stream, &schemas, &names, &cause.name(), &reason])
+        .await?;
+    Ok(())
+}
+
+/// All streams of a database that has schema `walbraid`, including unfinished ones. `None` if the
+/// schema lacks their table, or if the role may not read it.
+pub async fn list_streams(sql: &Sql) -> Result<Option<Vec<Stream>>, Failure> {
+    if streams::may_read(sql, "streams").await? != Some(true) {
+        return Ok(None);
+    }
+    let mut found = Vec::new();
+    let select = "SELECT stream FROM walbraid.streams ORDER BY 1";
+    for row in sql.query(select, &[]).await? {
+        let stream = streams::find_any(sql, row.try_get(0)?).await?;
+        found.extend(stream.map(|(stream, _)| stream));
+    }
+    Ok(Some(found))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_source_is_read_back_from_its_stored_name() {
+        for (name, source) in [
+            ("timeline_fork", CloneLsnSource::TimelineFork),
+            ("option", CloneLsnSource::Option),
+            ("provider", CloneLsnSource::Provider),
+            ("replay_position", CloneLsnSource::ReplayPosition),
+        ] {
+            assert_eq!((source.name(), CloneLsnSource::parse(name)), (name, source));
+        }
+        assert_eq!(CloneLsnSource::parse("future"), CloneLsnSource::Option);
+    }
+}

@@ -1,0 +1,137 @@
+//! `setup --from-clone` removes or refuses what a clone inherits, and trusts no unproven position.
+
+mod long {
+    use std::path::Path;
+
+    use walbraid_tests::clients::Client;
+    use walbraid_tests::cluster::{CloneMethod, ClusterBed};
+    use walbraid_tests::log::event;
+    use walbraid_tests::process::{Outcome, Process, run};
+    use walbraid_tests::session::{Session, with_database};
+
+    use crate::ddl_commands::assert_has;
+
+    const LEFTOVERS: &str = "SELECT concat_ws(' ',
+        (SELECT string_agg(nspname, ' ') FROM pg_namespace WHERE nspname LIKE 'walbraid\\_%'),
+        (SELECT string_agg(evtname, ' ') FROM pg_event_trigger),
+        (SELECT string_agg(pubname, ' ') FROM pg_publication),
+        (SELECT string_agg(slot_name, ' ') FROM pg_replication_slots),
+        (SELECT string_agg(gid, ' ') FROM pg_prepared_xacts),
+        (SELECT string_agg(subname, ' ') FROM pg_subscription WHERE subenabled))";
+
+    async fn run_psql(url: &str, script: &Path) -> Outcome {
+        let variables = [("URL", url), ("SCRIPT", script.to_str().unwrap())];
+        let programs = Client::find("pg_dump").await;
+        (programs.shell(r#"psql -X -q -f "$SCRIPT" "$URL""#, &variables)).await
+    }
+
+    /// Creates the application and a role that is no superuser, and runs `init` for a clone.
+    async fn initialize(rig: &ClusterBed, file: &Path) {
+        let (bed, name) = (&rig.bed, &rig.bed.name);
+        let application = format!(
+            "DROP PUBLICATION everything; CREATE USER {name} IN ROLE auth_trust; CREATE ROLE app;
+             ALTER DATABASE {name} OWNER TO app; SET ROLE app;
+             CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1);
+             CREATE SCHEMA side; CREATE TABLE side.notes AS SELECT 1 AS id;
+             CREATE TABLE side.empty (id int); CREATE TABLE side.later (id int)"
+        );
+        bed.publisher().await.run(&application).await;
+        let line = format!(
+            "init --goal replica --clone --owner app --stream {name} --publisher {} \
+             --subscriber {} --kafka {} --registry {}",
+            rig.server("publisher").url_as(name),
+            rig.server("clone").url_as(name),
+            bed.topic.kafka,
+            bed.stack.addresses.registry_url
+        );
+        let steps = run(file, &Vec::from_iter(line.split(' '))).await.expect(0);
+        assert_has(&steps.stdout, &["setup --for-clone", "setup --from-clone"]);
+        let script = file.with_extension("publisher.sql");
+        run_psql(&bed.publisher_url, &script).await.expect(0);
+    }
+
+    #[tokio::test]
+    async fn a_disk_snapshot_is_refused_repaired_marked_and_verified() {
+        let rig = ClusterBed::for_clone(18).await;
+        let (bed, directory) = (&rig.bed, tempfile::tempdir().unwrap());
+        let file = directory.path().join("walbraid.toml");
+        initialize(&rig, &file).await;
+        run(&file, &["setup", "--for-clone"]).await.expect(0);
+        let producer = Process::start(&file, &["produce"]);
+        let publisher = bed.publisher().await;
+        let prepare = "BEGIN; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'it''s open'";
+        publisher.run(prepare).await;
+        let absent = with_database(&bed.publisher_url, "absent");
+        let subscribe = format!(
+            "CREATE SUBSCRIPTION feed CONNECTION '{absent}' PUBLICATION p WITH (connect = false);
+             ALTER SUBSCRIPTION feed ENABLE"
+        );
+        let elsewhere = with_database(&bed.publisher_url, "postgres");
+        Session::open(&elsewhere).await.run(&subscribe).await;
+        let server = rig.make_clone(CloneMethod::DiskSnapshot).await;
+        let later = "INSERT INTO side.later VALUES (1)";
+        publisher.run("COMMIT PREPARED 'it''s open'").await;
+        publisher.run(later).await;
+
+        let (clone, url) = (server.session().await, &bed.subscriber_url);
+        let script = file.with_extension("subscriber.sql");
+        run_psql(url, &script).await.expect(0);
+        // As without --clone, the role may not remove the capture.
+        clone.run("DROP SCHEMA walbraid_clone CASCADE").await;
+        let absent_standby = "ALTER SYSTEM SET synchronous_standby_names = 'absent'";
+        clone.run(absent_standby).await;
+        clone.run("SELECT pg_reload_conf()").await;
+        let refusal = run(&file, &["setup", "--from-clone"]).await.expect(2);
+        let repairs = [
+            "synchronous_standby_names",
+            "pg_drop_replication_slot",
+            "ROLLBACK PREPARED",
+        ];
+        assert_has(&refusal.stderr, &repairs);
+        assert_has(&refusal.stderr, &["DISABLE", "signing key"]);
+        assert!(
+            clone
+                .holds("SELECT to_regnamespace('walbraid') IS NULL")
+                .await
+        );
+        let repair = directory.path().join("repair.sql");
+        std::fs::write(&repair, refusal.stdout).unwrap();
+        let mistake = run_psql(&bed.publisher_url, &repair).await.expect(3);
+        assert_has(&mistake.stderr, &["for another server"]);
+        run_psql(url, &repair).await.expect(0);
+        run_psql(url, &script).await.expect(0);
+        run(&file, &["setup", "--from-clone"]).await.expect(0);
+        run_psql(url, &script).await.expect(0);
+        assert_eq!(clone.value(LEFTOVERS).await, "");
+
+        let mut consumer = Process::start(&file, &["consume"]);
+        consumer.expect_in_log(event("table_out_of_sync"));
+        let stale = "[--accept stale:side.notes]";
+        let marked = ["[--accept mark:public.t]", "walbraid verify", stale];
+        for command in ["cutover", "promote"] {
+            let refusal = run(&file, &[command, "--check"]).await.expect(8).stdout;
+            assert_has(&refusal, &marked);
+            assert_eq!(refusal.contains("stale:side.later"), command == "cutover");
+            assert!(!refusal.contains("stale:side.empty"), "{refusal}");
+            assert!(!refusal.contains("stale:public"), "{refusal}");
+        }
+        run(&file, &["verify"]).await.expect(0);
+        assert_eq!(clone.value("SELECT sum(id) FROM t").await, "3");
+        let refusal = run(&file, &["cutover", "--check"]).await.expect(8).stdout;
+        assert!(
+            refusal.contains(stale) && !refusal.contains("mark:"),
+            "{refusal}"
+        );
+        consumer.terminate().await;
+        producer.terminate().await;
+
+        // The clone's undo also covers the publisher's script.
+        run(&file, &["teardown", "--yes"]).await.expect(0);
+        let undo = run(&file, &["init", "--print-sql", "subscriber", "--undo"]).await;
+        std::fs::write(&repair, undo.expect(0).stdout).unwrap();
+        run_psql(url, &repair).await.expect(0);
+        let is_plain = "SELECT NOT rolreplication AND NOT pg_has_role(oid, 'pg_read_all_data', \
+                        'USAGE') FROM pg_roles WHERE rolname = current_database()";
+        assert!(clone.holds(is_plain).await);
+    }
+}
