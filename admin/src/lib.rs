@@ -20,6 +20,7 @@ pub mod export;
 pub mod init;
 pub mod operator;
 pub mod options;
+pub mod pending_clone;
 pub mod promote;
 pub mod publisher;
 mod recovery;

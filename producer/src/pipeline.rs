@@ -571,7 +571,7 @@ impl Producer {
         ReplicationLoop::new(ReplicationLoopStart {
             loop_config,
             publisher,
-            server: session.reader.context.server,
+            server: session.primary,
             assembler: Assembler::new(Decoder::new(protocol), session.confirmed),
             encoder: match routing {
                 Some(_) => Encoder::for_lanes(preflight.topic.record_bytes_max(limits)),

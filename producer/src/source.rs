@@ -1,6 +1,7 @@
 //! The publisher: server facts, publications, the slot and replication feedback.
 
 pub(crate) mod catch_up;
+pub(crate) mod committed;
 pub(crate) mod connect;
 pub(crate) mod ddl;
 mod decoding_memory;
@@ -19,6 +20,7 @@ pub(crate) mod sequences;
 pub mod slot;
 pub(crate) mod slot_reader;
 pub(crate) mod standby;
+pub mod standby_server;
 pub(crate) mod table_facts;
 pub(crate) mod two_phase;
 pub(crate) mod walsender;

@@ -48,6 +48,12 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
     }
     let mut verdicts = Vec::new();
     for part in parts.split(',') {
+        if part == Workload::LastUpdateWins.name() {
+            for workload in [Workload::LastUpdateWins, Workload::LocalRows] {
+                verdicts.push(against_native(workload, rounds, percent).await);
+            }
+            continue;
+        }
         verdicts.push(match Workload::named(part) {
             Some(workload) => against_native(workload, rounds, percent).await,
             None if part == "tables" => tables::run(percent).await,
@@ -192,14 +198,14 @@ async fn compression(rounds: u32, percent: u32) -> (String, bool) {
 /// Writes one backlog and drains it `rounds` times with each system.
 async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u32) -> Vec<Series> {
     println!("== {}, {percent} % of the backlog", workload.title());
-    let source = match workload {
-        Workload::Cold | Workload::LastUpdateWins => Bed::on(Stack::own(18, 18).await).await,
-        _ => Bed::new().await,
+    let source = match workload == Workload::Cold || workload.compares_times() {
+        true => Bed::on(Stack::own(18, 18).await).await,
+        false => Bed::new().await,
     };
     workload.prepare(&source, percent).await;
     source.both(drain::MARKERS).await;
     source.both("VACUUM (FREEZE, ANALYZE)").await;
-    if workload == Workload::LastUpdateWins {
+    if workload.compares_times() {
         // The existing rows lose their commit times, or both systems would report a conflict.
         for setting in [
             "track_commit_timestamp = off",
@@ -207,6 +213,9 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
         ] {
             restart_subscriber(&source, &[setting]).await;
         }
+    }
+    if workload == Workload::LocalRows {
+        Workload::write_local_rows(&source).await;
     }
     let mut replicas = Vec::new();
     for round in 0..rounds as usize {

@@ -10,5 +10,6 @@ pub(crate) mod passfile;
 pub(crate) mod rotation;
 pub(crate) mod service;
 pub(crate) mod session_target;
+pub(crate) mod standby;
 pub(crate) mod tls_options;
 pub(crate) mod watch;

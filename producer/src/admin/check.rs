@@ -20,6 +20,7 @@ use crate::source::facts::{self, Facts};
 use crate::source::failover;
 use crate::source::publication;
 use crate::source::slot;
+use crate::source::standby_server::{SlotSession, explain_misplaced_slot, standby_findings};
 use crate::source::two_phase;
 use crate::stream::spool;
 
@@ -63,9 +64,23 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
             let too_old = facts::too_old(&facts, &config.publisher);
             findings.extend(too_old.map(|stop| Finding::error("publisher: options", stop)));
             findings.push(replication_finding(config).await);
-            findings.extend(settings(&facts, config));
-            findings.extend(publication_findings(&sql, &facts, config).await);
-            findings.extend(slot_findings(&sql, &facts, config).await);
+            findings.extend(standby_findings(&sql, &config.publisher).await);
+            let publications = publication_findings(&sql, &facts, config).await;
+            match open_slot_server(&sql, facts, config).await {
+                Ok((server, facts)) => {
+                    findings.extend(settings(&facts, config));
+                    findings.extend(publications);
+                    findings.extend(slot_findings((&sql, &*server), &facts, config).await);
+                    server.close().await;
+                }
+                Err(stop) => {
+                    findings.extend(publications);
+                    // The standby's findings usually have the same error.
+                    if !findings.iter().any(|one| one.stop() == Some(&stop)) {
+                        findings.push(CheckId::Slot.report(stop));
+                    }
+                }
+            }
         }
         Err(error) => findings.push(Finding::error("publisher: server", error::stop(&error))),
     }
@@ -73,6 +88,17 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
         tracing::debug!("publisher session ended: {error}");
     }
     findings
+}
+
+/// A session on the server that holds the slot, and the facts that apply to the slot.
+async fn open_slot_server<'a>(
+    primary: &'a Sql,
+    facts: Facts,
+    config: &Config,
+) -> Result<(SlotSession<'a>, Facts), Stop> {
+    let server = SlotSession::open(&config.publisher, primary).await?;
+    let facts = server.read_facts(facts).await;
+    Ok((server, facts.map_err(|error| error::stop(&error))?))
 }
 
 /// A replication connection is let in by rules of its own.
@@ -343,7 +369,11 @@ impl TableWarning {
     }
 }
 
-async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding> {
+async fn slot_findings(
+    (primary, sql): (&Sql, &Sql),
+    facts: &Facts,
+    config: &Config,
+) -> Vec<Finding> {
     let name = &config.publisher.slot;
     match slot::inspect(sql, name).await {
         Ok(Some(slot)) => {
@@ -361,7 +391,10 @@ async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding
             }
             findings
         }
-        Ok(None) => vec![CheckId::Slot.report(slot::no_room(facts))],
+        Ok(None) => {
+            let misplaced = explain_misplaced_slot(primary, &config.publisher).await;
+            vec![CheckId::Slot.report(misplaced.or_else(|| slot::no_room(facts)))]
+        }
         Err(error) => vec![CheckId::Slot.report(error::stop(&error))],
     }
 }

@@ -35,7 +35,7 @@ use crate::log::last_claim;
 use crate::log::reader::LaneReader;
 use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
-use crate::source::connect::{PublisherTimelines, ServerInstance, connect, sql, timelines};
+use crate::source::connect::{self, PublisherTimelines, ServerInstance, sql, timelines};
 use crate::source::facts::{self, Facts};
 use crate::source::failover;
 use crate::source::feedback::FeedbackSender;
@@ -43,6 +43,8 @@ use crate::source::message;
 use crate::source::publication;
 use crate::source::slot::{self, Slot};
 use crate::source::slot_reader::{ReaderContext, SlotReader};
+use crate::source::standby_server::timeline_guard::TimelineGuard;
+use crate::source::standby_server::{SlotSession, explain_misplaced_slot};
 use crate::source::two_phase::{self, TwoPhaseDecoding};
 use crate::source::walsender::WalsenderConnection;
 
@@ -57,6 +59,8 @@ const OWN_END_POLL_MS: u64 = 20;
 /// A walsender that reads our slot.
 pub(crate) struct WalsenderSession {
     pub reader: SlotReader,
+    /// The server that the claim's polls read.
+    pub primary: ServerInstance,
     pub options: PgoutputOptions,
     pub facts: Facts,
     pub system_identifier: String,
@@ -102,14 +106,17 @@ pub(crate) async fn open(
     log: TopicFacts<'_>,
 ) -> Result<WalsenderSession, ProducerFailure> {
     let sql = sql(&config.publisher).await?;
+    let slot_sql = SlotSession::connect(&config.publisher, &sql).await?;
     let opening = SessionOpening {
         config,
         metrics,
         shutdown,
         log,
         sql: &sql,
+        slot_sql: &slot_sql,
     };
     let session = opening.run().await;
+    slot_sql.close().await;
     if let Err(error) = sql.close().await {
         tracing::debug!("session of the publisher ended: {error}");
     }
@@ -122,12 +129,13 @@ struct SessionOpening<'a> {
     shutdown: &'a CancellationToken,
     log: TopicFacts<'a>,
     sql: &'a Sql,
+    slot_sql: &'a SlotSession<'a>,
 }
 
 impl SessionOpening<'_> {
     async fn run(&self) -> Result<WalsenderSession, ProducerFailure> {
-        let (facts, server) = tokio::join!(self.fit(), ServerInstance::read(self.sql));
-        let (facts, server) = (facts?, server?);
+        let (facts, primary) = tokio::join!(self.fit(), ServerInstance::read(self.sql));
+        let (facts, primary, standby) = (facts?, primary?, self.slot_sql.standby.as_ref());
         if self.log.settled.is_some() || self.log.forbids_streaming {
             self.own_end().await?;
         }
@@ -160,7 +168,7 @@ impl SessionOpening<'_> {
             config: self.config.clone(),
             facts: facts.clone(),
             options,
-            server,
+            server: standby.map_or(primary, |one| one.identity.instance),
             feedback,
             metrics: self.metrics.clone(),
         };
@@ -169,8 +177,10 @@ impl SessionOpening<'_> {
         timelines.wal_end = timelines.wal_end.max(wal_end);
         let system_identifier = identity.system_identifier;
         let options = asked.options;
+        let guard = standby.map(|one| TimelineGuard::start((publisher, primary), one, confirmed));
         Ok(WalsenderSession {
-            reader: SlotReader::new(context, walsender),
+            reader: SlotReader::new(context, walsender, guard),
+            primary,
             options,
             facts,
             system_identifier,
@@ -188,7 +198,7 @@ impl SessionOpening<'_> {
         let until = Instant::now() + Duration::from_millis(OWN_END_MS);
         let name = &self.config.publisher.slot;
         while Instant::now() < until {
-            let slot = slot::inspect(self.sql, name).await?;
+            let slot = slot::inspect(self.slot_sql, name).await?;
             if slot.is_none_or(|slot| slot.active_pid.is_none()) {
                 break;
             }
@@ -212,7 +222,7 @@ impl SessionOpening<'_> {
     /// Looks whether publisher and publications can serve at all. In what it returns, the time-out
     /// is that of our walsender.
     async fn fit(&self) -> Result<Facts, ProducerFailure> {
-        let mut facts = facts::facts(self.sql).await?;
+        let facts = facts::facts(self.sql).await?;
         // What a stand-by says of slots is not to be believed.
         if facts.in_recovery {
             return Err(ProducerFailure::Transient(
@@ -228,6 +238,7 @@ impl SessionOpening<'_> {
         {
             return Err(stop.into());
         }
+        let mut facts = self.slot_sql.read_facts(facts).await?;
         if facts.wal_sender_timeout_ms == 0 {
             facts.wal_sender_timeout_ms = self.config.intervals.receive_timeout_ms;
         }
@@ -236,7 +247,12 @@ impl SessionOpening<'_> {
 
     async fn slot_fit(&self, facts: &Facts) -> Result<Slot, ProducerFailure> {
         let name = &self.config.publisher.slot;
-        let slot = slot::inspect(self.sql, name).await?;
+        let slot = slot::inspect(self.slot_sql, name).await?;
+        if slot.is_none()
+            && let Some(stop) = explain_misplaced_slot(self.sql, &self.config.publisher).await
+        {
+            return Err(stop.into());
+        }
         match (slot::unfit(slot.as_ref(), name, &facts.database), slot) {
             (None, Some(slot)) => Ok(slot),
             (Some(stop), _) => Err(stop.into()),
@@ -255,7 +271,7 @@ impl SessionOpening<'_> {
     ) -> Result<(StartedReplication, SystemIdentity, PublisherTimelines), ProducerFailure> {
         let mut wait = SlotWait::new(facts.wal_sender_timeout_ms);
         loop {
-            if slot::is_reserved(self.sql, &self.config.publisher.slot).await? {
+            if slot::is_reserved(self.slot_sql, &self.config.publisher.slot).await? {
                 if decoding == TwoPhaseDecoding::Switching {
                     return Err(self.slot_taken());
                 }
@@ -292,7 +308,7 @@ impl SessionOpening<'_> {
         match error.sqlstate() {
             Some(SqlState::OBJECT_IN_USE) => Ok(true),
             Some(SqlState::TOO_MANY_CONNECTIONS) => {
-                let holder = slot::holder(self.sql, &self.config.publisher.slot).await?;
+                let holder = slot::holder(self.slot_sql, &self.config.publisher.slot).await?;
                 Ok(holder.is_some())
             }
             _ => Ok(false),
@@ -313,8 +329,13 @@ impl SessionOpening<'_> {
             );
         }
         let receive_buffer_bytes = Some(self.config.limits.receive_buffer_bytes);
-        let mut connection = connect(publisher, receive_buffer_bytes).await?;
+        let address = connect::locate_slot(publisher);
+        let mut connection = connect::open_walsender(&address, receive_buffer_bytes).await?;
         let (identity, timelines) = timelines(&mut connection, self.log.timeline).await?;
+        let standby = self.slot_sql.standby.as_ref();
+        if standby.is_some_and(|one| one.identity.timeline != identity.timeline) {
+            return Err(Error::Closed { source: None });
+        }
         let PgoutputRequest { options, .. } = told;
         let mut asked = ReplicationOptions::new(
             connection.server_version(),
@@ -348,7 +369,7 @@ impl SessionOpening<'_> {
     async fn wait_for_slot(&self, wait: &mut SlotWait) -> Result<(), ProducerFailure> {
         let name = &self.config.publisher.slot;
         self.metrics.retry(RetryCause::Slot);
-        let holder = slot::holder(self.sql, name).await?;
+        let holder = slot::holder(self.slot_sql, name).await?;
         if !wait.goes_on(holder.as_ref()) {
             return Err(slot::in_use(name, holder.as_ref()).into());
         }
@@ -373,7 +394,7 @@ impl SessionOpening<'_> {
             return failure;
         }
         let full = error.sqlstate() == Some(SqlState::TOO_MANY_CONNECTIONS);
-        match facts::facts(self.sql).await {
+        match facts::facts(self.slot_sql).await {
             Ok(Facts {
                 walsenders: (used, allowed),
                 ..
@@ -390,11 +411,12 @@ impl SessionOpening<'_> {
         }
     }
 
-    /// The slot and where it stands, and how far the WAL is written, read while we hold it.
+    /// The slot and where it stands, and how far the WAL is written, read while we hold it. The
+    /// end is the primary's, because a restarted standby can be behind what it has sent before.
     async fn held(&self, pid: i32) -> Result<(Slot, Lsn, Lsn), ProducerFailure> {
         let name = &self.config.publisher.slot;
         let asked = async {
-            let slot = slot::inspect(self.sql, name).await?;
+            let slot = slot::inspect(self.slot_sql, name).await?;
             Ok::<_, Error>((slot, facts::wal_end(self.sql).await?))
         };
         let (slot, wal_end) = asked.await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::notice::LaneStop;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_wire::Sql;
 use walbraid_wire::replication::SystemIdentity;
 
 use crate::config::{Config, Options, ResumeSource};
@@ -21,7 +22,8 @@ use crate::log::tail;
 use crate::metrics::RetryCause;
 use crate::source::connect::{self, PublisherTimelines};
 use crate::source::facts;
-use crate::source::slot;
+use crate::source::slot::{self, Slot};
+use crate::source::standby_server::{SlotSession, explain_misplaced_slot};
 
 /// A consumer stores its position once a second, so one that is behind is read a few more times.
 const REREADS: u32 = 6;
@@ -61,7 +63,7 @@ async fn compare(
     let name = &config.publisher.slot;
     let sql = connect::sql(&config.publisher).await?;
     let is_primary = facts::refuse_stand_by(&sql).await;
-    let found = slot::inspect(&sql, name).await;
+    let found = inspect_slot(config, &sql).await;
     if let Err(error) = sql.close().await {
         tracing::debug!("session of the publisher ended: {error}");
     }
@@ -98,6 +100,19 @@ async fn compare(
     }
     let end = reader.offsets().await?.end;
     slot.locate(reader, &before, end).await.map(drop)
+}
+
+/// The slot's row, from the server that should hold it.
+async fn inspect_slot(config: &Config, primary: &Sql) -> Result<Option<Slot>, ProducerFailure> {
+    let session = SlotSession::connect(&config.publisher, primary).await?;
+    let found = slot::inspect(&session, &config.publisher.slot).await?;
+    session.close().await;
+    if found.is_none()
+        && let Some(stop) = explain_misplaced_slot(primary, &config.publisher).await
+    {
+        return Err(stop.into());
+    }
+    Ok(found)
 }
 
 /// Runs [`connect::timelines`] on a connection of its own.

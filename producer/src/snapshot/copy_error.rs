@@ -5,6 +5,8 @@ use walbraid_schemas::stop_text::COPY_STOPPED;
 use walbraid_schemas::{Column, Stop, StopKind, quote};
 use walbraid_wire::{ServerRole, SqlState};
 
+use crate::error::ProducerFailure;
+
 /// Why an attempt to copy a table failed.
 #[derive(Clone, Debug)]
 pub(super) struct CopyError {
@@ -76,7 +78,7 @@ impl CopyError {
     }
 
     /// Leaves out the detail, which can contain row values.
-    fn from_stop(stop: Stop, is_temporary: bool) -> Self {
+    pub(super) fn from_stop(stop: Stop, is_temporary: bool) -> Self {
         let kind = match stop.kind {
             StopKind::MissingRight | StopKind::KafkaAuthorization => FailureKind::Denied,
             _ => FailureKind::Other,
@@ -124,6 +126,13 @@ impl From<walbraid_wire::Error> for CopyError {
 impl From<tokio_postgres::Error> for CopyError {
     fn from(error: tokio_postgres::Error) -> Self {
         walbraid_wire::Error::from(error).into()
+    }
+}
+
+impl From<ProducerFailure> for CopyError {
+    fn from(failure: ProducerFailure) -> Self {
+        let is_temporary = failure.as_definite().is_none();
+        Self::from_stop(failure.into(), is_temporary)
     }
 }
 

@@ -9,7 +9,7 @@ use walbraid_kafka::snapshot::Writer;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::binary::ColumnTypes;
-use walbraid_schemas::snapshot::{Id, Manifest, Message, TableCopy};
+use walbraid_schemas::snapshot::{CopyFailure, Id, Manifest, Message, TableCopy};
 use walbraid_wire::Connection;
 
 use super::copy_error::CopyError;
@@ -32,6 +32,8 @@ pub(super) struct CopyJob {
 
 /// A round's report to the service.
 pub(super) enum RoundEvent {
+    /// These messages say why the round has not started yet.
+    Delayed(Vec<Message>),
     /// The round waits until these messages are in the control topic.
     Started(Vec<Message>, oneshot::Sender<()>),
     /// The snapshot's LSN and the `Finish` message.
@@ -42,7 +44,7 @@ pub(super) enum RoundEvent {
 pub(super) struct CopyRound {
     pub context: Arc<CopierContext>,
     pub jobs: Vec<CopyJob>,
-    /// Holds at most one event per job, and one more.
+    /// Holds at most one event per job, and two more.
     pub events: mpsc::UnboundedSender<RoundEvent>,
 }
 
@@ -74,11 +76,23 @@ impl CopyRound {
         }
     }
 
+    fn report_delay(&self, cause: &CopyFailure) {
+        let (message, hint) = (&cause.message, cause.hint.as_deref());
+        tracing::warn!(event = "standby_replay_awaited", hint, "{message}");
+        let open = self.jobs.iter().filter(|job| !job.cancel.is_cancelled());
+        let messages = open.map(|job| Message::Fail {
+            request: job.request,
+            table: job.table.clone(),
+            failure: cause.clone(),
+        });
+        let _ = self.events.send(RoundEvent::Delayed(messages.collect()));
+    }
+
     async fn copy(&self) -> Result<(), CopyError> {
         let context = &*self.context;
         let writer = Writer::for_chunks(&context.topics, context.value_bytes_max)?;
         let describe = async {
-            let export = SnapshotExport::create(context).await?;
+            let export = SnapshotExport::create(context, |cause| self.report_delay(&cause)).await?;
             Ok::<_, CopyError>((self.plan(&export).await?, export))
         };
         let held = async { Ok(writer.offsets().await?) };

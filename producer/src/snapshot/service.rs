@@ -229,6 +229,7 @@ impl CopyService {
 
     async fn handle(&mut self, event: RoundEvent) -> Result<(), Error> {
         match event {
+            RoundEvent::Delayed(messages) => self.control.send(&messages).await?,
             RoundEvent::Started(starts, reply) => {
                 self.control.send(&starts).await?;
                 // The round has ended if all its requests were released.

@@ -1,14 +1,15 @@
 //! Opens sessions on the publisher and reads its timelines.
 //!
-//! A standby is refused with a transient error before it is asked anything. During a failover the
-//! address can lead to one, and its answers would look like a lost slot or a broken DDL capture.
+//! A standby behind `publisher.url` is refused with a transient error before it is asked anything.
+//! During a failover the address can lead to one, and its answers would look like a lost slot or a
+//! broken DDL capture. For the standby of `publisher.standby_url`, see `standby_server`.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use walbraid_schemas::Lsn;
 use walbraid_wire::replication::SystemIdentity;
-use walbraid_wire::{Connection, Error, Replication, Sql, Startup};
+use walbraid_wire::{ConnectOptions, Connection, Error, Replication, Sql, Startup};
 
 use crate::config::Publisher;
 use crate::source::facts::{LOCK_LIMIT, PINNED_SETTINGS};
@@ -24,7 +25,7 @@ pub(crate) struct PublisherTimelines {
     pub left: BTreeMap<u32, Lsn>,
 }
 
-/// Identifies the server whose slot a claim reads. During a failover, its address can lead to
+/// Identifies a server that a claim reads. During a failover, its address can lead to
 /// another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ServerInstance {
@@ -56,11 +57,45 @@ impl ServerInstance {
         }
         Ok(())
     }
+
+    /// Connects a walsender session to this server, and to no other.
+    pub(crate) async fn connect_walsender(
+        self,
+        options: &ConnectOptions,
+    ) -> Result<Connection, Error> {
+        let mut connection = open_walsender(options, None).await?;
+        self.expect_behind(&mut connection).await?;
+        Ok(connection)
+    }
+}
+
+fn locate_primary(publisher: &Publisher) -> ConnectOptions {
+    publisher.connect.clone().with_required_primary()
+}
+
+/// The options for the server that holds the slot.
+pub(crate) fn locate_slot(publisher: &Publisher) -> ConnectOptions {
+    let standby = publisher.connect.slot_standby().cloned();
+    standby.unwrap_or_else(|| locate_primary(publisher))
+}
+
+/// The options for the server that table copies read.
+pub(crate) fn locate_copies(publisher: &Publisher) -> ConnectOptions {
+    let standby = publisher.connect.standby().cloned();
+    standby.unwrap_or_else(|| locate_primary(publisher))
+}
+
+/// Connects a walsender session to the primary.
+pub(crate) async fn connect(
+    publisher: &Publisher,
+    receive_buffer_bytes: Option<usize>,
+) -> Result<Connection, Error> {
+    open_walsender(&locate_primary(publisher), receive_buffer_bytes).await
 }
 
 /// Connects a walsender session with the pinned settings.
-pub(crate) async fn connect(
-    publisher: &Publisher,
+pub(crate) async fn open_walsender(
+    options: &ConnectOptions,
     receive_buffer_bytes: Option<usize>,
 ) -> Result<Connection, Error> {
     let startup = Startup {
@@ -68,8 +103,7 @@ pub(crate) async fn connect(
         parameters: PINNED_SETTINGS,
         receive_buffer_bytes,
     };
-    let primary = publisher.connect.clone().with_required_primary();
-    let mut connection = Connection::connect(&primary, &startup).await?;
+    let mut connection = Connection::connect(options, &startup).await?;
     // Decoding a transaction is one of the walsender's own, as long as its reader takes.
     if connection.server_version().major >= 17 {
         connection
@@ -99,11 +133,20 @@ pub(crate) async fn timelines(
     Ok((identity, timelines))
 }
 
-/// Connects an ordinary session, which waits for no lock for long.
+/// Connects an ordinary session to the primary.
 pub(crate) async fn sql(publisher: &Publisher) -> Result<Sql, Error> {
+    open_sql(&locate_primary(publisher)).await
+}
+
+/// Connects an ordinary session to the server that holds the slot.
+pub(crate) async fn open_slot_sql(publisher: &Publisher) -> Result<Sql, Error> {
+    open_sql(&locate_slot(publisher)).await
+}
+
+/// Connects an ordinary session, which waits for no lock for long.
+pub(crate) async fn open_sql(options: &ConnectOptions) -> Result<Sql, Error> {
     let pinned = PINNED_SETTINGS.iter().copied();
     let pinned = pinned.filter(|(name, _)| *name != LOCK_LIMIT.0);
     let settings: Vec<_> = pinned.chain([LOCK_LIMIT]).collect();
-    let primary = publisher.connect.clone().with_required_primary();
-    walbraid_wire::sql(&primary, &settings).await
+    walbraid_wire::sql(options, &settings).await
 }

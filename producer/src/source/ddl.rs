@@ -19,7 +19,7 @@ use walbraid_wire::{Error, Sql, SqlState};
 use self::signature::SigningKey;
 use crate::config::Publisher;
 use crate::error::ProducerFailure;
-use crate::source::connect;
+use crate::source::{connect, slot};
 
 const SCRIPT: &str = concat!(
     include_str!("ddl/start.sql"),
@@ -262,6 +262,15 @@ pub(crate) async fn read_key(
                 "the event triggers of the DDL capture are disabled; schema changes are missed"
             ),
             _ => {}
+        }
+        if skips_messages && settings.connect.slot_standby().is_some() {
+            let standby = connect::open_slot_sql(settings).await?;
+            let found = slot::inspect(&standby, &settings.slot).await?;
+            standby.close().await?;
+            if let Some(lsn) = found.and_then(|slot| slot.restart_lsn) {
+                let set = format!("SET walbraid.restart_lsn = '{lsn}'");
+                sql.batch_execute(&set).await?;
+            }
         }
         let key = connect_producer(&sql, &settings.slot, skips_messages).await?;
         sql.close().await?;

@@ -39,6 +39,10 @@ pub const PINNED_SETTINGS: &[(&str, &str)] = &[
 /// of its tables is locked, as by an ALTER TABLE in a transaction that is prepared.
 pub const LOCK_LIMIT: (&str, &str) = ("lock_timeout", "3000");
 
+/// An SQL expression for the end of the WAL that a server can decode, be it primary or standby.
+pub(crate) const DECODABLE_END: &str = "case when pg_catalog.pg_is_in_recovery()
+    then pg_catalog.pg_last_wal_replay_lsn() else pg_catalog.pg_current_wal_flush_lsn() end";
+
 /// The oldest major version that can be a publisher.
 pub(crate) const VERSION_MIN: i32 = 14;
 
@@ -172,10 +176,11 @@ pub(crate) const AWAITED: [&str; 3] = [
 /// lead there before the stand-by is promoted, so that a producer waits.
 pub fn stand_by() -> Stop {
     Stop::new(StopKind::ServerUnreachable, "publisher is a standby")
-        .detail("The server is in recovery. The stream must be read from the primary.")
+        .detail("The server is in recovery. \"publisher.url\" must lead to the primary.")
         .hint(
             "Set \"publisher.url\" to the primary, or list all hosts with \
-             target_session_attrs=read-write.",
+             target_session_attrs=read-write. To read from a standby, also set \
+             \"publisher.standby_url\".",
         )
 }
 

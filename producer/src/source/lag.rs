@@ -7,7 +7,8 @@
 //! therefore holds a shared advisory lock whose key contains the *watermark*: the time, by the
 //! publisher's clock, up to which everything is in Kafka. A watermark that stands still ages by
 //! itself. There is none until the first sample is passed, because the age of the backlog that a
-//! claim starts with is not known here.
+//! claim starts with is not known here. The lock is on the server that holds the slot, and the
+//! samples are always the primary's, so the lag includes that of a standby.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -114,6 +115,8 @@ impl LagWatcher {
 
 struct LagSession {
     sql: Sql,
+    /// Holds the lock, if the slot is on the standby.
+    standby: Option<Sql>,
     sample: Statement,
     move_watermark: Statement,
     watermark_s: Option<i64>,
@@ -123,10 +126,16 @@ impl LagSession {
     async fn open(settings: &Publisher) -> Result<Self, Error> {
         let sql = connect::sql(settings).await?;
         sql.batch_execute("SET search_path = pg_catalog").await?;
+        let standby = match settings.connect.slot_standby() {
+            Some(options) => Some(connect::open_sql(options).await?),
+            None => None,
+        };
+        let holder = standby.as_ref().unwrap_or(&sql);
         Ok(Self {
             sample: sql.prepare(SAMPLE).await?,
-            move_watermark: sql.prepare(MOVE_WATERMARK).await?,
+            move_watermark: holder.prepare(MOVE_WATERMARK).await?,
             sql,
+            standby,
             watermark_s: None,
         })
     }
@@ -187,7 +196,8 @@ impl LagPoller {
         let (old, new) = (session.watermark_s, self.metrics.add_sample(sample, passed));
         if new != old {
             let (statement, slot) = (&session.move_watermark, &self.settings.slot);
-            session.sql.execute(statement, &[slot, &new, &old]).await?;
+            let holder = session.standby.as_ref().unwrap_or(&session.sql);
+            holder.execute(statement, &[slot, &new, &old]).await?;
             session.watermark_s = new;
         }
         self.session = Some(session);

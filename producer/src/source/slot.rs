@@ -14,13 +14,16 @@ use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::{CreatedSlot, SlotOptions, Snapshot};
-use walbraid_wire::{Connection, Error, SqlState};
+use walbraid_wire::{ConnectOptions, Connection, Error, SqlState};
+use walbraid_schemas::finding::Finding;
 
 use crate::config::Publisher;
 use crate::error;
 use crate::hints::BEGIN_ANEW;
+use crate::source::committed::committed_lsn;
 use crate::source::connect;
 use crate::source::facts::Facts;
+use crate::source::standby_server::{self, StandbySession, replay};
 
 /// The output plugin of our slots.
 const PLUGIN: &str = "pgoutput";
@@ -241,6 +244,17 @@ pub fn unfit(slot: Option<&Slot>, name: &str, database: &str) -> Option<Stop> {
         }
         _ => {}
     }
+    if has_recovery_conflict(slot) {
+        let message = format!("slot \"{name}\" is lost: it conflicted with the standby's recovery");
+        return Some(
+            Stop::new(StopKind::SlotInvalidated, message)
+                .detail("The primary removed catalog rows that it needs, or lowered wal_level.")
+                .hint(format!(
+                    "Set hot_standby_feedback = on and primary_slot_name on the standby, and \
+                     wal_level = logical on both servers. {BEGIN_ANEW}"
+                )),
+        );
+    }
     invalid(slot).map(|reason| {
         let at = slot
             .confirmed_flush_lsn
@@ -254,6 +268,11 @@ pub fn unfit(slot: Option<&Slot>, name: &str, database: &str) -> Option<Stop> {
         ))
         .hint(BEGIN_ANEW)
     })
+}
+
+/// PostgreSQL 16 also calls a slot conflicting whose WAL was removed. It has no `restart_lsn`.
+fn has_recovery_conflict(slot: &Slot) -> bool {
+    slot.conflicting == Some(true) && slot.restart_lsn.is_some()
 }
 
 fn invalid(slot: &Slot) -> Option<String> {
@@ -319,9 +338,6 @@ async fn make(
     publisher: &Publisher,
     snapshot: Snapshot,
 ) -> Result<(CreatedSlot, Connection), Stop> {
-    let mut connection = connect::connect(publisher, None)
-        .await
-        .map_err(|error| error::stop(&error))?;
     let options = SlotOptions {
         two_phase: publisher.two_phase,
         failover: publisher.failover,
@@ -329,13 +345,53 @@ async fn make(
         lock_timeout_ms: Some(publisher.slot_lock_timeout_ms),
         ..SlotOptions::default()
     };
-    match connection.create_slot(&publisher.slot, &options).await {
+    let (created, connection) = match publisher.connect.slot_standby() {
+        Some(standby) => Box::pin(make_on_standby(publisher, standby, &options)).await?,
+        None => {
+            let connected = connect::connect(publisher, None).await;
+            let mut connection = connected.map_err(|error| error::stop(&error))?;
+            let created = connection.create_slot(&publisher.slot, &options).await;
+            (created, connection)
+        }
+    };
+    match created {
         Ok(created) => Ok((created, connection)),
         Err(error) => {
             close(connection).await;
             Err(not_created(publisher, error).await)
         }
     }
+}
+
+/// The slot starts after everything that the primary has committed, such as the publications.
+async fn make_on_standby(
+    publisher: &Publisher,
+    standby: &ConnectOptions,
+    options: &SlotOptions,
+) -> Result<(Result<CreatedSlot, Error>, Connection), Stop> {
+    let stop = |error: Error| error::stop(&error);
+    let primary = connect::sql(publisher).await.map_err(stop)?;
+    let findings = standby_server::standby_findings(&primary, publisher).await;
+    if let Some(refusal) = findings.iter().find_map(Finding::stop) {
+        return Err(refusal.clone());
+    }
+    let standby = StandbySession::open(publisher, standby, &primary).await?;
+    let needed = committed_lsn(&primary).await.map_err(stop)?;
+    let limit = match publisher.slot_lock_timeout_ms {
+        0 => Duration::MAX,
+        limit_ms => Duration::from_millis(limit_ms.into()),
+    };
+    let replayed = replay::wait_for_replay(&standby.sql, needed, limit).await;
+    if !replayed.map_err(standby_server::classify_error)? {
+        let message = format!("standby has not replayed the publisher's WAL up to {needed}");
+        return Err(Stop::new(StopKind::ServerUnreachable, message).hint(
+            "Let its replay catch up, or raise \"publisher.slot_lock_timeout_ms\", and try again.",
+        ));
+    }
+    let mut walsender = standby.connect_walsender().await?;
+    standby.close().await;
+    let created = replay::create_slot((&mut walsender, &primary), &publisher.slot, options).await;
+    Ok((created, walsender))
 }
 
 async fn close(connection: Connection) {
@@ -416,7 +472,7 @@ const RELEASE_POLL: Duration = Duration::from_millis(100);
 /// between: what it is told through its walsender otherwise.
 #[doc(hidden)]
 pub async fn advance(publisher: &Publisher, to: Lsn) -> Result<(), Error> {
-    let sql = connect::sql(publisher).await?;
+    let sql = connect::open_slot_sql(publisher).await?;
     let (to, since) = (PgLsn::from(to.0), Instant::now());
     loop {
         let advanced = sql.execute(ADVANCE, &[&publisher.slot, &to]).await;
@@ -502,6 +558,13 @@ mod tests {
             Some((
                 StopKind::SlotInvalidated,
                 "slot \"s\" is lost: idle_timeout",
+            )),
+        );
+        check(
+            Some(slot(|s| s.conflicting = Some(true))),
+            Some((
+                StopKind::SlotInvalidated,
+                "slot \"s\" is lost: it conflicted with the standby's recovery",
             )),
         );
     }

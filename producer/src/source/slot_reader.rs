@@ -22,6 +22,7 @@ use super::connect::ServerInstance;
 use super::facts::Facts;
 use super::feedback::FeedbackSender;
 use super::message;
+use super::standby_server::timeline_guard::TimelineGuard;
 use super::walsender::WalsenderConnection;
 use crate::config::Config;
 use crate::error::ProducerFailure;
@@ -38,6 +39,7 @@ pub(crate) struct ReaderContext {
     pub config: Config,
     pub facts: Facts,
     pub options: ReplicationOptions,
+    /// The server that holds the slot.
     pub server: ServerInstance,
     pub feedback: FeedbackSender,
     pub metrics: ProducerMetrics,
@@ -91,11 +93,17 @@ pub(crate) struct SlotReader {
     /// When to propose the backlog that the claim started with, and its start.
     first_backlog: Option<(Instant, Lsn)>,
     run: Option<CatchUpRun>,
+    /// Set if the slot is on a standby.
+    guard: Option<TimelineGuard>,
 }
 
 impl SlotReader {
     /// A reader that stays on the walsender.
-    pub(crate) fn new(context: ReaderContext, walsender: WalsenderConnection) -> Self {
+    pub(crate) fn new(
+        context: ReaderContext,
+        walsender: WalsenderConnection,
+        guard: Option<TimelineGuard>,
+    ) -> Self {
         Self {
             context,
             policy: CatchUpPolicy::default(),
@@ -103,6 +111,7 @@ impl SlotReader {
             detector: BacklogDetector::default(),
             first_backlog: None,
             run: None,
+            guard,
         }
     }
 
@@ -129,6 +138,7 @@ impl SlotReader {
     /// Whether no message follows until the caller has tried to switch the source.
     pub(crate) fn is_switch_due(&self) -> bool {
         match &self.source {
+            _ if self.is_holding() => false,
             MessageSource::Batch(batch) => batch.outcome.is_some(),
             _ => self.detector.proposal.is_some(),
         }
@@ -153,8 +163,30 @@ impl SlotReader {
         }
     }
 
+    fn is_holding(&self) -> bool {
+        self.guard.as_ref().is_some_and(TimelineGuard::is_holding)
+    }
+
+    fn admit(&mut self, message: Option<ReplicationMessage>) -> Option<ReplicationMessage> {
+        match &mut self.guard {
+            Some(guard) => guard.admit(message?),
+            None => message,
+        }
+    }
+
     /// The next message, if it has been read already.
     pub(crate) fn try_next(&mut self) -> Result<Option<ReplicationMessage>, ProducerFailure> {
+        if self.guard.is_none() {
+            return self.try_read();
+        }
+        if self.is_holding() {
+            return Ok(None);
+        }
+        let message = self.try_read()?;
+        Ok(self.admit(message))
+    }
+
+    fn try_read(&mut self) -> Result<Option<ReplicationMessage>, ProducerFailure> {
         let walsender = match &mut self.source {
             MessageSource::Walsender(walsender) => walsender,
             MessageSource::Batch(batch) => {
@@ -184,8 +216,28 @@ impl SlotReader {
         has_room: bool,
         is_idle: bool,
     ) -> Result<Option<ReplicationMessage>, ProducerFailure> {
+        let Some(guard) = &mut self.guard else {
+            return self.read(has_room, is_idle).await;
+        };
+        if has_room && guard.is_holding() {
+            return guard.release().await;
+        }
+        let (failed, may_propose) = (guard.await_failure(), is_idle && !guard.is_holding());
+        let message = tokio::select! {
+            biased;
+            failure = failed => return Err(failure),
+            message = self.read(has_room, may_propose) => message?,
+        };
+        Ok(self.admit(message))
+    }
+
+    async fn read(
+        &mut self,
+        has_room: bool,
+        is_idle: bool,
+    ) -> Result<Option<ReplicationMessage>, ProducerFailure> {
         if has_room {
-            let message = self.try_next()?;
+            let message = self.try_read()?;
             if message.is_some() || self.is_switch_due() {
                 return Ok(message);
             }

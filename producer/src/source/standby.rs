@@ -22,7 +22,7 @@ pub(crate) async fn until_free(
     in_use: Stop,
 ) -> Result<(), ProducerFailure> {
     let (publisher, name) = (&config.publisher, &config.publisher.slot);
-    let sql = connect::sql(publisher).await?;
+    let sql = connect::open_slot_sql(publisher).await?;
     let timeout = Duration::from_millis(config.intervals.receive_timeout_ms);
     let holder = || async {
         let answer = tokio::time::timeout(timeout, slot::holder(&sql, name)).await;

@@ -45,7 +45,9 @@ impl WalsenderConnection {
         let pid = connection.backend_pid();
         let (receiver, sender) = connection.start_replication(options).await?;
         let interval_ms = config.intervals.status_interval_ms;
-        let status = FeedbackTask::spawn(sender, &config.publisher.connect, interval_ms, feedback);
+        let primary = &config.publisher.connect;
+        let server = primary.slot_standby().unwrap_or(primary);
+        let status = FeedbackTask::spawn(sender, server, interval_ms, feedback);
         Ok(Self {
             receiver,
             status,

@@ -84,7 +84,7 @@ impl Replica {
         if workload == Workload::Trigger {
             config.text("consumer", "parallel_safe", "public.pgbench_accounts");
         }
-        if workload == Workload::LastUpdateWins {
+        if workload.compares_times() {
             config.text("conflicts", "policy", "last_update_wins");
         }
         for setting in settings.split_whitespace() {

@@ -34,10 +34,12 @@ pub(super) enum Workload {
     Trigger,
     Cold,
     LastUpdateWins,
+    /// The same, where the subscriber has written a tenth of the rows last.
+    LocalRows,
 }
 
 impl Workload {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Pgbench,
         Self::Sysbench,
         Self::Mix,
@@ -47,6 +49,7 @@ impl Workload {
         Self::Trigger,
         Self::Cold,
         Self::LastUpdateWins,
+        Self::LocalRows,
     ];
 
     pub(super) fn named(name: &str) -> Option<Self> {
@@ -66,6 +69,7 @@ impl Workload {
             Self::Trigger => "trigger",
             Self::Cold => "cold",
             Self::LastUpdateWins => "last_update_wins",
+            Self::LocalRows => "local_rows",
         }
     }
 
@@ -80,6 +84,7 @@ impl Workload {
             Self::Trigger => "Replica trigger of 2 ms",
             Self::Cold => "16 MB of cache, direct I/O",
             Self::LastUpdateWins => "sysbench, last_update_wins",
+            Self::LocalRows => "The same, 10 % local rows",
         }
     }
 
@@ -91,8 +96,8 @@ impl Workload {
             Self::Delete => (1.5, 2.2),
             Self::Trigger => (5.0, 5.0),
             Self::Cold => (2.0, 2.0),
-            // Its floor is in `resolution`.
-            Self::LastUpdateWins => (0.0, 0.0),
+            Self::LastUpdateWins => (1.0, 1.3),
+            Self::LocalRows => (0.5, 0.8),
         };
         Verdict {
             name: self.name(),
@@ -102,6 +107,20 @@ impl Workload {
         }
     }
 
+    pub(super) fn compares_times(self) -> bool {
+        matches!(self, Self::LastUpdateWins | Self::LocalRows)
+    }
+
+    /// Rewrites every tenth row on the subscriber, so that the backlog conflicts with it and wins.
+    pub(super) async fn write_local_rows(bed: &Bed) {
+        let subscriber = bed.subscriber().await;
+        for number in 1..=SYSBENCH_TABLES {
+            let update = format!("UPDATE sbtest{number} SET k = k WHERE id % 10 = 0");
+            subscriber.run(&update).await;
+        }
+        subscriber.run("VACUUM ANALYZE").await;
+    }
+
     /// Creates the same tables and rows on both sides.
     pub(super) async fn prepare(self, bed: &Bed, percent: u32) {
         let initialize = async |url: &str| match self {
@@ -109,7 +128,7 @@ impl Workload {
             _ => pgbench(url, "--initialize --scale=5").await,
         };
         match self {
-            Self::Sysbench | Self::LastUpdateWins => prepare_sysbench(bed).await,
+            Self::Sysbench | Self::LastUpdateWins | Self::LocalRows => prepare_sysbench(bed).await,
             Self::Mix => bed.both(include_str!("mix.sql")).await,
             Self::Insert | Self::Update | Self::Delete => {
                 let create = "CREATE TABLE readings (id bigint PRIMARY KEY, sensor int,
@@ -137,7 +156,7 @@ impl Workload {
             Self::Pgbench | Self::Sysbench | Self::Mix | Self::Cold => 60_000,
             Self::Insert | Self::Update | Self::Delete => LARGE_ROWS,
             Self::Trigger => 10_000,
-            Self::LastUpdateWins => 30_000,
+            Self::LastUpdateWins | Self::LocalRows => 30_000,
         };
         let size = full_size * u64::from(percent) / 100;
         let url = &bed.publisher_url;
@@ -149,7 +168,7 @@ impl Workload {
         match self {
             Self::Pgbench => script("tpcb-like").await,
             Self::Trigger | Self::Cold => script("simple-update").await,
-            Self::Sysbench | Self::LastUpdateWins => {
+            Self::Sysbench | Self::LastUpdateWins | Self::LocalRows => {
                 let options =
                     format!("{SYSBENCH_ROWS} --threads={CLIENTS} --events={size} --time=0 run");
                 sysbench(url, &options).await;

@@ -2,6 +2,7 @@
 
 mod administration;
 mod copies;
+mod groups;
 mod joining;
 mod leaving;
 mod long;

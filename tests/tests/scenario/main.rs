@@ -10,6 +10,8 @@ mod capture;
 mod case;
 mod catch_up;
 mod check;
+mod clone;
+mod clone_inheritance;
 mod commands;
 mod compression;
 mod conflicts;

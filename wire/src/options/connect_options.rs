@@ -9,6 +9,7 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::Error;
@@ -18,6 +19,7 @@ use crate::options::hosts::HostMemory;
 use crate::options::passfile::{self, PassfileKey};
 use crate::options::rotation::CredentialRotation;
 use crate::options::session_target::SessionTarget;
+use crate::options::standby::StandbyOptions;
 use crate::options::tls_options::TlsOptions;
 use crate::options::watch::FailoverWatch;
 
@@ -92,6 +94,7 @@ pub struct ConnectOptions {
     pub(crate) hosts: Vec<Host>,
     pub(crate) last_host: HostMemory,
     pub(crate) watch: Option<FailoverWatch>,
+    pub(super) standby: Option<Arc<StandbyOptions>>,
     pub(crate) user: String,
     pub(crate) database: String,
     pub(super) password: Option<String>,
@@ -131,6 +134,7 @@ impl ConnectOptions {
             hosts: hosts(&mut given)?,
             last_host: HostMemory::default(),
             watch: None,
+            standby: None,
             database: given.take("dbname").unwrap_or_else(|| user.clone()),
             user,
             password: given.take("password"),

@@ -85,6 +85,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_6/anchors.sql"),
         include_str!("schema/version_6/stream_ends.sql"),
         include_str!("schema/version_6/switches.sql"),
+        include_str!("schema/version_6/clones.sql"),
         include_str!("schema/version_6/reports.sql"),
         include_str!("schema/version_6/table_sync.sql"),
         include_str!("schema/version_6/deferred.sql"),

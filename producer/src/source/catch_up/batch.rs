@@ -18,7 +18,7 @@ use super::file_limit;
 use super::reservation::{CatchUpError, SlotReservation, finish_within};
 use super::rows::take_message;
 use crate::config::Config;
-use crate::source::connect::ServerInstance;
+use crate::source::connect::{self, ServerInstance};
 use crate::source::decoding_memory::write_block_size;
 use crate::source::facts::PINNED_SETTINGS;
 
@@ -66,7 +66,8 @@ impl BatchSession {
             receive_buffer_bytes: Some(config.limits.receive_buffer_bytes),
             ..Startup::default()
         };
-        let mut connection = Connection::connect(&config.publisher.connect, &startup).await?;
+        let options = connect::locate_slot(&config.publisher);
+        let mut connection = Connection::connect(&options, &startup).await?;
         server.expect_behind(&mut connection).await?;
         let limits = write_limits(connection.server_version().major);
         let rows = connection.simple_query(&limits).await?;

@@ -47,7 +47,7 @@ pub(super) async fn can_limit(sql: &Sql) -> Result<bool, Error> {
 /// the finding is no warning. Other checks report a publisher that does not answer.
 #[doc(hidden)]
 pub async fn file_limit_finding(publisher: &Publisher) -> Option<Finding> {
-    let sql = connect::sql(publisher).await.ok()?;
+    let sql = connect::open_slot_sql(publisher).await.ok()?;
     let facts = facts::facts(&sql).await.ok()?;
     if !super::is_supported(facts.version_number) || can_limit(&sql).await.ok()? {
         return None;

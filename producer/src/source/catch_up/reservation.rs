@@ -18,7 +18,9 @@ use super::file_limit;
 use super::plan::SlotWindow;
 use crate::config::Publisher;
 use crate::source::connect::{self, ServerInstance};
+use crate::source::facts::DECODABLE_END;
 use crate::source::slot::{ADVANCE, AWAITED_SLOTS, RESERVATION_KEY};
+use crate::source::standby_server::replay::{LOG_SNAPSHOT, MAY_LOG_SNAPSHOT};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a session may take to release the slot, or a standby to receive the WAL of a batch.
@@ -34,15 +36,7 @@ select s.restart_lsn, s.confirmed_flush_lsn, flushed, least(flushed, (
              from awaited n
              left join pg_replication_slots p on p.slot_name = n.name and p.slot_type = 'physical'
             where to_jsonb(s) ->> 'failover' = 'true'))
-  from pg_replication_slots s, pg_current_wal_flush_lsn() flushed where s.slot_name = $1";
-
-/// `restart_lsn` moves only to such a record, which the server writes every 15 seconds by itself.
-const LOG_SNAPSHOT: &str = "select pg_log_standby_snapshot()";
-
-const ABILITIES: &str = "
-select pg_postmaster_start_time() = $1, exists (select from pg_replication_origin),
-       coalesce(has_function_privilege(to_regproc('pg_log_standby_snapshot'), 'execute'), false)
-  from set_config('idle_session_timeout', $2, false)";
+  from pg_replication_slots s, wal where s.slot_name = $1";
 
 /// Why a backlog is left to the walsender.
 #[derive(Debug, thiserror::Error)]
@@ -103,7 +97,7 @@ impl SlotReservation {
         server: ServerInstance,
         idle_limit: Duration,
     ) -> Result<Self, CatchUpError> {
-        let (sql, slot) = (connect::sql(publisher).await?, publisher.slot.clone());
+        let (sql, slot) = (connect::open_slot_sql(publisher).await?, publisher.slot.clone());
         // Asked before the walsender ends, because a new one would decode the WAL again.
         if !file_limit::can_limit(&sql).await? {
             return Err(CatchUpError::Obstacle(file_limit::UNLIMITED));
@@ -114,11 +108,16 @@ impl SlotReservation {
             "select from pg_replication_slots s
             where case when s.slot_name = $1 then pg_try_advisory_lock({RESERVATION_KEY}) end"
         );
+        let select = format!(
+            "select pg_postmaster_start_time() = $1, exists (select from pg_replication_origin),
+                    {MAY_LOG_SNAPSHOT}
+               from set_config('idle_session_timeout', $2, false)"
+        );
         let (abilities, locked) = try_join!(
             async {
                 let (started_at, limit_ms) = (&server.started_at, &limit_ms);
                 sql.query_typed_one(
-                    ABILITIES,
+                    &select,
                     &[(started_at, Type::TIMESTAMPTZ), (limit_ms, Type::TEXT)],
                 )
                 .await
@@ -156,10 +155,14 @@ impl SlotReservation {
     }
 
     async fn read_positions(&self) -> Result<SlotPositions, CatchUpError> {
+        let select = format!(
+            "with {AWAITED_SLOTS}, wal (flushed) as materialized (select {DECODABLE_END})
+             {POSITIONS}"
+        );
         let row = self
             .sql
             .query_typed_one(
-                &format!("with {AWAITED_SLOTS} {POSITIONS}"),
+                &select,
                 &[(&self.slot, Type::NAME)],
             )
             .await?;
@@ -179,10 +182,23 @@ impl SlotReservation {
     }
 
     /// Lets later calls start at the current end of the WAL, if the role may ask for that.
-    /// Only a batch that is planned after the record's flush includes it.
-    pub(crate) async fn log_restart_point(&self, awaits_flush: bool) -> Result<(), CatchUpError> {
+    /// `restart_lsn` moves only to such a record, which the primary otherwise writes every 15
+    /// seconds. Only a batch that is planned after the record's flush includes it.
+    pub(crate) async fn log_restart_point(
+        &self,
+        publisher: &Publisher,
+        awaits_flush: bool,
+    ) -> Result<(), CatchUpError> {
         if self.may_log_snapshot {
-            let row = self.sql.query_typed_one(LOG_SNAPSHOT, &[]).await?;
+            let primary = match publisher.connect.slot_standby() {
+                Some(_) => Some(connect::sql(publisher).await?),
+                None => None,
+            };
+            let writer = primary.as_ref().unwrap_or(&self.sql);
+            let row = writer.query_typed_one(LOG_SNAPSHOT, &[]).await?;
+            if let Some(primary) = primary {
+                primary.close().await?;
+            }
             let logged: PgLsn = row.try_get(0)?;
             let deadline = Instant::now() + FLUSH_WAIT;
             while awaits_flush

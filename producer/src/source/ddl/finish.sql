@@ -20,8 +20,12 @@ BEGIN
     END;
     IF skips_messages THEN
         INSERT INTO walbraid_ddl.shadow
-        SELECT 0, 0, hashtext(slot), -2, to_jsonb((restart_lsn - '0/0')::int8)
-        FROM pg_replication_slots WHERE slot_name = slot
+        SELECT 0, 0, hashtext(slot), -2, to_jsonb((min(restart_lsn) - '0/0')::int8)
+        FROM (
+            SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = slot
+            -- The producer supplies the position of a slot that is on a standby.
+            UNION ALL SELECT nullif(current_setting('walbraid.restart_lsn', true), '')::pg_lsn) s
+        HAVING min(restart_lsn) IS NOT NULL
         ON CONFLICT DO NOTHING;
     ELSIF EXISTS (
         SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, hashtext(slot)::oid, -2))

@@ -70,6 +70,15 @@ impl FailoverProtection {
         publisher: &Publisher,
         is_automatic: bool,
     ) -> Result<Self, Error> {
+        // Such a slot depends on its own server, which `standby_findings` checks.
+        if publisher.connect.slot_standby().is_some() {
+            return Ok(Self {
+                state: FailoverState::Unknown,
+                is_expected: false,
+                is_failover: false,
+                risks: Vec::new(),
+            });
+        }
         let cluster = ClusterFacts::read(primary, publisher).await?;
         let wanted = WantedSlot {
             name: &publisher.slot,

@@ -9,7 +9,7 @@ use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName, Ta
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
-use crate::source::connect::ServerInstance;
+use crate::source::connect::{self, ServerInstance};
 use crate::source::ddl;
 
 /// The command that wrote a catalog row. Later commands compare greater.
@@ -99,7 +99,8 @@ pub(super) struct CatalogSnapshot {
 const POSITION: &str = "
 select ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::int8, (lsn - '0/0')::int8,
        (extract(epoch from clock_timestamp()) * 1e6)::int8,
-       (select age(catalog_xmin) from pg_replication_slots where slot_name = $1)
+       age(coalesce($2::text::xid,
+                    (select catalog_xmin from pg_replication_slots where slot_name = $1)))
   from pg_current_wal_flush_lsn() lsn";
 
 /// Columns that older servers lack are read through JSON.
@@ -147,9 +148,16 @@ select oid, array_agg(enum order by enum) from holder group by 1";
 impl CatalogSnapshot {
     /// Reads the snapshot. After an error the session must not be used again.
     pub(super) async fn read(sql: &Sql, settings: &Publisher) -> Result<Self, Error> {
+        let standby_xmin = read_standby_xmin(settings).await?;
         sql.batch_execute("begin isolation level repeatable read read only")
             .await?;
+        let row = sql
+            .query_one(POSITION, &[&settings.slot, &standby_xmin])
+            .await?;
+        let (timeline, lsn): (i64, i64) = (row.try_get(0)?, row.try_get(1)?);
         let mut catalog = Self::read_in_transaction(sql, settings).await?;
+        catalog.taken = (timeline as u32, lsn as u64, row.try_get(2)?);
+        catalog.horizon = row.try_get(3)?;
         catalog.read_columns(sql).await?;
         catalog.capture = ddl::read_state(sql).await?;
         catalog.trails = ddl::read_trails(sql).await?;
@@ -157,26 +165,24 @@ impl CatalogSnapshot {
         Ok(catalog)
     }
 
-    /// Reads the snapshot of the session's open transaction.
+    /// Reads the publications and tables in the session's open transaction, also on a standby.
     pub(super) async fn read_in_transaction(
         sql: &Sql,
         settings: &Publisher,
     ) -> Result<Self, Error> {
-        let row = sql.query_one(POSITION, &[&settings.slot]).await?;
-        let (timeline, lsn): (i64, i64) = (row.try_get(0)?, row.try_get(1)?);
         let mut publications = Vec::new();
         for row in sql.query(PUBLICATIONS, &[&settings.publications]).await? {
             publications.push(publication(sql, &row).await?);
         }
         let tables = tables(sql).await?;
         Ok(Self {
-            taken: (timeline as u32, lsn as u64, row.try_get(2)?),
+            taken: (0, 0, 0),
             publications,
             tables,
             capture: 0,
             trails: Vec::new(),
             labels: Vec::new(),
-            horizon: row.try_get(3)?,
+            horizon: None,
         })
     }
 
@@ -217,6 +223,18 @@ impl CatalogSnapshot {
         self.horizon
             .is_some_and(|horizon| i64::from(stamp.age.0) <= horizon.into())
     }
+}
+
+/// The `catalog_xmin` of a slot that is on the standby.
+async fn read_standby_xmin(settings: &Publisher) -> Result<Option<String>, Error> {
+    let Some(options) = settings.connect.slot_standby() else {
+        return Ok(None);
+    };
+    let standby = connect::open_sql(options).await?;
+    let select = "select max(catalog_xmin::text) from pg_replication_slots where slot_name = $1";
+    let row = standby.query_one(select, &[&settings.slot]).await?;
+    standby.close().await?;
+    Ok(row.try_get(0)?)
 }
 
 async fn publication(sql: &Sql, row: &Row) -> Result<CatalogPublication, Error> {

@@ -3,6 +3,9 @@
 //! The inventory is taken some time after the DDL, when a table that was empty may have been
 //! filled. Comparing the rows' `xmin` and `cmin` with the catalog's tells the two cases apart. No
 //! column values are read, but the role needs SELECT on the table.
+//!
+//! A standby does not know a row's `cmin`. It takes the scans, but the primary examines the rows
+//! that were written in the DDL's own transaction, and the first row of a new file.
 
 use walbraid_schemas::inventory::{Entry, RowAge, Storage};
 use walbraid_schemas::quote;
@@ -44,6 +47,21 @@ pub(super) async fn entry(
         (false, false) if is_new => Entry::ModifiedLater,
         (false, false) => Entry::Unknown,
     })
+}
+
+/// Whether [`entry`] would compare command IDs, because the DDL's own transaction wrote rows.
+pub(super) async fn needs_commands(
+    sql: &Sql,
+    table: &CatalogTable,
+    entered: CommandStamp,
+) -> Result<bool, Error> {
+    let name = quote::qualified(&table.name.schema, &table.name.name);
+    let query = format!(
+        "select exists (select from (select xmin from only {name} limit {ROWS_MAX}) r
+                         where xmin = '{}'::xid)",
+        entered.xid
+    );
+    Ok(sql.query_one(&query, &[]).await?.try_get(0)?)
 }
 
 /// What created the file of a table that is not empty. ALTER TABLE gives the rows its own xid,

@@ -1,18 +1,25 @@
 //! Builds an inventory from a catalog snapshot, examining only the tables that changed.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
+use tokio::time::timeout;
 use walbraid_schemas::inventory::{Entry, Inventory, Member, Storage, TableName};
 use walbraid_wire::{Error, Sql, SqlState};
 
 use super::catalog::{CatalogSnapshot, CatalogTable, CommandStamp};
 use super::{membership, probe, selection};
 use crate::config::Publisher;
+use crate::source::committed::committed_lsn;
 use crate::source::connect;
+use crate::source::standby_server::{StandbySession, wait_for_replay};
 
 /// A probe must see all rows, from the start of the table, and must not queue for a lock.
 const SETTINGS: &str = "set lock_timeout = 50; set row_security = off; \
     set synchronize_seqscans = off; set jit = off; set max_parallel_workers_per_gather = 0";
+
+/// How long a survey waits for the standby. A table that it cannot examine counts as having rows.
+const STANDBY_WAIT: Duration = Duration::from_secs(2);
 
 /// The tables that the stream publishes now.
 pub async fn take_inventory(settings: &Publisher) -> Result<Inventory, Error> {
@@ -31,7 +38,8 @@ pub(super) async fn open(settings: &Publisher) -> Result<Sql, Error> {
 /// An inventory, and whether it is worth taking again.
 pub(super) struct InventorySurvey {
     pub(super) inventory: Inventory,
-    /// A table could not be examined because it was locked, renamed or dropped.
+    /// A table could not be examined because it was locked, renamed or dropped, or because the
+    /// standby was behind.
     pub(super) was_disturbed: bool,
     /// The tables in the database, published or not.
     pub(super) table_count: u32,
@@ -59,6 +67,12 @@ pub(super) async fn take(
         .publications
         .extend(catalog.publications.iter().map(|one| one.summary.clone()));
     let mut was_disturbed = false;
+    let mut scanner = TableScanner {
+        primary: sql,
+        settings,
+        standby: None,
+        has_skipped: false,
+    };
     for table in catalog.tables.values().filter(|table| table.is_leaf) {
         let Some((mut member, entered)) = membership::of(&catalog, table) else {
             continue;
@@ -90,7 +104,7 @@ pub(super) async fn take(
                 member.truncated_by = known.truncated_by;
             }
         }
-        if let Err(error) = examine(sql, table, doubts, &mut member).await {
+        if let Err(error) = examine(&mut scanner, table, doubts, &mut member).await {
             match error.sqlstate() {
                 Some(SqlState::INSUFFICIENT_PRIVILEGE) => {}
                 Some(SqlState::LOCK_NOT_AVAILABLE | SqlState::UNDEFINED_TABLE) => {
@@ -101,6 +115,10 @@ pub(super) async fn take(
         }
         member.entry = known.map_or(member.entry, |known| known.entry);
         inventory.members.push(member);
+    }
+    was_disturbed |= scanner.has_skipped;
+    if let Some(Some(standby)) = scanner.standby {
+        standby.close().await;
     }
     inventory.bare_roots = list_bare_roots(&catalog, &inventory);
     let columns = inventory.members.iter().flat_map(|member| &member.columns);
@@ -133,12 +151,64 @@ struct TableUnknowns {
     is_new: bool,
 }
 
+/// Scans tables for the rows that they had, on the standby if there is one.
+struct TableScanner<'a> {
+    primary: &'a Sql,
+    settings: &'a Publisher,
+    /// Set at the first scan. The inner value is `None` if the standby was not ready.
+    standby: Option<Option<StandbySession>>,
+    has_skipped: bool,
+}
+
+impl TableScanner<'_> {
+    async fn find_entry(
+        &mut self,
+        table: &CatalogTable,
+        entered: CommandStamp,
+        is_new: bool,
+    ) -> Result<Entry, Error> {
+        if self.settings.connect.standby().is_none() {
+            return probe::entry(self.primary, table, entered, is_new).await;
+        }
+        if self.standby.is_none() {
+            let opened = timeout(STANDBY_WAIT, Box::pin(self.open_standby())).await;
+            self.standby = Some(opened.ok().flatten());
+        }
+        if let Some(Some(StandbySession { sql, .. })) = &self.standby {
+            let found = match probe::needs_commands(sql, table, entered).await {
+                Ok(true) => return probe::entry(self.primary, table, entered, is_new).await,
+                Ok(false) => probe::entry(sql, table, entered, is_new).await,
+                Err(error) => Err(error),
+            };
+            match found {
+                // A restart of the standby, or a conflict with its recovery.
+                Err(error) if error.is_transient() => {}
+                found => return found,
+            }
+        }
+        self.has_skipped = true;
+        Ok(Entry::Unknown)
+    }
+
+    /// A session on the standby, once that has everything that the catalog snapshot shows.
+    async fn open_standby(&self) -> Option<StandbySession> {
+        let (settings, primary) = (self.settings, self.primary);
+        let needed = committed_lsn(primary).await.ok()?;
+        let opened = StandbySession::open(settings, settings.connect.standby()?, primary).await;
+        let standby = opened.ok()?;
+        standby.sql.batch_execute(SETTINGS).await.ok()?;
+        let replayed = wait_for_replay(&standby.sql, needed, STANDBY_WAIT).await;
+        replayed.ok()?.then_some(standby)
+    }
+}
+
 async fn examine(
-    sql: &Sql,
+    scanner: &mut TableScanner<'_>,
     table: &CatalogTable,
     doubts: TableUnknowns,
     member: &mut Member,
 ) -> Result<(), Error> {
+    let sql = scanner.primary;
     if (doubts.entered.is_some() || doubts.file) && probe::is_empty(sql, table).await? {
         member.entry = Entry::Empty;
         if doubts.file && member.storage == Storage::Other {
@@ -147,7 +217,7 @@ async fn examine(
         return Ok(());
     }
     if let Some(entered) = doubts.entered {
-        member.entry = probe::entry(sql, table, entered, doubts.is_new).await?;
+        member.entry = scanner.find_entry(table, entered, doubts.is_new).await?;
     }
     if doubts.file {
         let (storage, first_row) = probe::storage(sql, table).await?;

@@ -128,7 +128,7 @@ impl SlotReader {
         if !is_planned || is_large && !(may_stream && reservation.may_log_snapshot) {
             return reservation.release().await.map(|()| None);
         }
-        reservation.log_restart_point(is_large).await?;
+        reservation.log_restart_point(&config.publisher, is_large).await?;
         Ok(Some((reservation, may_stream)))
     }
 
@@ -221,6 +221,14 @@ impl SlotReader {
         let Some(end_lsn) = run.estimate.plan_batch(window, self.policy.bytes_min) else {
             return Ok(None);
         };
+        // The batch's end is confirmed even if no message lies there.
+        if let Some(guard) = &mut self.guard
+            && guard.verify(end_lsn).await.is_err()
+        {
+            return Err(CatchUpError::Obstacle(
+                "the standby's timeline could not be verified",
+            ));
+        }
         let mut options = self.context.options.clone();
         options.start_lsn = position;
         let adds_streaming = options.streaming == Streaming::Off && run.may_add_streaming;
@@ -259,7 +267,8 @@ impl SlotReader {
             ..
         } = &self.context;
         let buffer_bytes = Some(config.limits.receive_buffer_bytes);
-        let mut connection = connect::connect(&config.publisher, buffer_bytes).await?;
+        let address = connect::locate_slot(&config.publisher);
+        let mut connection = connect::open_walsender(&address, buffer_bytes).await?;
         server.expect_behind(&mut connection).await?;
         let backlog_bytes = connection
             .identify_system()

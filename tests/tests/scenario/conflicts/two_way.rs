@@ -12,6 +12,7 @@ mod long {
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
 
+    use crate::conflicts::groups::{TRAIL, was_grouped, write_backlogs};
     use crate::conflicts::mesh::{A, B, C, Mesh};
     use crate::conflicts::{brief, recorded, skip_error, until_holds};
 
@@ -340,7 +341,8 @@ mod long {
         let seed = u64::from(rand::random::<u32>());
         eprintln!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
-        let mut mesh = Mesh::new(Stack::shared().await, nodes, ONE_ROW, |config| {
+        let schema = format!("{ONE_ROW}; {TRAIL}");
+        let mut mesh = Mesh::new(Stack::shared().await, nodes, &schema, |config| {
             config
                 .set("publisher", "two_phase", true)
                 .set("consumer", "workers", 2);
@@ -372,6 +374,10 @@ mod long {
             mesh.drain().await;
             assert_ne!(mesh.agreed("t").await, "");
         }
+        write_backlogs(&mut mesh, &mut random, 40, "NULL").await;
+        mesh.drain().await;
+        assert_ne!(mesh.agreed("t").await, "");
+        assert!(nodes == 2 || !was_grouped(&mesh.node(B).await, A).await);
         assert!(!recorded(mesh.stream(A, B)).await.is_empty());
         mesh.until_pruned(A).await;
         mesh.finish().await;

@@ -1,0 +1,41 @@
+//! The standby that accompanies a primary's options. A connection never goes there by itself.
+
+use std::sync::Arc;
+
+use crate::options::connect_options::ConnectOptions;
+
+/// A standby that takes reads off its primary.
+pub(crate) struct StandbyOptions {
+    options: ConnectOptions,
+    has_slot: bool,
+}
+
+impl ConnectOptions {
+    /// Adds a standby for table copies. With `has_slot`, it also holds the stream's slot.
+    #[doc(hidden)]
+    pub fn with_standby(mut self, standby: ConnectOptions, has_slot: bool) -> ConnectOptions {
+        let options = standby.without_standby();
+        self.standby = Some(Arc::new(StandbyOptions { options, has_slot }));
+        self
+    }
+
+    /// The primary's options alone.
+    #[doc(hidden)]
+    pub fn without_standby(mut self) -> ConnectOptions {
+        self.standby = None;
+        self
+    }
+
+    /// The standby that table copies read.
+    #[doc(hidden)]
+    pub fn standby(&self) -> Option<&ConnectOptions> {
+        self.standby.as_ref().map(|standby| &standby.options)
+    }
+
+    /// The standby, if it holds the stream's slot.
+    #[doc(hidden)]
+    pub fn slot_standby(&self) -> Option<&ConnectOptions> {
+        let standby = self.standby.as_ref().filter(|standby| standby.has_slot);
+        standby.map(|standby| &standby.options)
+    }
+}
