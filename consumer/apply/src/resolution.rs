@@ -183,6 +183,16 @@ impl Rules {
         self.converges == Some(true)
     }
 
+    /// Whether the policy is `last_update_wins`, and no setting departs from it.
+    pub(crate) fn is_policy_alone(&self) -> bool {
+        let policy = Self {
+            converges: Some(true),
+            ..Self::default()
+        };
+        let agrees = |one: &ConflictType| self.chosen(*one) == policy.chosen(*one);
+        self.is_convergent() && self.tracks_deletes() && ConflictType::ALL.iter().all(agrees)
+    }
+
     /// Whether deletes leave tombstones.
     pub fn tracks_deletes(&self) -> bool {
         self.track_deletes
@@ -248,6 +258,8 @@ pub struct Handling {
     pub(crate) guards_inserts: bool,
     /// Whether every UPDATE and DELETE needs one.
     pub(crate) guards_lookups: bool,
+    /// Whether any table of the stream compares commit times.
+    pub(crate) guards_groups: bool,
 }
 
 impl Handling {
@@ -270,6 +282,17 @@ impl Handling {
             checks_shape: false,
             guards_inserts: rules.compares_times(),
             guards_lookups: rules.reads_origins() || rules.sets(ConflictType::is_missing_row),
+            guards_groups: rules.compares_times(),
+        }
+    }
+
+    /// Sets whether any table of the stream compares commit times. Transactions then share a commit
+    /// only while the stream is alone in its database, which needs version 6 of the schema.
+    #[must_use]
+    pub fn with_guarded_groups(self, guards_groups: bool) -> Self {
+        Self {
+            guards_groups,
+            ..self
         }
     }
 

@@ -140,7 +140,8 @@ impl TableFold {
             Change::Truncate { .. } | Change::Message { .. } => return None,
         };
         let (key, is_complete) = read_key(&self.mapped, row)?;
-        let needs_all = effect == NetEffect::Insert || effect == NetEffect::Update && self.is_guarded;
+        let needs_all =
+            effect == NetEffect::Insert || effect == NetEffect::Update && self.is_guarded;
         if needs_all && !is_complete {
             return None;
         }
@@ -171,7 +172,11 @@ impl TableFold {
     }
 
     /// The statements, in order. `None` if one cannot be built. `sources` are those of the unit.
-    pub(crate) fn into_runs(self, builder: &mut Builder, sources: &[Source]) -> Option<Vec<NetRun>> {
+    pub(crate) fn into_runs(
+        self,
+        builder: &mut Builder,
+        sources: &[Source],
+    ) -> Option<Vec<NetRun>> {
         let mut rows: Vec<NetRow> = self.rows.into_values().collect();
         if self.is_guarded {
             let inserted = rows.iter().filter(|net| net.effect == NetEffect::Insert);

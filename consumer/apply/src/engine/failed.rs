@@ -134,7 +134,12 @@ impl Engine {
 
     /// Splits the head if it is a guarded group that must not run again as one. A group locks rows
     /// in its own order and cannot wait for long, so a lock would fail it again and again.
-    fn splits_guarded_group(&mut self, now_ms: u64, fallen: &FailedUnit, failure: &Failure) -> bool {
+    fn splits_guarded_group(
+        &mut self,
+        now_ms: u64,
+        fallen: &FailedUnit,
+        failure: &Failure,
+    ) -> bool {
         if fallen.unit.group_skew_ms().is_none() {
             return false;
         }

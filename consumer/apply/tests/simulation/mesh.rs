@@ -105,7 +105,11 @@ impl Node {
 
     /// Applies consecutive changes as one transaction. A group of several keeps only the last
     /// change of each key, and a tombstone only for a key change.
-    fn apply(&mut self, group: &[(Option<usize>, Option<usize>, Version)], omitted: Option<Safeguard>) {
+    fn apply(
+        &mut self,
+        group: &[(Option<usize>, Option<usize>, Version)],
+        omitted: Option<Safeguard>,
+    ) {
         let (first, last) = (group[0].2, group[group.len() - 1].2);
         for (index, &(old, new, own)) in group.iter().enumerate() {
             let changes_key = old.zip(new).is_some_and(|(old, new)| old != new);
@@ -113,7 +117,11 @@ impl Node {
             if !changes_key && later.any(|next| next.0.or(next.1) == old.or(new)) {
                 continue;
             }
-            let version = if omitted == Some(Safeguard::OwnTime) { last } else { own };
+            let version = if omitted == Some(Safeguard::OwnTime) {
+                last
+            } else {
+                own
+            };
             if let Some(key) = old.filter(|_| old != new) {
                 let was_found = self.delete(key, version);
                 let is_omitted = !was_found && omitted == Some(Safeguard::TombstoneIfMissing);

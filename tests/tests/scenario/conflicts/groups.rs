@@ -10,6 +10,11 @@ use super::mesh::Mesh;
 /// Each transaction of a backlog adds one row to this table.
 pub(super) const TRAIL: &str = "CREATE TABLE trail (id bigint PRIMARY KEY, node int)";
 
+/// Changes a key or inserts a row. The new key may be one that another node uses or has deleted.
+pub(super) const NEW_KEYS: &str = "
+    UPDATE t SET id = other WHERE id = one AND kind > 0.7 AND other NOT IN (SELECT id FROM t);
+    INSERT INTO t VALUES (other, one) ON CONFLICT DO NOTHING";
+
 /// Commits `count` transactions. Each runs `body`, in which `n` is its number.
 async fn write_transactions(session: &Session, node: usize, count: u32, body: &str) {
     session.run("SET synchronous_commit = off").await;
@@ -34,14 +39,11 @@ pub(super) async fn write_backlogs(mesh: &mut Mesh, random: &mut StdRng, count: 
     let body = format!(
         "FOR step IN 1..20 LOOP
              one := random() * 300; other := random() * 300; kind := random();
-             IF kind < 0.005 THEN
-                 UPDATE t SET id = other
-                 WHERE id = one AND NOT EXISTS (SELECT FROM t WHERE id = other);
-             ELSIF kind < 0.3 THEN
-                 DELETE FROM t WHERE id = one AND (id < 100 OR kind < 0.1);
+             IF kind < 0.3 THEN
+                 DELETE FROM t WHERE id = one AND (id < 100 OR kind < 0.03);
                  INSERT INTO t SELECT one, other WHERE one < 100 ON CONFLICT DO NOTHING;
              ELSE
-                 INSERT INTO t VALUES (one, other) ON CONFLICT (id) DO UPDATE SET v = other;
+                 UPDATE t SET v = other WHERE id = one;
              END IF;
          END LOOP; {extra}"
     );
@@ -77,7 +79,7 @@ mod long {
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
 
-    use super::{TRAIL, is_shared, was_grouped, write_backlogs, write_transactions};
+    use super::{NEW_KEYS, TRAIL, is_shared, was_grouped, write_backlogs, write_transactions};
     use crate::conflicts::joining::JoiningNode;
     use crate::conflicts::mesh::{A, B, C, Mesh};
     use crate::conflicts::{rows, until_holds};
@@ -92,7 +94,7 @@ mod long {
     async fn seeded_pair() -> (Mesh, StdRng) {
         let seed = u64::from(rand::random::<u32>());
         eprintln!("seed {seed}");
-        let schema = format!("{TABLE}; {TRAIL}");
+        let schema = format!("{TABLE}; {TRAIL}; INSERT INTO t SELECT generate_series(0, 300), 0");
         let mut mesh = Mesh::new(Stack::shared().await, 2, &schema, |config| {
             config.set("consumer", "workers", 1);
         })
@@ -117,13 +119,15 @@ mod long {
         let (a, b) = (mesh.node(A).await, mesh.node(B).await);
         write_backlogs(&mut mesh, &mut random, 200, "NULL").await;
         assert_converges(&mut mesh).await;
-        assert!(was_grouped(&a, B).await && was_grouped(&b, A).await);
-
-        let truncate = "IF n = 80 THEN TRUNCATE t; END IF";
-        write_backlogs(&mut mesh, &mut random, 100, truncate).await;
+        assert!(was_folded(&a, B).await && was_folded(&b, A).await);
+        write_backlogs(&mut mesh, &mut random, 100, NEW_KEYS).await;
         assert_converges(&mut mesh).await;
 
-        write_backlogs(&mut mesh, &mut random, 60, "NULL").await;
+        let truncate = format!("{NEW_KEYS}; IF n = 80 THEN TRUNCATE t; END IF");
+        write_backlogs(&mut mesh, &mut random, 100, &truncate).await;
+        assert_converges(&mut mesh).await;
+
+        write_backlogs(&mut mesh, &mut random, 60, NEW_KEYS).await;
         let resync = ["resync", "t", "--yes"];
         mesh.stream(A, B).run(&resync).await.expect(0);
         write_backlogs(&mut mesh, &mut random, 60, "NULL").await;
@@ -158,7 +162,7 @@ mod long {
         assert!(group.try_rows(begin).await.is_err());
         assert_converges(&mut mesh).await;
 
-        write_backlogs(&mut mesh, &mut random, 40, "NULL").await;
+        write_backlogs(&mut mesh, &mut random, 40, NEW_KEYS).await;
         assert_converges(&mut mesh).await;
         assert!(!was_grouped(&b, A).await && !was_grouped(&b, C).await);
         mesh.finish().await;
@@ -210,7 +214,8 @@ mod long {
                  UPDATE t SET v = n WHERE id BETWEEN 11 AND 40; {changes}"
             )
         };
-        let changes = "UPDATE t SET v = n WHERE (n, id) IN ((150, 1), (150, 5), (151, 2), (151, 6));
+        let changes =
+            "UPDATE t SET v = n WHERE (n, id) IN ((150, 1), (150, 5), (151, 2), (151, 6));
                        DELETE FROM t WHERE (n, id) IN ((150, 3), (151, 4))";
         write_transactions(&publisher, A, 200, &skewed(changes)).await;
         start_behind(&bed, &mut pipeline).await;
@@ -231,7 +236,10 @@ mod long {
         until_holds(&subscriber, "SELECT count(*) = 400 FROM trail").await;
         let settled = "(1,-1) (2,151) (3,-1) (51,151) (6,151)";
         assert_eq!(rows(&subscriber, contested).await, settled);
-        let reset = format!("SELECT pg_replication_origin_session_reset(); {}", origin("drop"));
+        let reset = format!(
+            "SELECT pg_replication_origin_session_reset(); {}",
+            origin("drop")
+        );
         publisher.run(&reset).await;
         pipeline.terminate().await;
     }
@@ -245,7 +253,9 @@ mod long {
         let (application, observer) = (bed.subscriber().await, bed.subscriber().await);
         let change = "UPDATE t SET v = n WHERE id = CASE n WHEN 301 THEN 2 ELSE 1 END";
         write_transactions(&bed.publisher().await, A, 600, change).await;
-        application.run("BEGIN; UPDATE t SET v = -2 WHERE id = 2").await;
+        application
+            .run("BEGIN; UPDATE t SET v = -2 WHERE id = 2")
+            .await;
         start_behind(&bed, &mut pipeline).await;
         let has_waited = format!(
             "SELECT count(*) > 0 FROM pg_locks
@@ -254,7 +264,9 @@ mod long {
             application.value("SELECT pg_backend_pid()").await
         );
         until_holds(&observer, &has_waited).await;
-        application.run("UPDATE t SET v = -1 WHERE id = 1; COMMIT").await;
+        application
+            .run("UPDATE t SET v = -1 WHERE id = 1; COMMIT")
+            .await;
         pipeline.catch_up().await;
         let first = "(SELECT * FROM t WHERE id <= 2)";
         assert_eq!(rows(&observer, first).await, "(1,-1) (2,-2)");

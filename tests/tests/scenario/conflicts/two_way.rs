@@ -12,7 +12,7 @@ mod long {
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
 
-    use crate::conflicts::groups::{TRAIL, was_grouped, write_backlogs};
+    use crate::conflicts::groups::{NEW_KEYS, TRAIL, was_grouped, write_backlogs};
     use crate::conflicts::mesh::{A, B, C, Mesh};
     use crate::conflicts::{brief, recorded, skip_error, until_holds};
 
@@ -374,7 +374,7 @@ mod long {
             mesh.drain().await;
             assert_ne!(mesh.agreed("t").await, "");
         }
-        write_backlogs(&mut mesh, &mut random, 40, "NULL").await;
+        write_backlogs(&mut mesh, &mut random, 40, NEW_KEYS).await;
         mesh.drain().await;
         assert_ne!(mesh.agreed("t").await, "");
         assert!(nodes == 2 || !was_grouped(&mesh.node(B).await, A).await);

@@ -126,7 +126,8 @@ impl ChangeEncoder {
         } in runs
         {
             self.review_lock_timeout(out);
-            if let Some(statement) = guarded.and_then(|verb| self.guards.fold_statement(&mapped, verb))
+            if let Some(statement) =
+                guarded.and_then(|verb| self.guards.fold_statement(&mapped, verb))
             {
                 let prepared = self.cache.prepare(&statement, out);
                 let step = ExpectedReply::Net {

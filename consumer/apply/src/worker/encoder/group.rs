@@ -4,8 +4,8 @@
 use std::sync::{Arc, LazyLock};
 
 use super::ChangeEncoder;
-use crate::change::fold::Source;
 use crate::change::failure::Place;
+use crate::change::fold::Source;
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::group::{await_commits, begin_group, limit_waits};
 use crate::transaction::unit::Unit;
