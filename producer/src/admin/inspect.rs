@@ -1,8 +1,7 @@
 //! Inspection of the publisher, the topic and the registry, for administrative commands.
 
 pub use super::catalog::{
-    file_nodes, prepared_transactions, published_tables, slot_has_changes,
-    wal_position,
+    file_nodes, prepared_transactions, published_tables, slot_has_changes, wal_position,
 };
 pub use super::check::{kafka_findings, publisher_findings, spool_finding};
 pub use super::sample::Sample;

@@ -142,7 +142,11 @@ async fn await_standby(
             let message = format!("the copy waits until the standby has replayed {needed}");
             let hint = "Check that the standby streams from its primary, and that its replay is \
                         not paused or delayed.";
-            on_delay(CopyFailure::new(FailureKind::Other, message, Some(hint.to_owned())));
+            on_delay(CopyFailure::new(
+                FailureKind::Other,
+                message,
+                Some(hint.to_owned()),
+            ));
         }
     }
     let walsender = standby.connect_walsender().await?;

@@ -12,10 +12,10 @@ use serde::Deserialize;
 use tokio_postgres::Client;
 use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::Lsn;
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::{CreatedSlot, SlotOptions, Snapshot};
 use walbraid_wire::{ConnectOptions, Connection, Error, SqlState};
-use walbraid_schemas::finding::Finding;
 
 use crate::config::Publisher;
 use crate::error;

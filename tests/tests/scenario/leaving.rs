@@ -14,7 +14,7 @@ use crate::ddl_commands::{as_role, assert_has};
 pub(crate) struct InitializedStream<'a> {
     bed: &'a Bed,
     programs: &'a Client,
-    file: PathBuf,
+    pub(crate) file: PathBuf,
     _directory: TempDir,
 }
 

@@ -97,7 +97,10 @@ impl SlotReservation {
         server: ServerInstance,
         idle_limit: Duration,
     ) -> Result<Self, CatchUpError> {
-        let (sql, slot) = (connect::open_slot_sql(publisher).await?, publisher.slot.clone());
+        let (sql, slot) = (
+            connect::open_slot_sql(publisher).await?,
+            publisher.slot.clone(),
+        );
         // Asked before the walsender ends, because a new one would decode the WAL again.
         if !file_limit::can_limit(&sql).await? {
             return Err(CatchUpError::Obstacle(file_limit::UNLIMITED));
@@ -161,10 +164,7 @@ impl SlotReservation {
         );
         let row = self
             .sql
-            .query_typed_one(
-                &select,
-                &[(&self.slot, Type::NAME)],
-            )
+            .query_typed_one(&select, &[(&self.slot, Type::NAME)])
             .await?;
         let lsn = |index: usize| row.try_get(index).map(|lsn: PgLsn| Lsn(lsn.into()));
         Ok(SlotPositions {

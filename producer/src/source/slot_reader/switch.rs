@@ -128,7 +128,9 @@ impl SlotReader {
         if !is_planned || is_large && !(may_stream && reservation.may_log_snapshot) {
             return reservation.release().await.map(|()| None);
         }
-        reservation.log_restart_point(&config.publisher, is_large).await?;
+        reservation
+            .log_restart_point(&config.publisher, is_large)
+            .await?;
         Ok(Some((reservation, may_stream)))
     }
 

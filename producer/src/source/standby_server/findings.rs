@@ -189,10 +189,12 @@ impl StandbySettings {
                 "Use a standby without a delay.",
             )
         };
-        Some(Finding::warning(REPLAY, message, hint).detail(match has_slot {
-            true => "The stream and table copies wait for its replay.",
-            false => "Table copies wait for its replay.",
-        }))
+        Some(
+            Finding::warning(REPLAY, message, hint).detail(match has_slot {
+                true => "The stream and table copies wait for its replay.",
+                false => "Table copies wait for its replay.",
+            }),
+        )
     }
 }
 
