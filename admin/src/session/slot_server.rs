@@ -48,7 +48,7 @@ impl Session {
         let connect = || async {
             let options = (options.clone()).with_default_application_name(&link.application);
             let standby = Session::connect("standby", &options, SETTINGS).await?;
-            standby_server::verify_standby(self, &standby).await?;
+            standby_server::verify_standby(self, &standby, &link.settings).await?;
             Ok::<_, Stop>(standby)
         };
         let connected = Box::pin(link.session.get_or_try_init(connect)).await;
@@ -62,7 +62,10 @@ impl Session {
             return Ok(self);
         }
         let standby = self.standby().await.map_err(|stop| match stop.kind {
-            StopKind::ServerUnreachable => stop.hint(LOST_STANDBY_HINT),
+            StopKind::ServerUnreachable => {
+                let hint = stop.hint.clone().map(|hint| hint + " ");
+                stop.hint(hint.unwrap_or_default() + LOST_STANDBY_HINT)
+            }
             _ => stop,
         });
         Ok(standby?.unwrap_or(self))

@@ -83,10 +83,14 @@ impl StandbyReport {
         Vec::from_iter(warnings.map(super::describe_finding))
     }
 
-    /// The likely cause of a producer's lag, if the producer reads this standby.
-    pub(super) fn explain_lag(&self) -> Option<Reason> {
-        let is_behind = self.has_slot && self.replay_lag_bytes > Some(0);
-        (self.list_warnings().into_iter().next()).filter(|_| is_behind)
+    /// Blames this standby if it has not replayed most of the slot's backlog.
+    pub(super) fn explain_lag(&self, backlog_bytes: u64) -> Option<Reason> {
+        let is_cause = |bytes: &u64| self.has_slot && *bytes > backlog_bytes / 2;
+        let size = HumanBytes(self.replay_lag_bytes.filter(is_cause)?);
+        Some(Reason {
+            hint: Some("Check the standby's replay and its connection to the primary.".to_owned()),
+            ..Reason::of(format!("the standby has not replayed {size} of WAL"))
+        })
     }
 
     /// The names are stable.
