@@ -218,7 +218,7 @@ async fn recreate(
     config.reach_registry().await?;
     if topic::inspect(kafka).await?.is_none() {
         streams::claim_topic(subscriber, &config.stream).await?;
-        topic::create(kafka).await?;
+        topic::create_with_limits(kafka, &producer.limits).await?;
         operator.report(&format!("created topic \"{}\"", kafka.topic));
     }
     let name = &producer.publisher.slot;

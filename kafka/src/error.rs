@@ -177,7 +177,8 @@ fn kind(code: Code) -> StopKind {
         Code::TopicAuthorizationFailed
         | Code::GroupAuthorizationFailed
         | Code::ClusterAuthorizationFailed => StopKind::KafkaAuthorization,
-        Code::MessageSizeTooLarge => StopKind::RecordTooLarge,
+        // The second is a batch that is larger than the topic's segments.
+        Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => StopKind::RecordTooLarge,
         Code::InvalidArgument
         | Code::InvalidConfig
         | Code::InvalidTopic

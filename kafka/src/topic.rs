@@ -11,7 +11,7 @@ mod unreadable;
 mod version;
 
 pub use access::{may_join, may_write};
-pub use creation::{TopicRefusal, create, create_all};
+pub use creation::{TopicRefusal, create, create_all, create_with_optional};
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use ids::{describe_all, find_ids};
 #[doc(hidden)]

@@ -1,6 +1,7 @@
 //! Reads and writes the topic, and registers schemas.
 
 pub(crate) mod backlog;
+pub(crate) mod distance;
 mod flight;
 pub mod growth;
 pub(crate) mod last_claim;

@@ -35,7 +35,7 @@ impl SourceSetup<'_> {
         let missing = found.is_none();
         if missing {
             claim.await?;
-            topic::create(kafka).await?;
+            topic::create_with_limits(kafka, limits).await?;
             found = topic::inspect(kafka).await?;
         }
         if let Some(stop) = topic::unfit_for_new(found.as_ref(), kafka, limits) {

@@ -34,6 +34,19 @@ pub async fn create(
     results.swap_remove(0)
 }
 
+/// Like [`create`], and leaves out the setting named `optional` if Kafka refuses the settings.
+#[doc(hidden)]
+pub async fn create_with_optional(
+    admin: &Arc<impl Handle>,
+    name: &str,
+    shape: (i32, i32),
+    settings: &[(&'static str, &str)],
+    optional: &'static str,
+) -> Result<bool, TopicRefusal> {
+    let mut results = request_all(admin, &[name.to_owned()], shape, settings, optional).await;
+    results.swap_remove(0)
+}
+
 /// Like [`create`], for several topics in one request. The results are in the order of `names`.
 #[doc(hidden)]
 pub async fn create_all(
@@ -42,11 +55,21 @@ pub async fn create_all(
     shape: (i32, i32),
     settings: &[(&'static str, &str)],
 ) -> Vec<Result<bool, TopicRefusal>> {
+    request_all(admin, names, shape, settings, OPTIONAL_SETTING).await
+}
+
+async fn request_all(
+    admin: &Arc<impl Handle>,
+    names: &[String],
+    shape: (i32, i32),
+    settings: &[(&'static str, &str)],
+    optional: &'static str,
+) -> Vec<Result<bool, TopicRefusal>> {
     let (admin, wanted) = (Arc::clone(admin), names.to_vec());
     let own = |(key, value): &(&'static str, &str)| (*key, (*value).to_owned());
     let settings = settings.iter().map(own).collect();
     let task = tokio::task::spawn_blocking(move || {
-        with_fallback(wanted, settings, |names, settings| {
+        with_fallback(wanted, settings, optional, |names, settings| {
             let response =
                 client::create_topics(&*admin, names, shape, settings, OPERATION_TIMEOUT);
             response.unwrap_or_else(|error| fail_all(names, &error))
@@ -72,6 +95,7 @@ fn fail_all(names: &[String], error: &AdminError) -> HashMap<String, AdminError>
 fn with_fallback(
     mut names: Vec<String>,
     mut settings: Vec<(&str, String)>,
+    optional: &str,
     request: impl Fn(&[String], &[(&str, String)]) -> HashMap<String, AdminError>,
 ) -> HashMap<String, AdminError> {
     use Code::{InvalidConfig, InvalidRequest, PolicyViolation};
@@ -80,8 +104,8 @@ fn with_fallback(
         let code = errors.get(name).map(|(code, _)| *code);
         matches!(code, Some(PolicyViolation | InvalidConfig | InvalidRequest))
     });
-    if !names.is_empty() && settings.iter().any(|(key, _)| *key == OPTIONAL_SETTING) {
-        settings.retain(|(key, _)| *key != OPTIONAL_SETTING);
+    if !names.is_empty() && settings.iter().any(|(key, _)| *key == optional) {
+        settings.retain(|(key, _)| *key != optional);
         errors.retain(|name, _| !names.contains(name));
         errors.extend(request(&names, &settings));
     }
@@ -94,16 +118,24 @@ mod tests {
 
     #[test]
     fn only_the_optional_setting_is_given_up() {
-        let create = |forbidden: &str| {
-            let settings = [("cleanup.policy", "delete"), ("segment.bytes", "1")];
-            let settings = settings.map(|(key, value)| (key, value.to_owned()));
-            with_fallback(vec!["t".to_owned()], settings.into(), |names, settings| {
-                let is_refused = settings.iter().any(|(key, _)| *key == forbidden);
-                let refused = if is_refused { names } else { &[] };
-                fail_all(refused, &(Code::PolicyViolation, forbidden.to_owned()))
-            })
+        let create = |optional: &str, forbidden: &str| {
+            let keys = ["cleanup.policy", "segment.bytes", "max.message.bytes"];
+            let settings = Vec::from(keys.map(|key| (key, "1".to_owned())));
+            with_fallback(
+                vec!["t".to_owned()],
+                settings,
+                optional,
+                |names, settings| {
+                    let is_refused = settings.iter().any(|(key, _)| *key == forbidden);
+                    let refused = if is_refused { names } else { &[] };
+                    fail_all(refused, &(Code::PolicyViolation, forbidden.to_owned()))
+                },
+            )
         };
-        assert_eq!(create("segment.bytes"), HashMap::new());
-        assert_eq!(create("cleanup.policy")["t"].1, "cleanup.policy");
+        for optional in [OPTIONAL_SETTING, "max.message.bytes"] {
+            assert_eq!(create(optional, optional), HashMap::new());
+            assert_eq!(create(optional, "cleanup.policy")["t"].1, "cleanup.policy");
+        }
+        assert!(create(OPTIONAL_SETTING, "max.message.bytes").contains_key("t"));
     }
 }

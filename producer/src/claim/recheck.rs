@@ -54,12 +54,13 @@ async fn is_there(config: &Config) -> bool {
     )
 }
 
-/// Whether the topic takes smaller records than when it was looked at: then the next claim writes
-/// such.
+/// Whether the topic's limit has been lowered, so that the next claim writes smaller batches or
+/// records. If Kafka does not respond, the next claim finds that out.
 async fn takes_less(config: &Config, then: &Topic) -> bool {
     let limits = &config.limits;
     match topic::look(&config.kafka).await {
-        Ok(Some(now)) => now.record_bytes_max(limits) < then.record_bytes_max(limits),
+        Ok(Some(now)) => now.batch_bytes_max(limits) < then.batch_bytes_max(limits),
+        Err(ProducerFailure::Transient(..)) => true,
         _ => false,
     }
 }

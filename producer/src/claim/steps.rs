@@ -200,7 +200,7 @@ impl ClaimSteps<'_> {
 
     pub(super) fn writer(&self, topic: &Topic) -> Result<KafkaWriter, ProducerFailure> {
         let Config { kafka, limits, .. } = self.config;
-        let config = properties::producer(kafka, limits, topic.record_bytes_max(limits))?;
+        let config = properties::producer(kafka, limits, topic.batch_bytes_max(limits))?;
         KafkaWriter::new(&config, &kafka.topic, kafka.lane)
             .map_err(|error| error::kafka_call(&error, &kafka.topic))
     }

@@ -36,6 +36,9 @@ pub(crate) const FRAMING_BYTES: usize = 1_024;
 /// Longest record where neither the user nor the topic says something smaller.
 pub(crate) const RECORD_BYTES_DEFAULT: usize = 900_000;
 
+/// The largest batch, before compression. An idempotent client sends one for each round trip.
+pub(crate) const BATCH_BYTES_MAX: usize = 4_000_000;
+
 /// The shortest time between two flights of records; see `flight`.
 const LINGER_MS: &str = "1";
 const LINGER: [&str; 2] = ["linger.ms", "queue.buffering.max.ms"];
@@ -222,11 +225,11 @@ fn refusal(name: &str, value: &str) -> Option<Refusal> {
     None
 }
 
-/// Configuration of the client that writes records of at most `record_bytes_max`.
+/// Configuration of the client that writes batches, and thus records, of at most `batch_bytes_max`.
 pub(crate) fn producer(
     kafka: &Kafka,
     limits: &Limits,
-    record_bytes_max: usize,
+    batch_bytes_max: usize,
 ) -> Result<ClientConfig, Stop> {
     let mut config = base(kafka, CONSUMER_ONLY)?;
     for forced in FORCED {
@@ -249,8 +252,8 @@ pub(crate) fn producer(
     }
     // The pipeline itself counts what is pending and stops reading in time; librdkafka's own limit
     // is the second wall behind it, never reached in a healthy process.
-    let queue_bytes = limits.publish_memory_bytes.max(record_bytes_max) * 2;
-    let request_bytes = record_bytes_max + FRAMING_BYTES;
+    let queue_bytes = limits.publish_memory_bytes.max(batch_bytes_max) * 2;
+    let request_bytes = batch_bytes_max + FRAMING_BYTES;
     config
         .set(
             "queue.buffering.max.kbytes",

@@ -16,7 +16,9 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
 use walbraid_kafka::client::{self, Client, Probe};
-use walbraid_kafka::topic::{TopicResponse, await_propagation, delete, fetch_layout, find_twice};
+use walbraid_kafka::topic::{
+    TopicResponse, await_propagation, create_with_optional, delete, fetch_layout, find_twice,
+};
 use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
@@ -24,10 +26,16 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::config::{Kafka, Limits};
 use crate::error::{self, ProducerFailure, TopicOperation};
 use crate::finding as released;
-use crate::log::properties::{self, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
+use crate::log::properties::{self, BATCH_BYTES_MAX, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const SEEN_PAUSE: Duration = Duration::from_millis(50);
+
+const SIZE_SETTING: &str = "max.message.bytes";
+/// The `max.message.bytes` that allows the largest batches.
+pub(super) const MESSAGE_BYTES: usize = 4 << 20;
+/// A batch leaves one part in so many of the topic's limit free, because compression can expand it.
+const MARGIN_PARTS: usize = 32;
 
 /// A topic as it stands.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -44,7 +52,7 @@ pub struct Topic {
     pub retention_ms: Option<i64>,
     /// `retention.bytes`, if it may be seen.
     pub retention_bytes: Option<i64>,
-    /// `max.message.bytes`, if it may be seen.
+    /// `max.message.bytes`, if it may be seen. A smaller `segment.bytes` lowers it.
     pub max_message_bytes: Option<usize>,
     /// `min.insync.replicas`, if it may be seen.
     pub min_insync_replicas: Option<i32>,
@@ -89,7 +97,11 @@ impl Topic {
         self.cleanup_policy = get("cleanup.policy");
         self.retention_ms = number(get("retention.ms"));
         self.retention_bytes = number(get("retention.bytes"));
-        self.max_message_bytes = number(get("max.message.bytes"));
+        // A batch must fit into a segment. The size of records does not depend on that.
+        let segment_bytes = number(get("segment.bytes")).unwrap_or(usize::MAX);
+        let segment_bytes = segment_bytes.max(RECORD_BYTES_DEFAULT + FRAMING_BYTES);
+        self.max_message_bytes =
+            number::<usize>(get(SIZE_SETTING)).map(|bytes| bytes.min(segment_bytes));
         self.min_insync_replicas = number(get("min.insync.replicas"));
     }
 
@@ -102,6 +114,24 @@ impl Topic {
             .record_bytes_max
             .unwrap_or(RECORD_BYTES_DEFAULT.min(allowed))
     }
+
+    /// The largest batch, before compression. It follows the topic's limit, unless the user has set
+    /// the record size. Lanes keep small batches, because a reader holds one for each partition.
+    pub(crate) fn batch_bytes_max(&self, limits: &Limits) -> usize {
+        let record_bytes_max = self.record_bytes_max(limits);
+        match self.max_message_bytes {
+            Some(allowed) if may_batch_more(self.partitions, limits) => {
+                let usable = (allowed - allowed / MARGIN_PARTS).saturating_sub(FRAMING_BYTES);
+                usable.min(BATCH_BYTES_MAX).max(record_bytes_max)
+            }
+            _ => record_bytes_max,
+        }
+    }
+}
+
+/// Whether a batch may be larger than the largest record.
+pub(super) fn may_batch_more(partitions: i32, limits: &Limits) -> bool {
+    partitions == 1 && limits.record_bytes_max.is_none()
 }
 
 fn other_partitions(topic: &Topic, kafka: &Kafka) -> Stop {
@@ -182,19 +212,29 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
 /// Makes the topic. Returns false if it was there already: whether it can serve is for [`unfit`] to
 /// say.
 pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
+    create_with_limits(kafka, &Limits::default()).await
+}
+
+/// Like [`create`]. With a configured record size, the topic keeps the brokers' size limit.
+#[doc(hidden)]
+pub async fn create_with_limits(kafka: &Kafka, limits: &Limits) -> Result<bool, Stop> {
     let admin = Arc::new(TopicAdmin::new(kafka)?);
     if metadata(&admin, kafka).await?.is_some() {
         return Ok(false);
     }
     let retention_ms = kafka.retention_ms.to_string();
-    let settings = [
+    let message_bytes = MESSAGE_BYTES.to_string();
+    let mut settings = vec![
         ("cleanup.policy", "delete"),
         ("retention.ms", &retention_ms),
         ("retention.bytes", "-1"),
     ];
+    if may_batch_more(kafka.partitions, limits) {
+        settings.push((SIZE_SETTING, message_bytes.as_str()));
+    }
     let size = (kafka.partitions, kafka.replication_factor);
-    let created = walbraid_kafka::topic::create(&admin.client, &kafka.topic, size, &settings).await;
-    let is_new = created.map_err(|refusal| {
+    let created = create_with_optional(&admin.client, &kafka.topic, size, &settings, SIZE_SETTING);
+    let is_new = created.await.map_err(|refusal| {
         error::topic_refused(refusal.code, TopicOperation::Make, &kafka.topic)
             .detail(format!("Kafka reported: {}", refusal.reason))
     })?;
@@ -371,13 +411,13 @@ async fn metadata(
 }
 
 /// A client that changes topics, and one that is asked about them.
-struct TopicAdmin {
-    client: Client<AdminClient<DefaultClientContext>>,
-    asked: Client<Probe>,
+pub(super) struct TopicAdmin {
+    pub(super) client: Client<AdminClient<DefaultClientContext>>,
+    pub(super) asked: Client<Probe>,
 }
 
 impl TopicAdmin {
-    fn new(kafka: &Kafka) -> Result<TopicAdmin, ProducerFailure> {
+    pub(super) fn new(kafka: &Kafka) -> Result<TopicAdmin, ProducerFailure> {
         let client: Arc<AdminClient<_>> =
             client::create(&properties::admin(kafka)?, DefaultClientContext)
                 .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
@@ -386,5 +426,45 @@ impl TopicAdmin {
             client: client.into(),
             asked: asked.into(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_follows_the_limit_of_a_topic_with_one_partition() {
+        const GIB: &str = "1073741824";
+        for (partitions, allowed, segment, configured, expected) in [
+            (1, Some("4194304"), GIB, None, (900_000, 4_000_000)),
+            (1, Some("100000000"), GIB, None, (900_000, 4_000_000)),
+            (1, Some("1048588"), GIB, None, (900_000, 1_014_796)),
+            (1, Some("4194304"), "1048576", None, (900_000, 1_014_784)),
+            (1, Some("4194304"), "1000", None, (900_000, 900_000)),
+            (1, Some("50000"), GIB, None, (48_976, 48_976)),
+            (1, None, GIB, None, (900_000, 900_000)),
+            (1, Some("4194304"), GIB, Some(20_000), (20_000, 20_000)),
+            (2, Some("4194304"), GIB, None, (900_000, 900_000)),
+        ] {
+            let mut topic = Topic {
+                partitions,
+                ..Topic::default()
+            };
+            topic.read_config(|name| match name {
+                SIZE_SETTING => allowed.map(str::to_owned),
+                "segment.bytes" => Some(segment.to_owned()),
+                _ => None,
+            });
+            let limits = Limits {
+                record_bytes_max: configured,
+                ..Limits::default()
+            };
+            let sizes = (
+                topic.record_bytes_max(&limits),
+                topic.batch_bytes_max(&limits),
+            );
+            assert_eq!(sizes, expected, "{topic:?}");
+        }
     }
 }

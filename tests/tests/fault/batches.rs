@@ -1,0 +1,115 @@
+//! Large batches, and the settings that matter if Kafka is far away.
+
+mod long {
+    use std::path::PathBuf;
+    use std::time::Duration;
+
+    use walbraid_tests::bed::Bed;
+    use walbraid_tests::process::{Process, peak_resident_bytes};
+    use walbraid_tests::proxy::Proxy;
+    use walbraid_tests::stack::Stack;
+    use walbraid_tests::trouble::CARRYING;
+    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::workspace::walbraid;
+
+    /// About 9 MB, which lz4 cannot compress.
+    const INSERT_NOISE: &str = "
+        INSERT INTO t (v)
+        SELECT (SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 20000))
+        FROM generate_series(1, 14)";
+
+    /// The size of the largest batch in the broker's first segment file.
+    fn find_largest_batch(bed: &Bed) -> usize {
+        let folder = bed.stack.tls_directory().with_file_name("home/kafka");
+        let segment = folder.join(format!("{}-0/{:020}.log", bed.topic.name, 0));
+        let (log, mut at, mut largest) = (std::fs::read(segment).unwrap(), 0, 0);
+        while let Some(length) = log.get(at + 8..at + 12) {
+            let bytes = 12 + u32::from_be_bytes(length.try_into().unwrap()) as usize;
+            (at, largest) = (at + bytes, largest.max(bytes));
+        }
+        largest
+    }
+
+    /// `WALBRAID_TEST_RELEASE` names the binary of a release, which then sets the stream up and
+    /// consumes it. Otherwise the current build does.
+    #[tokio::test]
+    async fn large_batches_are_read_and_shrink_with_the_limit_of_the_topic() {
+        let release = std::env::var_os("WALBRAID_TEST_RELEASE").map(PathBuf::from);
+        let binary = release.as_deref().unwrap_or(walbraid());
+        // Only a stack with its own broker has that broker's files.
+        let bed = Bed::on(Stack::exclusive().await).await;
+        let bed = bed.unwatched("another release may set the stream up");
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
+            .await;
+        let mut pipeline = bed.not_set_up(bed.config().set("kafka", "linger.ms", 500));
+        let mut setup = Process::start_binary(binary, &pipeline.config, &["setup"]);
+        setup.expect_in_log(" WARN ");
+        assert_eq!(setup.end().await, 0);
+        if release.is_some() {
+            bed.topic.configure("max.message.bytes", "4194304").await;
+        }
+        pipeline.start_producer();
+        pipeline.producer().expect(&[CARRYING]);
+        let publisher = bed.publisher().await;
+        let write = async || {
+            publisher.run(INSERT_NOISE).await;
+            let end = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
+            bed.until_confirmed(&end).await;
+        };
+        until("a batch is large", PATIENCE, async || {
+            write().await;
+            (find_largest_batch(&bed) > 3_000_000).then_some(())
+        })
+        .await;
+        // Every record still fits. The broker may learn of the limit a moment later.
+        bed.topic.configure("max.message.bytes", "1048588").await;
+        until("a batch is refused", PATIENCE, async || {
+            write().await;
+            pipeline.producer().has_told(CARRYING).then_some(())
+        })
+        .await;
+        pipeline.producer().recovers(CARRYING, 1..=1).await;
+
+        pipeline.consumer = Some(Process::start_binary(
+            binary,
+            &pipeline.config,
+            &["consume"],
+        ));
+        let subscriber = bed.subscriber().await;
+        let digest = "SELECT coalesce(md5(string_agg(id || md5(v), '' ORDER BY id)), '') FROM t";
+        let expected = publisher.value(digest).await;
+        until("all rows have arrived", PATIENCE, async || {
+            (subscriber.value(digest).await == expected).then_some(())
+        })
+        .await;
+        for pid in [pipeline.producer().pid(), pipeline.consumer().pid()] {
+            let bytes = peak_resident_bytes(pid).unwrap();
+            assert!(bytes < 200_000 * 1024, "a process used {bytes} bytes");
+        }
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn check_names_the_settings_that_limit_a_distant_broker() {
+        let bed = Bed::new().await.unwatched("nothing is replicated");
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        bed.topic.create(1).await;
+        let mut config = bed.config();
+        let pipeline = bed.set_up(&config).await;
+        let check = async || {
+            let outcome = pipeline.run(&["check"]).await.expect(0);
+            outcome.stdout + outcome.stderr.as_str()
+        };
+        let near = check().await;
+        assert!(!near.contains(" ms away"), "{near}");
+
+        let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
+        proxy.pass(Duration::from_millis(10));
+        config.text("kafka", "bootstrap.servers", &proxy.address());
+        bed.write(&config, "walbraid");
+        let far = check().await;
+        for expected in ["socket.receive.buffer.bytes = 102400", "limits batches to"] {
+            assert!(far.contains(expected), "{far}");
+        }
+    }
+}
