@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tokio_postgres::Client;
-use walbraid_reader::error::Failure;
 use walbraid_schemas::{Envelope, Lsn, Part};
 use walbraid_subscriber::conflicts::SkipRequest;
 use walbraid_subscriber::hold::Request;
-use walbraid_subscriber::hold::gate::HoldGate;
+use walbraid_subscriber::hold::gate::{HoldGate, HoldPoll};
 
 /// How often the gate is polled during and shortly after a hold.
 const ALERT_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -49,9 +47,9 @@ impl Admission {
         self.skips.iter().any(|skip| skip.covers(part))
     }
 
-    /// Stores the gate's answer, and reads the current hold request.
-    pub(super) async fn poll(&mut self, session: &Client) -> Result<Option<Request>, Failure> {
-        Ok(self.gate.poll(session).await?)
+    /// The query that stores the gate's answer, and reads the current hold request.
+    pub(super) fn prepare_poll(&self) -> HoldPoll {
+        self.gate.prepare_poll()
     }
 
     /// Obeys the request. Without one the gate opens, which fails a hold in progress.

@@ -1,10 +1,12 @@
 //! The mapper's session on the subscriber, which is opened on demand.
 //!
 //! A user takes the session and puts it back after success. A session whose use failed or was
-//! cancelled is therefore dropped, and the next user opens a new one.
+//! cancelled is therefore dropped, and the next user opens a new one. The session can also be lent
+//! to a task, and the next user then waits for that.
 
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_reader::config::Subscriber;
 use walbraid_reader::error::{Failure, Retry, Trouble, in_time};
@@ -26,6 +28,8 @@ pub(crate) struct CatalogSession {
     pub(super) trouble: Trouble,
     pub(super) metrics: LaneMetrics,
     session: Option<Session>,
+    /// The task that has the session, if any. Dropping the set cancels it.
+    borrower: JoinSet<Option<Session>>,
 }
 
 impl CatalogSession {
@@ -41,11 +45,15 @@ impl CatalogSession {
             trouble: Trouble::default(),
             metrics,
             session: None,
+            borrower: JoinSet::new(),
         }
     }
 
     /// Takes the open session, or opens one.
     pub(super) async fn take(&mut self) -> Result<Session, Failure> {
+        if let Some(Ok(returned)) = self.borrower.join_next().await {
+            self.session = returned;
+        }
         if let Some(session) = self.session.take() {
             return Ok(session);
         }
@@ -69,9 +77,14 @@ impl CatalogSession {
         self.session.insert(session)
     }
 
+    /// Runs a task that has the taken session, and returns it if it is still usable.
+    pub(super) fn lend(&mut self, task: impl Future<Output = Option<Session>> + Send + 'static) {
+        self.borrower.spawn(task);
+    }
+
     /// Drops the session.
     pub(super) fn reset(&mut self) {
-        self.session = None;
+        (self.session, self.borrower) = (None, JoinSet::new());
     }
 
     /// Starts a series of attempts whose errors appear in the lane's status.
@@ -109,5 +122,6 @@ impl CatalogSession {
         if let Some(session) = self.session.take() {
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, session.close()).await;
         }
+        self.reset();
     }
 }

@@ -4,11 +4,13 @@
 //! versions of the relations in use. Any other is verified when a record needs it, and so is every
 //! relation after a replicated schema change.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{TryFutureExt, join, try_join};
 use tokio::time::Instant;
+use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::{Target, ValueType};
@@ -29,7 +31,7 @@ use crate::table_sync::OtherWriters;
 use crate::table_sync::gate::ParkedTables;
 
 /// How often the catalog is checked for changes.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Awaits the future `$read` again after each temporary error, and yields its result. It is a
 /// macro because each attempt needs a new mutable borrow of the watcher.
@@ -77,10 +79,39 @@ struct WatchedTarget {
     watch: Option<(Oid, String)>,
 }
 
+/// The queries of a periodic check.
+pub(super) struct RelationCheck {
+    used: BTreeSet<Oid>,
+    /// The tables whose indexes are due for a check.
+    indexed: Option<Vec<Oid>>,
+}
+
+/// The result of a [`RelationCheck`].
+#[derive(Default)]
+pub(super) struct RelationReply {
+    versions: HashMap<Oid, Option<String>>,
+    hidden_indexes: Option<Vec<Row>>,
+}
+
+impl RelationCheck {
+    pub(super) async fn send(self, session: &Session) -> Result<RelationReply, Failure> {
+        if self.used.is_empty() {
+            return Ok(RelationReply::default());
+        }
+        let versions = catalog::read_versions(session, &self.used);
+        let indexes = IndexWatch::read_hidden(session, self.indexed);
+        let (versions, hidden_indexes) = join(versions, indexes).await;
+        Ok(RelationReply {
+            versions: versions?,
+            hidden_indexes,
+        })
+    }
+}
+
 /// The mapper's view of the subscriber's catalog.
 pub(crate) struct CatalogWatcher {
     pub(super) session: CatalogSession,
-    /// When [`Self::check`] is due.
+    /// From then on, nothing is mapped until the next check is finished.
     pub(super) due_at: Instant,
     pub(super) rules: TableRules,
     /// The other writers, and when they were read. They are forgotten with each new mapping.
@@ -288,8 +319,20 @@ impl CatalogWatcher {
         Ok(WatchedTarget { target, watch })
     }
 
-    /// Verifies the relations in use. Returns whether a mapping that a record holds is outdated.
-    pub(super) async fn check(&mut self, session: &Session) -> Result<bool, Failure> {
+    /// A check's reply is valid only while this has the value from the time of its preparation.
+    pub(super) fn revision(&self) -> u64 {
+        self.relations.revision()
+    }
+
+    /// The check of the relations in use.
+    pub(super) fn prepare_check(&mut self) -> RelationCheck {
+        let used = self.relations.list_used();
+        let indexed = self.indexes.list_due(&used);
+        RelationCheck { used, indexed }
+    }
+
+    /// Verifies the checked relations. Returns whether a mapping that a record holds is outdated.
+    pub(super) fn finish_check(&mut self, reply: &RelationReply) -> bool {
         let options = &self.rules.options;
         // A work table that the subscriber lacked may have been created in the meantime.
         self.relations.forget_provisional(|target| {
@@ -298,16 +341,12 @@ impl CatalogWatcher {
                     && !options.excludes(&mapped.table().schema, &mapped.table().name)
             })
         });
-        let used = self.relations.list_used();
-        if used.is_empty() {
-            self.relations.start_period();
-            return Ok(false);
+        if let Some(rows) = &reply.hidden_indexes {
+            self.indexes.report(rows, &self.relations);
         }
-        let indexes = self.indexes.check(session, &self.relations, &used);
-        let (versions, ()) = join(catalog::read_versions(session, &used), indexes).await;
-        let (versions, change_count) = (versions?, self.change_count());
+        let change_count = self.change_count();
         self.relations.start_period();
-        let changed = self.relations.compare(&versions);
+        let changed = self.relations.compare(&reply.versions);
         if changed > 0 {
             tracing::info!(
                 event = "tables_reloaded",
@@ -315,11 +354,6 @@ impl CatalogWatcher {
                 "table definitions changed on the subscriber; reloading"
             );
         }
-        Ok(self.change_count() != change_count)
-    }
-
-    /// Makes the next check due after the usual interval.
-    pub(super) fn schedule_check(&mut self) {
-        self.due_at = Instant::now() + CHECK_INTERVAL;
+        self.change_count() != change_count
     }
 }

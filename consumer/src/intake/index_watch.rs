@@ -53,24 +53,28 @@ pub(crate) struct IndexWatch {
 }
 
 impl IndexWatch {
-    /// Checks the tables in use if a check is due. A failure only delays the warning.
-    pub(crate) async fn check(
-        &mut self,
-        sql: &Session,
-        known: &RelationCache,
-        used: &BTreeSet<Oid>,
-    ) {
+    /// Notes the tables in use. Returns those to check, if a check is due.
+    pub(crate) fn list_due(&mut self, used: &BTreeSet<Oid>) -> Option<Vec<Oid>> {
         self.used.extend(used);
-        if self.checked.is_some_and(|at| at.elapsed() < INTERVAL) {
-            return;
+        if used.is_empty() || self.checked.is_some_and(|at| at.elapsed() < INTERVAL) {
+            return None;
         }
         self.checked = Some(Instant::now());
         let mut tables = Vec::from_iter(std::mem::take(&mut self.used));
         tables.extend(self.reported.values());
-        let rows = match sql.query(HIDDEN, &[&tables]).await {
-            Ok(rows) => rows,
-            Err(error) => return tracing::debug!(?error, "could not check for unusable indexes"),
-        };
+        Some(tables)
+    }
+
+    /// Reads the hidden indexes of `tables`. A failure only delays the warning.
+    pub(crate) async fn read_hidden(sql: &Session, tables: Option<Vec<Oid>>) -> Option<Vec<Row>> {
+        let tables = tables?;
+        let rows = sql.query(HIDDEN, &[&tables]).await;
+        rows.inspect_err(|error| tracing::debug!(?error, "could not check for unusable indexes"))
+            .ok()
+    }
+
+    /// Logs the changes that the rows of [`Self::read_hidden`] show.
+    pub(crate) fn report(&mut self, rows: &[Row], known: &RelationCache) {
         self.reported.retain(|index, _| {
             let is_hidden = rows.iter().any(|row| row.get::<_, &str>("index") == index);
             if !is_hidden {
@@ -82,7 +86,7 @@ impl IndexWatch {
             }
             is_hidden
         });
-        for row in &rows {
+        for row in rows {
             let [index, table, older]: [&str; 3] = ["index", "table", "older"].map(|c| row.get(c));
             let tables: Vec<Oid> = row.get("tables");
             let needs_index = |oid: &Oid| known.list_mapped(*oid).any(|one| depends_on(one, row));

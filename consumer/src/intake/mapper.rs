@@ -45,6 +45,7 @@ use walbraid_subscriber::out_of_sync::MarkTracker;
 
 use self::ddl::RecordRoute;
 use self::outlet::MapperOutlet;
+use self::poll::PendingPoll;
 use crate::intake::admission::Admission;
 use crate::intake::catalog_watcher::CatalogWatcher;
 use crate::intake::ddl_intake::{DdlIntake, SettleRequest};
@@ -104,8 +105,9 @@ pub(crate) struct RecordMapper {
     topic: String,
     /// The applied position at which reading started.
     position: Option<Position>,
-    /// When the subscriber is polled next.
+    /// When the next poll is sent, or the pending one is looked at.
     poll_at: Instant,
+    pending_poll: Option<PendingPoll>,
 }
 
 impl RecordMapper {
@@ -127,6 +129,7 @@ impl RecordMapper {
             topic: topic.to_owned(),
             position: None,
             poll_at: Instant::now(),
+            pending_poll: None,
         }
     }
 
@@ -151,6 +154,7 @@ impl RecordMapper {
         stop: CancellationToken,
     ) -> Self {
         self.position = Some(position);
+        self.pending_poll = None;
         self.admission.restart(position.end_lsn);
         self.marks.tracker.restart();
         self.sequences.iter_mut().for_each(SequenceWriter::restart);

@@ -1,5 +1,7 @@
 //! Finds the out-of-sync marks that records cause, and saves them on the catalog session.
 
+use std::time::Instant;
+
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::Target;
 use walbraid_reader::error::{Failure, in_time};
@@ -72,17 +74,18 @@ impl MarkWriter {
     }
 
     /// Marks the tables that got rows under a mapping which a new column had outdated. The catalog
-    /// has just been checked, and has had `change_count` changes.
+    /// was checked no earlier than `checked_at`, and has had `change_count` changes.
     pub(super) async fn follow_catalog(
         &mut self,
         session: &Sql,
         change_count: u64,
+        checked_at: Instant,
     ) -> Result<(), Failure> {
         let Some(old_shape) = &mut self.old_shape else {
             return Ok(());
         };
         if change_count == self.change_count {
-            old_shape.confirm_mappings();
+            old_shape.confirm_mappings(checked_at);
             return Ok(());
         }
         for mark in old_shape.check_mappings(session).await? {

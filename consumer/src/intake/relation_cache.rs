@@ -50,6 +50,7 @@ pub(crate) struct RelationCache {
     /// At the start of this round, the engine had no records.
     settled_round: u64,
     changes: u64,
+    revision: u64,
 }
 
 impl RelationCache {
@@ -69,6 +70,7 @@ impl RelationCache {
     /// Keeps a mapping that was just read, and watches its relation under that version. Mappings
     /// to another version of the relation are forgotten.
     pub(crate) fn insert(&mut self, table: TableRef, target: Target, watch: Option<(Oid, String)>) {
+        self.revision += 1;
         let relation = watch.as_ref().map(|(oid, _)| *oid);
         if let Some((oid, version)) = &watch {
             self.verify(*oid, Some(version));
@@ -146,6 +148,7 @@ impl RelationCache {
     /// Starts the round of a schema change. No record may be waiting in the engine.
     pub(crate) fn doubt_all(&mut self) {
         self.round += 1;
+        self.revision += 1;
         self.settled_round = self.round;
         self.forget_provisional(|_| true);
     }
@@ -162,6 +165,11 @@ impl RelationCache {
     /// How often a mapping became outdated while a record held it.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Increases whenever versions that were read earlier can no longer be compared.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// Forgets those of the mappings without a relation, and of the errors, that `is_chosen`.
@@ -188,6 +196,7 @@ impl RelationCache {
 
     /// Forgets all.
     pub(crate) fn forget(&mut self) {
+        self.revision += 1;
         self.targets.clear();
         self.watched.clear();
         self.provisional.clear();
@@ -338,6 +347,20 @@ mod tests {
         cache.get(&table(9));
         cache.start_period();
         assert_eq!(cache.list_used(), BTreeSet::from([7, 9]));
+    }
+
+    #[test]
+    fn versions_in_flight_are_outdated_by_a_new_mapping_or_a_schema_change() {
+        let mut cache = create_cache();
+        let mut revisions = BTreeSet::from([cache.revision()]);
+        list_usable(&mut cache);
+        assert!(!revisions.insert(cache.revision()));
+        cache.insert(table(1), create_target(), Some((10, "b".to_owned())));
+        assert!(revisions.insert(cache.revision()));
+        cache.doubt_all();
+        assert!(revisions.insert(cache.revision()));
+        cache.forget();
+        assert!(revisions.insert(cache.revision()));
     }
 
     #[test]

@@ -43,6 +43,21 @@ pub(crate) struct SequenceWriter {
     pending_count: Gauge,
 }
 
+/// The version of the subscriber's sequences and defaults.
+pub(super) struct SequenceVersion {
+    digest: String,
+    /// The number of catalog rows that it covers.
+    rows: i64,
+}
+
+impl SequenceVersion {
+    pub(super) async fn read(session: &Session) -> Result<Self, Failure> {
+        let row = session.query_one(catalog::VERSION, &[]).await?;
+        let (digest, rows) = (row.try_get(0)?, row.try_get(1)?);
+        Ok(Self { digest, rows })
+    }
+}
+
 /// The tables of a part that are not excluded, each with the id of its mapping.
 fn mapped_tables(part: &Part, targets: &[Target]) -> impl Iterator<Item = (TableRef, u64)> {
     part.tables
@@ -131,19 +146,24 @@ impl SequenceWriter {
         attempt(stop, in_time(limit, serve)).await;
     }
 
-    /// Notices changed sequences and defaults, and tries the pending values again.
+    /// Whether the next poll should call [`SequenceVersion::read`].
+    pub(super) fn is_version_due(&self) -> bool {
+        Instant::now() >= self.version_due_at
+    }
+
+    /// Notices changed sequences and defaults.
+    pub(super) fn follow_version(&mut self, version: SequenceVersion) {
+        let pause = VERSION_PAUSE_PER_ROW * u32::try_from(version.rows).unwrap_or_default();
+        self.version_due_at = Instant::now() + pause;
+        if version.digest != self.version {
+            self.doubt_sequences();
+            self.version = version.digest;
+        }
+    }
+
+    /// Tries the values of changed sequences and the pending ones again, if there are any.
     pub(super) async fn refresh(&mut self, session: &Session) -> Result<(), Failure> {
         self.rows.trim();
-        if Instant::now() >= self.version_due_at {
-            let row = session.query_one(catalog::VERSION, &[]).await?;
-            let (version, rows): (String, i64) = (row.try_get(0)?, row.try_get(1)?);
-            let pause = VERSION_PAUSE_PER_ROW * u32::try_from(rows).unwrap_or_default();
-            self.version_due_at = Instant::now() + pause;
-            if version != self.version {
-                self.doubt_sequences();
-                self.version = version;
-            }
-        }
         self.polled.reopen_changed(session).await?;
         self.apply_polled(session).await
     }

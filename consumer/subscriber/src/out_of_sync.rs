@@ -12,7 +12,7 @@ pub mod old_shape;
 
 pub use baseline::{pending, published_tables, set_baseline};
 pub use known::{known_members, written_tables};
-pub use marker::MarkTracker;
+pub use marker::{MarkProbe, MarkTracker};
 
 pub use crate::store::inventories::row_filters;
 pub use crate::store::marks::{

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use tokio_postgres::Client;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Error};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part};
 
 use super::{Answer, Phase, Request, json};
@@ -24,6 +25,27 @@ UPDATE walbraid.holds_writer
 SET answers = answers || jsonb_build_object($2::jsonb ->> 'lanes', $2::jsonb)
 WHERE stream = $1 AND expires_at > clock_timestamp()
 RETURNING request::text";
+
+/// One exchange of a gate with the subscriber.
+pub struct HoldPoll {
+    stream: String,
+    answer: String,
+}
+
+impl HoldPoll {
+    /// Stores the answer and returns the current request, for [`HoldGate::follow`].
+    pub async fn send(&self, sql: &Client) -> Result<Option<Request>, Failure> {
+        let rows = sql
+            .query_typed(
+                EXCHANGE,
+                &[(&self.stream, Type::TEXT), (&self.answer, Type::TEXT)],
+            )
+            .await?;
+        Ok(rows
+            .first()
+            .and_then(|row| serde_json::from_str(row.get(0)).ok()))
+    }
+}
 
 /// The gate in front of one engine.
 #[derive(Default)]
@@ -55,23 +77,17 @@ impl HoldGate {
         (self.answer.covered, self.answer.has_failed) = (applied, true);
     }
 
-    /// Whether [`HoldGate::poll`] should be called every few milliseconds.
+    /// Whether a [`HoldPoll`] should be sent every few milliseconds.
     pub fn is_alert(&self) -> bool {
         self.requested_at.is_some_and(|at| at.elapsed() < ALERT)
     }
 
-    /// Stores the answer and returns the current request, for [`HoldGate::follow`].
-    pub async fn poll(&mut self, sql: &Client) -> Result<Option<Request>, Error> {
-        let answer = json(&self.answer);
-        let rows = sql
-            .query_typed(
-                EXCHANGE,
-                &[(&self.stream, Type::TEXT), (&answer, Type::TEXT)],
-            )
-            .await?;
-        Ok(rows
-            .first()
-            .and_then(|row| serde_json::from_str(row.get(0)).ok()))
+    /// The next poll, with the answer as it is now.
+    pub fn prepare_poll(&self) -> HoldPoll {
+        HoldPoll {
+            stream: self.stream.clone(),
+            answer: json(&self.answer),
+        }
     }
 
     /// Obeys `request` from now on. Without one, the gate is open.

@@ -9,6 +9,8 @@
 //!
 //! An inventory delta is compared and stored without the tables that it does not name.
 
+mod probe;
+
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,6 +27,7 @@ use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Incarnation, Lsn};
 use walbraid_wire::Sql;
 
+pub use self::probe::MarkProbe;
 use super::local::{LocalTables, identify_server_run};
 use crate::store::inventories::Baseline;
 use crate::store::marks::{self, Mark};
@@ -161,13 +164,17 @@ impl MarkTracker {
         }
     }
 
-    /// Writes what is queued, and notices marks that were cleared. Cancel-safe.
-    pub async fn save(&mut self, sql: &Sql) -> Result<(), Failure> {
+    fn is_list_due(&self) -> bool {
         let interval = match self.reported.iter().any(|mark| mark.until.is_some()) {
             true => RESOLVE_INTERVAL,
             false => LIST_INTERVAL,
         };
-        let is_list_due = self.listed_at.elapsed() >= interval;
+        self.listed_at.elapsed() >= interval
+    }
+
+    /// Writes what is queued, and notices marks that were cleared. Cancel-safe.
+    pub async fn save(&mut self, sql: &Sql) -> Result<(), Failure> {
+        let is_list_due = self.is_list_due();
         let may_save_baseline =
             !self.is_loaded || self.baseline_changed || !self.inventories.is_empty() || is_list_due;
         if self.is_leader && may_save_baseline {

@@ -63,9 +63,10 @@ impl OldShapeDetector {
         marks
     }
 
-    /// Forgets the written tables, because the catalog has not changed.
-    pub fn confirm_mappings(&mut self) {
-        self.written.clear();
+    /// Forgets the tables that were last written before `until`, when the catalog had not changed.
+    pub fn confirm_mappings(&mut self, until: Instant) {
+        self.written
+            .retain(|_, (_, written_at)| *written_at > until);
     }
 
     /// The marks for the tables that got rows under a mapping that a new column had outdated.
