@@ -264,7 +264,11 @@ impl<'a> StreamReport<'a> {
     /// The cause of a backlog in the slot, if a server shows one.
     fn explain_stall(&self) -> Option<Reason> {
         let of_reader = self.publisher.as_ref().and_then(|one| one.stall.explain());
-        of_reader.or_else(|| self.standby.as_ref()?.explain_lag())
+        of_reader.or_else(|| {
+            let confirmed = self.state.slot.as_ref()?.confirmed_lsn()?;
+            let backlog_bytes = self.publisher.as_ref()?.lsn.bytes_since(confirmed);
+            self.standby.as_ref()?.explain_lag(backlog_bytes)
+        })
     }
 
     async fn read_producer_lag(&mut self) {

@@ -3,6 +3,7 @@
 //! Every drain has its own slot and its own copy of the subscriber's database. All of them are
 //! created before the workload runs, so one WAL backlog serves every round of both systems.
 
+mod distance;
 mod drain;
 mod links;
 mod plot;
@@ -14,19 +15,13 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::stack::{Server, Stack};
 
 use self::drain::{Replica, System};
-use self::links::NetworkLink;
 use self::report::Series;
 use self::workload::Workload;
 use crate::database::checksums;
-use crate::summary::{Samples, Verdict};
+use crate::summary::Samples;
 
 const MEMORY_LIMIT_MB: f64 = 200.0;
 const FIRST_ROW_LIMIT_S: f64 = 0.5;
-
-/// How many times the usual backlog `distance` drains. Starting a process takes dozens of round
-/// trips, which would otherwise hide the rate.
-const DISTANCE_BACKLOG: u32 = 4;
-const WALSENDER_ONLY: &str = "producer.catch_up_bytes=0";
 
 /// Runs the comma-separated `parts`. Returns whether all reached their floors, or `None` if a name
 /// is unknown.
@@ -58,7 +53,7 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
             Some(workload) => against_native(workload, rounds, percent).await,
             None if part == "tables" => tables::run(percent).await,
             None if part == "cpu" => cpu(rounds, percent).await,
-            None if part == "distance" => distance(rounds, percent).await,
+            None if part == "distance" => distance::run(rounds, percent).await,
             None if part == "lag" => {
                 let insert = lag(Workload::Insert, rounds, percent).await;
                 let delete = lag(Workload::Delete, rounds, percent).await;
@@ -149,37 +144,6 @@ async fn cpu(rounds: u32, percent: u32) -> (String, bool) {
         format!("cpu {share:.2} of version 0.1.0 (limit 0.70, target 0.50)"),
         share <= 0.7,
     )
-}
-
-/// sysbench with a round trip of 50 ms on each link in turn, relative to no delay.
-async fn distance(rounds: u32, percent: u32) -> (String, bool) {
-    let mut systems = vec![System::Proxied(None, String::new())];
-    systems.extend(NetworkLink::ALL.map(|link| System::Proxied(Some(link), String::new())));
-    // The producer's links are also measured with the walsender alone, which catching up must beat.
-    for link in [NetworkLink::Publisher, NetworkLink::ProducerKafka] {
-        systems.push(System::Proxied(Some(link), WALSENDER_ONLY.to_owned()));
-    }
-    let percent = percent * DISTANCE_BACKLOG;
-    let series = measure(Workload::Sysbench, &systems, rounds, percent).await;
-    let (mut lines, mut passed) = (Vec::new(), true);
-    for (system, far) in systems.iter().zip(&series).skip(1) {
-        let ratio = series[0].seconds().over(&far.seconds());
-        let running = series[0].running_seconds().over(&far.running_seconds());
-        println!("{system}: ratio {ratio}; after the first row {running}");
-        if matches!(system, System::Proxied(_, settings) if !settings.is_empty()) {
-            continue;
-        }
-        let verdict = Verdict {
-            name: &system.to_string(),
-            ratio: ratio.median(),
-            floor: 0.85,
-            target: 0.95,
-        };
-        let megabytes = far.peak_megabytes();
-        lines.push(format!("{verdict}, peak memory {megabytes:.0} MB"));
-        passed &= verdict.passed() && megabytes < MEMORY_LIMIT_MB;
-    }
-    (lines.join("\n"), passed)
 }
 
 async fn compression(rounds: u32, percent: u32) -> (String, bool) {

@@ -13,6 +13,7 @@ use crate::admin::setup::reach_registry;
 use crate::config::Config;
 use crate::error;
 use crate::finding as released;
+use crate::log::distance;
 use crate::log::reader;
 use crate::log::topic;
 use crate::source::connect;
@@ -408,6 +409,7 @@ pub async fn kafka_findings(config: &Config) -> Vec<Finding> {
     };
     let mut findings = vec![CheckId::KafkaConnection.report(None)];
     findings.extend(topic::check(found.as_ref(), kafka, limits));
+    findings.extend(Box::pin(distance::check(found.as_ref(), kafka, limits)).await);
     if let Some(found) = found {
         if found.cleanup_policy.is_none() {
             findings.retain(|one| one.check != Some(CheckId::Topic) || one.stop().is_some());

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod batches;
 mod catch_up;
 mod connections;
 mod failover_slot;
@@ -14,6 +15,7 @@ mod kafka;
 mod kubernetes;
 mod large;
 mod limits;
+mod mapper_poll;
 mod network;
 mod processes;
 mod promotion;

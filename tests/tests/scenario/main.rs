@@ -73,6 +73,7 @@ mod shape;
 mod shared_tables;
 mod split;
 mod standby_commands;
+mod standby_reads;
 mod statements;
 mod status_page;
 mod subscriber;

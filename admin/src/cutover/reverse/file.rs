@@ -174,6 +174,7 @@ mod tests {
     #[test]
     fn only_a_file_that_a_cutover_wrote_is_changed_or_removed() {
         let file = ReverseFile {
+            forward_path: None,
             path: std::env::temp_dir().join(format!("{}.toml", Uuid::new_v4())),
             text: format!("{HEADER}{EXPORT_SECTION}"),
             replaces_earlier: false,
