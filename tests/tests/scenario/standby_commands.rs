@@ -106,10 +106,15 @@ mod long {
             "--accept=schema",
             "--reverse",
         ];
-        pipeline.run(&cutover).await.expect(0);
-        pipeline.consumer().stops(31).await;
-        pipeline.producer.take().unwrap().terminate().await;
-        let file = pipeline.config.with_extension("reverse.toml");
+        let forward = pipeline.config.clone();
+        // The cutover removes the slot once the processes have ended.
+        let stop_processes = async {
+            pipeline.consumer().stops(31).await;
+            pipeline.producer.take().unwrap().terminate().await;
+        };
+        let (outcome, ()) = tokio::join!(run(&forward, &cutover), stop_processes);
+        outcome.expect(0);
+        let file = forward.with_extension("reverse.toml");
         assert!(!std::fs::read_to_string(&file).unwrap().contains("standby"));
         assert_eq!(standby.session().await.value(LOGICAL_SLOTS).await, "0");
         run(&file, &["teardown", "--yes"]).await.expect(0);
