@@ -33,16 +33,17 @@ _COMMANDS = {
     "check": _scenarios("check.rs table_checks.rs reports.rs commands.rs keyless.rs")
     + _faults("settings.rs") + ("cli/tests/agreement.rs",),
     "cutover": _scenarios("cutover tutorials.rs tutorials/reversal tutorials/remedies "
-                          "tutorials/switch switch_commands unfinished_switch"),
+                          "tutorials/switch switch_commands unfinished_switch clone_inheritance"),
     "doctor": _scenarios("doctor") + _INTERFACE,
-    "init": _scenarios("init_scripts first_steps keyless leaving tutorials.rs tutorials/remedies")
+    "init": _scenarios("init_scripts first_steps keyless leaving tutorials.rs tutorials/remedies "
+                       "clone_inheritance")
     + ("cli/tests/compatibility/migration.rs",),
-    "promote": _scenarios("promotion delay") + _faults("promotion"),
+    "promote": _scenarios("promotion delay clone_inheritance") + _faults("promotion"),
     "resync": _scenarios("recovery.rs recovery/schema copy_commands export/again")
     + _faults("unreadable_batch"),
     "schema": _scenarios("schema_changes recovery/schema"),
     "setup": _scenarios("setup copy copy_commands create_schema commands ddl_commands fan_out "
-                        "clone")
+                        "clone clone_inheritance")
     + ("cli/tests/agreement.rs",),
     "status": _scenarios("commands status_page split recovery/on_error capture/drift") + _INTERFACE,
     "teardown": _scenarios("leaving advice commands fan_out conflicts/leaving tutorials/reversal"),

@@ -118,7 +118,7 @@ impl SetupRun<'_> {
         clone.run("COMMIT").await?;
 
         self.source().report_existing(made);
-        fan_out::register(config, &id, &plan.producer_stream).await?;
+        fan_out::register(config, &id, &plan.producer_stream, Some(start.lsn)).await?;
         AwaitedClone::end_waiting(config).await?;
         self.source().create_side_topics(made).await?;
 
@@ -211,9 +211,14 @@ impl SetupRun<'_> {
         plan: &ClonePlan,
     ) -> Result<(Vec<TableName>, &'static str), Stop> {
         let baseline = &plan.baseline;
+        let list_all = || copy_targets::select(self.config, baseline.list_targets().cloned());
         if !plan.start.is_proven {
-            let tables = copy_targets::select(self.config, baseline.list_targets().cloned());
-            return Ok((tables, "the clone's position is not proven"));
+            return Ok((list_all(), "the clone's position is not proven"));
+        }
+        // A clone keeps its fork after a teardown, although it has applied later transactions.
+        let (roster, lsn) = (fan_out::roster(self.config).read().await?, plan.start.lsn);
+        if (roster.iter()).any(|one| one.has_left && one.clone_lsn == Some(lsn.0)) {
+            return Ok((list_all(), "the clone may have followed the stream before"));
         }
         let published = baseline.members.iter().filter(|one| !one.routes.is_empty());
         let oids = Vec::from_iter(published.map(|member| member.oid));

@@ -90,7 +90,7 @@ impl SetupRun<'_> {
                 stream.slot, stream.topic
             ),
         );
-        fan_out::register(config, &id, &joinable.producer_stream).await?;
+        fan_out::register(config, &id, &joinable.producer_stream, None).await?;
         self.source().create_side_topics(made).await?;
         subscriber.run(BEGIN).await?;
         // A subscriber that replays the topic takes the first inventory in it as its baseline.

@@ -173,8 +173,14 @@ async fn is_group_taken(
 }
 
 /// Adds this subscriber to the roster.
-pub(crate) async fn register(config: &Config, id: &str, producer_stream: &str) -> Result<(), Stop> {
+pub(crate) async fn register(
+    config: &Config,
+    id: &str,
+    producer_stream: &str,
+    clone_lsn: Option<Lsn>,
+) -> Result<(), Stop> {
     let mut entry = Subscriber::default();
+    entry.clone_lsn = clone_lsn.map(|lsn| lsn.0);
     (entry.id, entry.group) = (id.to_owned(), Some(config.consumer.group_id()));
     producer_stream.clone_into(&mut entry.producer_stream);
     register_entry(config, entry).await

@@ -31,7 +31,7 @@ pub(super) async fn remove_unjoined(
     let mut export = None;
     if stream.is_some() {
         export = ExportTeardown::prepare(config, options, on_loss, report).await?;
-        let loss = "no clone has joined, and one that was taken needs the changes in the topic";
+        let loss = "no clone has applied the changes in the topic";
         unapplied::confirm(&config.stream, &[loss.to_owned()], on_loss).await?;
     }
     if let Some(export) = export {

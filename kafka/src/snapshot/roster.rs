@@ -39,6 +39,10 @@ pub struct Subscriber {
     /// the slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<(String, String)>,
+    /// For a subscriber that began as a clone, the LSN at which it joined.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clone_lsn: Option<u64>,
 }
 
 /// Reads and writes the list.

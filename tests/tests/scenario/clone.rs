@@ -4,6 +4,7 @@ mod long {
     use serde_json::{Value, json};
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::cluster::{CloneMethod, ClusterBed};
+    use walbraid_tests::log::event;
     use walbraid_tests::oracle;
     use walbraid_tests::process::run;
 
@@ -11,6 +12,7 @@ mod long {
 
     const TABLES: &str = "
         CREATE TABLE events (n int); ALTER TABLE events REPLICA IDENTITY FULL;
+        CREATE INDEX ON events (n);
         CREATE TABLE jobs (id int PRIMARY KEY);
         INSERT INTO events VALUES (0)";
 
@@ -94,6 +96,7 @@ mod long {
         second.config = bed.write(&config, "second");
         second.run(&["setup", "--from-clone"]).await.expect(0);
         second.start_consumer();
+        second.consumer().expect_in_log(event("table_out_of_sync"));
         clone.run("DELETE FROM jobs").await;
         second.catch_up().await;
         assert_eq!(list_marked(&second).await, [json!("public.jobs")]);
@@ -103,6 +106,15 @@ mod long {
         second.terminate().await;
         let kept = second.run(&["teardown"]).await.expect(0).stdout;
         assert!(kept.contains("kept slot"), "{kept}");
+        server.crash().await;
+        let again = second
+            .run(&["setup", "--from-clone"])
+            .await
+            .expect(0)
+            .stdout;
+        assert!(again.contains("marked  2 tables"), "{again}");
+        second.run(&["teardown"]).await.expect(0);
+
         first.terminate().await;
         publisher.until_free(&bed.name).await;
         first.run(&["teardown"]).await.expect(0);
