@@ -22,7 +22,7 @@ use super::connect::ServerInstance;
 use super::facts::Facts;
 use super::feedback::FeedbackSender;
 use super::message;
-use super::standby_server::timeline_guard::TimelineGuard;
+use super::standby_server::{self, timeline_guard::TimelineGuard};
 use super::walsender::WalsenderConnection;
 use crate::config::Config;
 use crate::error::ProducerFailure;
@@ -43,6 +43,17 @@ pub(crate) struct ReaderContext {
     pub server: ServerInstance,
     pub feedback: FeedbackSender,
     pub metrics: ProducerMetrics,
+}
+
+impl ReaderContext {
+    /// Classifies an error of the walsender. A lost connection names the server that it was to.
+    fn classify_error(&self, error: Error) -> ProducerFailure {
+        let is_on_standby = self.config.publisher.connect.slot_standby().is_some();
+        if is_on_standby && error.ends_session() && error.is_transient() {
+            return standby_server::classify_error(error);
+        }
+        message::classify(error, &self.options.slot)
+    }
 }
 
 /// When a producer may catch up through SQL. It outlives the claims.
@@ -194,7 +205,7 @@ impl SlotReader {
             }
             MessageSource::None => return Ok(None),
         };
-        let classify = |error: Error| message::classify(error, &self.context.options.slot);
+        let classify = |error: Error| self.context.classify_error(error);
         while self.detector.proposal.is_none() {
             if let Some(message) = self.detector.release_message() {
                 return Ok(Some(message));
@@ -257,7 +268,7 @@ impl SlotReader {
                 biased;
                 read = walsender.receiver.next(), if has_room => match read {
                     Ok(message) => Ok(self.detector.examine_message(message)),
-                    Err(error) => Err(message::classify(error, &self.context.options.slot)),
+                    Err(error) => Err(self.context.classify_error(error)),
                 },
                 error = walsender.status.failed() => Err(error.into()),
                 Some(estimate) = first_backlog => {

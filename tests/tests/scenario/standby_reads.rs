@@ -23,9 +23,8 @@ mod long {
         let (bed, programs) = (&rig.bed, Client::find("psql").await);
         let standby = rig.start_standby(StandbyOptions::PROTECTED).await;
         let url = as_role(&standby.url(), &bed.name);
-        let topic = format!("--set=kafka.topic={}", bed.topic.name);
-        let common = ["--standby", &url, "--publication", PUBLICATION, &topic];
-        let options = [&common[..], options, &["--set=snapshot.mode=as_needed"]].concat();
+        let common = ["--standby", &url, "--publication", PUBLICATION];
+        let options = [&common[..], options].concat();
         let stream = InitializedStream::new(bed, &programs, &bed.name, &options).await;
         let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR {tables}");
         bed.publisher().await.run(&publish).await;
@@ -39,6 +38,11 @@ mod long {
         std::fs::copy(&stream.file, &pipeline.config).unwrap();
         pipeline.run(&["setup"]).await.expect(0);
         pipeline
+    }
+
+    fn start_producer_with(pipeline: &mut Pipeline, setting: &str) {
+        let arguments = ["produce", "--set", setting];
+        pipeline.producer = Some(Process::start(&pipeline.config, &arguments));
     }
 
     async fn fill(publisher: &Session, table: &str, rows: u32) {
@@ -136,15 +140,17 @@ mod long {
     async fn a_copy_and_the_slot_survive_a_restart_during_migrations_and_vacuum() {
         let rig = ClusterBed::with_subscriber(16).await;
         let (bed, publisher) = (&rig.bed, rig.bed.publisher().await);
-        bed.both(TABLES).await;
+        let name = &bed.name;
+        bed.both(&format!(
+            "CREATE ROLE {name}_app; ALTER DATABASE {name} OWNER TO {name}_app;
+             SET ROLE {name}_app; {TABLES}"
+        ))
+        .await;
         fill(&publisher, "t", 80_000).await;
-        let options = [
-            SLOT_ON_STANDBY,
-            "--set=ddl.mode=replicate",
-            "--set=snapshot.max_bytes_per_second=6000000",
-        ];
+        let owner = format!("--owner={name}_app");
+        let options = [SLOT_ON_STANDBY, "--set=ddl.mode=replicate", &owner];
         let mut pipeline = set_up(&rig, "ALL TABLES", &options).await;
-        pipeline.start_producer();
+        start_producer_with(&mut pipeline, "snapshot.max_bytes_per_second=6000000");
         pipeline.start_consumer();
         pipeline.producer().expect_in_log("");
         pipeline.consumer().expect_in_log("");
@@ -177,6 +183,8 @@ mod long {
             .producer()
             .count_in_log(event("table_read_started"));
         assert!(copies > 1, "the copy was not interrupted");
+        let lost = event("retry_started").with("standby cannot be reached");
+        assert!(pipeline.producer().count_in_log(lost) > 0);
         assert_no_decoding_on_primary(&rig).await;
         pipeline.terminate().await;
         assert_scanned_on_standby(&rig, "t").await;
@@ -188,8 +196,7 @@ mod long {
         let rig = ClusterBed::with_subscriber(18).await;
         let bed = &rig.bed;
         bed.both(TABLES).await;
-        let options = [SLOT_ON_STANDBY, "--set=producer.catch_up_bytes=50000"];
-        let mut pipeline = set_up(&rig, "ALL TABLES", &options).await;
+        let mut pipeline = set_up(&rig, "ALL TABLES", &[SLOT_ON_STANDBY]).await;
         pipeline.start_producer();
         pipeline.start_consumer();
         pipeline.catch_up().await;
@@ -203,7 +210,7 @@ mod long {
         bed.publisher().await.run(backlog).await;
         let standby = rig.server("standby");
         standby.await_replay("publisher").await;
-        pipeline.start_producer();
+        start_producer_with(&mut pipeline, "producer.catch_up_bytes=50000");
         let producer = pipeline.producer();
         producer.wait_for_log(event("catch_up_ended")).await;
         assert_eq!(producer.count_in_log(event("catch_up_refused")), 0);
@@ -237,8 +244,7 @@ mod long {
 
         // The promotion turns out to be a failover.
         let url = as_role(&standby.url(), &bed.name);
-        let moved = format!("--set=publisher.url={url}");
-        pipeline.producer = Some(Process::start(&pipeline.config, &["produce", &moved]));
+        start_producer_with(&mut pipeline, &format!("publisher.url={url}"));
         let subscriber = bed.subscriber().await;
         until("the new primary's row arrives", PATIENCE, async || {
             let select = "SELECT EXISTS (SELECT FROM other WHERE id = -1)";
