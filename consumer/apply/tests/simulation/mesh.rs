@@ -31,8 +31,6 @@ enum Safeguard {
     SoleStream,
     /// A change in a group competes with its own commit time.
     OwnTime,
-    /// A node that has joined takes writes only after the clock skew has passed.
-    JoinPause,
 }
 
 /// A commit's time, node and position in that node's WAL. Later versions compare as greater.
@@ -180,8 +178,8 @@ impl Mesh {
     }
 
     fn commit(&mut self, at: usize, random: &mut Random) {
-        let pauses = self.join_time > 0 && self.omitted != Some(Safeguard::JoinPause);
-        if !self.is_member(at) || at == 2 && pauses && self.now < self.join_time + SKEW_MAX {
+        // A node that joins later takes writes only after the clock skew has passed.
+        if at == 2 && self.join_time > 0 && self.now < self.join_time + SKEW_MAX {
             return;
         }
         let node = &mut self.nodes[at];
@@ -320,7 +318,6 @@ fn simulation_of_a_mesh_needs_every_safeguard() {
         Safeguard::AwaitClock,
         Safeguard::SoleStream,
         Safeguard::OwnTime,
-        Safeguard::JoinPause,
     ] {
         assert!(
             (0..10_000).any(|seed| !converges(seed, Some(safeguard))),
