@@ -37,8 +37,9 @@ mod long {
         let release = std::env::var_os("WALBRAID_TEST_RELEASE").map(PathBuf::from);
         let binary = release.as_deref().unwrap_or(walbraid());
         // Only a stack with its own broker has that broker's files.
-        let bed = Bed::on(Stack::exclusive().await).await;
-        let bed = bed.unwatched("another release may set the stream up");
+        let bed = Bed::on(Stack::exclusive().await)
+            .await
+            .unwatched("another release may set the stream up");
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
         let mut pipeline = bed.not_set_up(bed.config().set("kafka", "linger.ms", 500));

@@ -1,19 +1,17 @@
 //! The consumer's periodic queries get no response.
 
 mod long {
-    use std::time::Duration;
-
     use walbraid_tests::bed::Bed;
-    use walbraid_tests::wait::{PATIENCE, moment, until};
+    use walbraid_tests::wait::{PATIENCE, until};
 
-    /// Whether the poll for a hold waits for a lock.
-    const IS_BLOCKED: &str = "
-        SELECT count(*) > 0 FROM pg_locks
+    /// The transaction of the poll for a hold, while it waits for a lock.
+    const BLOCKED_POLL: &str = "
+        SELECT virtualtransaction FROM pg_locks
         WHERE relation = 'walbraid.holds_writer'::regclass AND NOT granted
             AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 
     /// A mapper that awaited its polls would pass no attempt. One attempt can fail, because the
-    /// mapper does wait for a poll that is overdue.
+    /// mapper does wait for a poll that is overdue, and the poll's lock timeout ends it.
     #[tokio::test]
     async fn a_row_is_applied_while_the_response_to_a_poll_is_held_back() {
         let bed = Bed::new().await.unwatched("one row is written at a time");
@@ -29,20 +27,24 @@ mod long {
             locker
                 .run("BEGIN; LOCK walbraid.holds_writer IN SHARE MODE")
                 .await;
-            until("a poll waits", PATIENCE, async || {
-                subscriber.holds(IS_BLOCKED).await.then_some(())
+            let poll = until("a poll waits", PATIENCE, async || {
+                subscriber.rows(BLOCKED_POLL).await.pop()
             })
             .await;
             publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
-            moment(Duration::from_secs(1)).await;
             let arrived = format!("SELECT count(*) = 1 FROM t WHERE id = {id}");
-            let has_arrived = subscriber.holds(&arrived).await;
+            let has_overtaken = until("the row or the poll is done", PATIENCE, async || {
+                let has_arrived = subscriber.holds(&arrived).await;
+                let is_waiting = subscriber.rows(BLOCKED_POLL).await.contains(&poll);
+                (has_arrived || !is_waiting).then_some(has_arrived && is_waiting)
+            })
+            .await;
             locker.run("ROLLBACK").await;
             until("the row arrives", PATIENCE, async || {
                 subscriber.holds(&arrived).await.then_some(())
             })
             .await;
-            has_arrived.then_some(())
+            has_overtaken.then_some(())
         })
         .await;
         pipeline.terminate().await;
