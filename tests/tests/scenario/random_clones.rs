@@ -12,6 +12,7 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::cluster::{CloneMethod, ClusterBed};
+    use walbraid_tests::log::event;
     use walbraid_tests::process::Outcome;
     use walbraid_tests::session::Session;
     use walbraid_tests::soak;
@@ -234,6 +235,8 @@ mod long {
         if pipeline.consumer.is_none() {
             pipeline.start_consumer();
         }
+        let mark = event("table_out_of_sync").with("unproven_clone");
+        pipeline.consumer().expect_in_log(mark);
         if round.may_have_wrong_position() {
             // Transactions after a gap can stop the consumer.
             pipeline.consumer().expect_in_log("");
@@ -299,6 +302,23 @@ mod long {
         let ending = judge_clone(bed, &mut pipeline, round).await;
         assert_eq!(bed.subscriber().await.rows(UNTOUCHED).await, untouched);
         ending
+    }
+
+    #[tokio::test]
+    async fn setup_passes_a_table_that_is_dropped_while_it_is_listed() {
+        let bed = Bed::new().await;
+        let (migration, observer) = (bed.publisher().await, bed.publisher().await);
+        migration.run("CREATE TABLE t (id int PRIMARY KEY)").await;
+        migration.run("BEGIN; DROP TABLE t").await;
+        let pipeline = bed.not_set_up(&bed.config());
+        let committing = async {
+            let waits = "SELECT count(*) > 0 FROM pg_stat_activity
+                         WHERE datname = current_database() AND wait_event = 'relation'";
+            await_condition(&observer, waits).await;
+            migration.run("COMMIT").await;
+        };
+        let (outcome, ()) = tokio::join!(pipeline.run(&["setup"]), committing);
+        outcome.expect(0);
     }
 
     #[tokio::test]
