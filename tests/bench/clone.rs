@@ -5,6 +5,7 @@
 use std::time::Instant;
 
 use walbraid_tests::cluster::{CloneMethod, ClusterBed};
+use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 
 const MAJOR: u32 = 18;
@@ -58,6 +59,8 @@ async fn measure(method: CloneMethod, rows: u64) -> f64 {
     let seconds = started.elapsed().as_secs_f64();
 
     pipeline.start_consumer();
+    let mark = event("table_out_of_sync").with("unproven_clone");
+    pipeline.consumer().expect_in_log(mark);
     pipeline.catch_up().await;
     let sum = "SELECT sum(balance) FROM accounts";
     assert_eq!(clone.value(sum).await, publisher.value(sum).await);
