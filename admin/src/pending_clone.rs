@@ -15,7 +15,7 @@ use crate::copies::copy_targets;
 use crate::session::{self, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::startup::same_database;
-use crate::subscriber::fan_out;
+use crate::subscriber::{fan_out, unknown_stream};
 use crate::switch_state::explain_absence;
 
 const APPLICATION: &str = "walbraid";
@@ -197,6 +197,13 @@ pub(crate) async fn is_unjoined_clone(config: &Config) -> bool {
             return None;
         }
         let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
+        // A subscriber under another stream name, or a copy of one, cannot join.
+        if unknown_stream::suggestion(config, &subscriber)
+            .await
+            .is_some()
+        {
+            return None;
+        }
         let publisher = session::publisher(config, APPLICATION).await.ok()?;
         let is_clone = has_cloned_rows(config, &publisher, &subscriber)
             .await

@@ -127,7 +127,11 @@ async fn set_up(
         Some(given) if !setup.is_stream_ready().await? => {
             Box::pin(setup.join_as_clone(given, &mut made)).await?;
         }
-        _ => Box::pin(setup.create_or_join(&mut made)).await?,
+        Some(given) => {
+            Box::pin(setup.check_repetition(given, operator)).await?;
+            Box::pin(setup.create_or_join(&mut made)).await?;
+        }
+        None => Box::pin(setup.create_or_join(&mut made)).await?,
     }
     if tracking::track_deletes(config).await? {
         made.say(true, "triggers that track deletes on the subscriber");
@@ -359,8 +363,16 @@ impl SetupRun<'_> {
         Ok((start, interrupts))
     }
 
+    /// Fails if the subscriber is a restored dump. The schema must be up to date.
+    async fn require_anchor(&self, stream: &Stream) -> Result<(), Stop> {
+        let database = streams::database_oid(self.subscriber).await?;
+        let origins = streams::origins(database, stream, 0);
+        Ok(origins.require_anchor(self.subscriber).await?)
+    }
+
     /// Looks whether everything of a stream that is ready is there.
     async fn look(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
+        self.require_anchor(stream).await?;
         let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
         let (producer, options) = (&self.config.producer, &self.config.producer_options);
         if growth::add_lanes(producer, options, stream.incarnation).await? {

@@ -115,6 +115,9 @@ async fn remove_from(
     if let Some((stream, ready)) = found {
         let mut sharing =
             StreamSharing::read(config, &subscriber, &stream, options.all_subscribers).await?;
+        if ready {
+            sharing.refuse_copy()?;
+        }
         let connect = async || match options.without_slot {
             true => Ok(None),
             false => idle_publisher(config, &stream).await.map(Some),

@@ -32,7 +32,10 @@ impl SetupRun<'_> {
             && !self.is_reversal
             && pending_clone::has_cloned_rows(self.config, self.publisher, self.subscriber).await?
         {
-            return Err(pending_clone::describe_clone(StopKind::Usage));
+            let mut stop = pending_clone::describe_clone(StopKind::Usage);
+            let suggestion = unknown_stream::suggestion(self.config, self.subscriber).await;
+            stop.hint = suggestion.or(stop.hint);
+            return Err(stop);
         }
         let unannounced = known.is_none().then_some(self.subscriber);
         let adopts =

@@ -8,9 +8,11 @@
 //! 2. It enters the list of subscribers.
 //! 3. In one commit, it removes the inherited capture and stores the baseline, marks and lanes.
 
+mod altered;
 mod baseline;
 mod inherited;
 mod position;
+mod repetition;
 mod scope;
 
 use walbraid_schemas::chain::Position;
@@ -27,7 +29,7 @@ use super::{SetupProgress, SetupRun, export};
 use crate::copies::copy_targets;
 use crate::operator::Operator;
 use crate::pending_clone::{self, AwaitedClone};
-use crate::subscriber::{self, conflicts, fan_out};
+use crate::subscriber::{self, conflicts, fan_out, out_of_sync};
 
 /// The members that have been changed since the clone's recovery, which resets the counters.
 /// Aborted transactions count as writes, but not as changes since the last ANALYZE.
@@ -80,6 +82,8 @@ struct ClonePlan {
     start: CloneStart,
     positions: Vec<Position>,
     baseline: Inventory,
+    /// The OIDs of the tables that DDL may have changed on the clone.
+    altered: Vec<u32>,
 }
 
 impl SetupRun<'_> {
@@ -191,17 +195,22 @@ impl SetupRun<'_> {
             clone,
             operator,
         };
-        let start = match stored {
-            Some(stored) => continue_from(stored, given)?,
+        let mut start = match stored {
+            Some(stored) => repetition::continue_from(stored, given)?,
             None => locator.find_position(given).await?,
         };
+        self.compare_with_roster(&mut start, own_id.as_deref(), operator)
+            .await?;
         (stream.incarnation, stream.start_lsn) = (incarnation, start.lsn);
+        let (positions, inherited_xids) = locator.find_lane_positions(incarnation, start).await?;
+        let present = out_of_sync::inventory(config).await?;
         Ok(ClonePlan {
             stream,
             producer_stream,
             start,
-            positions: locator.find_lane_positions(incarnation, start.lsn).await?,
-            baseline: baseline::read_baseline(config, start.lsn).await?,
+            positions,
+            altered: altered::find_altered(clone, &present, &inherited_xids).await?,
+            baseline: baseline::read_baseline(config, present, start.lsn).await?,
         })
     }
 
@@ -211,34 +220,19 @@ impl SetupRun<'_> {
         plan: &ClonePlan,
     ) -> Result<(Vec<TableName>, &'static str), Stop> {
         let baseline = &plan.baseline;
-        let list_all = || copy_targets::select(self.config, baseline.list_targets().cloned());
         if !plan.start.is_proven {
-            return Ok((list_all(), "the clone's position is not proven"));
-        }
-        // A clone keeps its fork after a teardown, although it has applied later transactions.
-        let (roster, lsn) = (fan_out::roster(self.config).read().await?, plan.start.lsn);
-        if (roster.iter()).any(|one| one.has_left && one.clone_lsn == Some(lsn.0)) {
-            return Ok((list_all(), "the clone may have followed the stream before"));
+            let tables = copy_targets::select(self.config, baseline.list_targets().cloned());
+            return Ok((tables, "the clone's position is not proven"));
         }
         let published = baseline.members.iter().filter(|one| !one.routes.is_empty());
         let oids = Vec::from_iter(published.map(|member| member.oid));
         let rows = self.subscriber.fetch_all(WRITTEN_TABLES, &[&oids]).await?;
-        let written = (rows.iter()).filter_map(|row| baseline.find_member(row.get(0)));
+        let written = (rows.iter().map(|row| row.get(0))).chain(plan.altered.iter().copied());
+        let written = written.filter_map(|oid| baseline.find_member(oid));
+        let written = written.filter(|one| !one.routes.is_empty());
         let tables = copy_targets::select(self.config, written.map(|one| one.target().clone()));
         Ok((tables, "rows may have been written on the clone"))
     }
-}
-
-/// The position that an interrupted setup has stored. The option cannot move it.
-fn continue_from(stored: CloneStart, given: Option<Lsn>) -> Result<CloneStart, Stop> {
-    if stored.is_proven || given.is_none_or(|given| given == stored.lsn) {
-        return Ok(stored);
-    }
-    let message = format!("an interrupted setup has stored position {}", stored.lsn);
-    Err(Stop::new(StopKind::Usage, message).hint(
-        "To continue from it, run \"walbraid setup --from-clone\" without an LSN. If it is wrong, \
-         take a new clone.",
-    ))
 }
 
 fn describe_missing_slot(name: &str) -> Stop {
@@ -249,29 +243,4 @@ fn describe_missing_slot(name: &str) -> Stop {
             "Check \"publisher.slot\". For a new stream, run \"walbraid setup --for-clone\", and \
              then take a new clone.",
         )
-}
-
-#[cfg(test)]
-mod tests {
-    use walbraid_subscriber::store::clones::CloneLsnSource;
-
-    use super::*;
-
-    #[test]
-    fn a_repeated_setup_never_moves_the_position() {
-        for (is_proven, given, is_accepted) in [
-            (false, None, true),
-            (false, Some(7), true),
-            (false, Some(8), false),
-            (true, Some(8), true),
-        ] {
-            let stored = CloneStart {
-                lsn: Lsn(7),
-                source: CloneLsnSource::Option,
-                is_proven,
-            };
-            let start = continue_from(stored, given.map(Lsn)).ok();
-            assert_eq!(start, is_accepted.then_some(stored), "{given:?}");
-        }
-    }
 }

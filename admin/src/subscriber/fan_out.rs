@@ -23,6 +23,10 @@ pub(crate) const FIRST: &str = "first";
 /// The id under which `setup --for-clone` holds the stream until a clone joins it.
 pub(crate) const AWAITED_CLONE: &str = "clone";
 
+/// The remedy for a physical copy of a subscriber.
+pub(crate) const COPY_HINT: &str = "A copy of a subscriber cannot become a further subscriber: \
+    discard it without a teardown, and clone the publisher instead.";
+
 /// The schema and name under which the registry records that a stream is shared. No table of this
 /// schema is replicated.
 pub(crate) const SHARED: (&str, &str) = (names::OWN_SCHEMA, "subscribers");
@@ -60,6 +64,32 @@ pub(crate) async fn joined_as(
     subscriber: &Session,
 ) -> Result<Option<String>, Stop> {
     Ok(subscriber_id(subscriber, &config.stream).await?)
+}
+
+/// The next transaction ID of a server. Reading it does not use one.
+pub(crate) async fn read_next_xid(server: &Session) -> Result<i64, Stop> {
+    let select = "SELECT pg_snapshot_xmax(pg_current_snapshot())::text::int8";
+    Ok(server.fetch_one(select, &[]).await?.get(0))
+}
+
+/// Fails if subscriber `id` is listed with another group than `group`. A copy of a subscriber has
+/// the original's id, and must not act in its name.
+pub(crate) fn refuse_other_group(roster: &[Subscriber], id: &str, group: &str) -> Result<(), Stop> {
+    let entry = roster.iter().find(|one| one.id == id && !one.has_left);
+    let listed = entry.and_then(|one| one.group.as_ref());
+    let Some(listed) = listed.filter(|listed| *listed != group) else {
+        return Ok(());
+    };
+    let message = "this database may be a copy of another subscriber";
+    Err(Stop::new(StopKind::SlotForeign, message)
+        .detail(format!(
+            "It joined the stream with consumer group \"{listed}\", but the configured group is \
+             \"{group}\"."
+        ))
+        .hint(format!(
+            "{COPY_HINT} If it is the original or has replaced it, repeat this command with \
+             \"kafka.group.id\" set to \"{listed}\"."
+        )))
 }
 
 /// The producer's configuration, with the stream name that the topic's records carry. A subscriber
@@ -253,4 +283,26 @@ pub(crate) async fn refuse_prepared_ddl(publisher: &Session) -> Result<(), Stop>
     let gid: &str = row.get(0);
     let message = format!("prepared transaction \"{gid}\" may change the published tables");
     Err(Stop::new(StopKind::Usage, message).hint("Commit it or roll it back, then try again."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_present_subscriber_with_another_group_is_refused() {
+        for (id, group, has_left, is_refused) in [
+            ("own", Some("other"), false, true),
+            ("own", Some("configured"), false, false),
+            ("own", Some("other"), true, false),
+            ("own", None, false, false),
+            ("further", Some("other"), false, false),
+        ] {
+            let mut entry = Subscriber::default();
+            (entry.id, entry.has_left) = (id.to_owned(), has_left);
+            entry.group = group.map(str::to_owned);
+            let outcome = refuse_other_group(&[entry], "own", "configured");
+            assert_eq!(outcome.is_err(), is_refused, "{id} {group:?} {has_left}");
+        }
+    }
 }

@@ -12,6 +12,7 @@ use walbraid_subscriber::store::{queries, schema};
 use crate::config::Config;
 use crate::config::draft::reverse_name;
 use crate::session::Session;
+use crate::subscriber::fan_out::COPY_HINT;
 use crate::switch_state::explain_absence;
 use crate::write_gate::read_closure;
 
@@ -78,7 +79,8 @@ pub(crate) async fn suggestion(config: &Config, subscriber: &Session) -> Option<
     let (name, slot) = similar.ok()??;
     Some(format!(
         "Stream \"{name}\" on this subscriber uses slot \"{slot}\". If you meant that stream, set \
-         stream = \"{name}\"; names are case-sensitive. A new stream needs its own slot and topic."
+         stream = \"{name}\"; names are case-sensitive. A new stream needs its own slot and topic. \
+         {COPY_HINT}"
     ))
 }
 

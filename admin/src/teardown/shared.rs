@@ -4,6 +4,7 @@ use walbraid_consumer::table_sync;
 use walbraid_kafka::snapshot::{Control, Subscriber};
 use walbraid_schemas::Stop;
 use walbraid_schemas::snapshot::Message;
+use walbraid_subscriber::store::clones;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::config::Config;
@@ -64,6 +65,14 @@ impl StreamSharing {
         }
     }
 
+    /// Fails if this database may be a copy of a listed subscriber, which still needs the stream.
+    pub(super) fn refuse_copy(&self) -> Result<(), Stop> {
+        if self.is_forced {
+            return Ok(());
+        }
+        fan_out::refuse_other_group(&self.roster, &self.id, &self.config.consumer.group_id())
+    }
+
     /// The export of this configuration leaves together with the last subscriber.
     fn others(&self) -> impl Iterator<Item = &Subscriber> {
         let export = self.config.export.as_ref().map(roster_id);
@@ -103,6 +112,9 @@ impl StreamSharing {
                     subscriber: group.clone(),
                 }])
                 .await?;
+        }
+        if entry.clone_lsn.is_some() && clones::has_applied(subscriber, &stream.name).await? {
+            entry.leaving_xid = Some(fan_out::read_next_xid(subscriber).await?);
         }
         entry.has_left = true;
         entry.group.get_or_insert(group);

@@ -43,6 +43,11 @@ pub struct Subscriber {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clone_lsn: Option<u64>,
+    /// For a clone that applied transactions and has left, the next transaction ID that its server
+    /// had then.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaving_xid: Option<i64>,
 }
 
 /// Reads and writes the list.

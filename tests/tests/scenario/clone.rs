@@ -1,19 +1,25 @@
 //! The commands before and after a clone joins its stream.
 
 mod long {
+    use std::path::Path;
+
     use serde_json::{Value, json};
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::cluster::{CloneMethod, ClusterBed};
     use walbraid_tests::log::event;
     use walbraid_tests::oracle;
     use walbraid_tests::process::run;
+    use walbraid_tests::session::Session;
 
     use crate::ddl::replicating;
+    use crate::ddl_commands::assert_has;
 
     const TABLES: &str = "
         CREATE TABLE events (n int); ALTER TABLE events REPLICA IDENTITY FULL;
         CREATE INDEX ON events (n);
         CREATE TABLE jobs (id int PRIMARY KEY);
+        CREATE TABLE queue (id int PRIMARY KEY); TRUNCATE queue;
+        CREATE TABLE notes (id int PRIMARY KEY, body text);
         INSERT INTO events VALUES (0)";
 
     const WAITS: &str = "waits for a clone";
@@ -49,6 +55,30 @@ mod long {
         assert_removed(bed).await;
     }
 
+    /// A copy of a subscriber is refused, and is not trusted once it has lost its state.
+    async fn join_copy_of_subscriber(copy: &Session, file: &Path) {
+        let join = ["setup", "--from-clone"];
+        for command in [&join[..], &["teardown"]] {
+            let refusal = run(file, command).await.expect(19).stderr;
+            assert_has(&refusal, &["copy of another subscriber", ".second"]);
+        }
+        // As after a restore from a dump.
+        copy.run(
+            "UPDATE walbraid.lanes SET anchor = NULL;
+             SELECT pg_replication_origin_drop(roname) FROM pg_replication_origin",
+        )
+        .await;
+        for command in [&join[..], &["setup"]] {
+            assert_has(&run(file, command).await.expect(37).stderr, &["anchor"]);
+        }
+        copy.run("DROP SCHEMA walbraid CASCADE").await;
+        let joined = run(file, &join).await.expect(0).stdout;
+        assert_has(&joined, &["cannot be proven", "marked  4 tables"]);
+        let moved = run(file, &["setup", "--from-clone=0/1"]).await.expect(2);
+        assert_has(&moved.stderr, &["has stored position"]);
+        run(file, &["teardown"]).await.expect(0);
+    }
+
     #[tokio::test]
     async fn a_stream_waits_for_its_first_clone_and_a_second_one_joins_while_it_runs() {
         let cluster = ClusterBed::for_clone(18).await;
@@ -63,7 +93,7 @@ mod long {
         publisher.run("INSERT INTO events VALUES (1)").await;
         cluster.make_clone(CloneMethod::PromotedStandby).await;
         publisher
-            .run("ALTER TABLE events RENAME n TO m; INSERT INTO events VALUES (2)")
+            .run("ALTER TABLE events RENAME n TO m; INSERT INTO events VALUES (2); TRUNCATE queue")
             .await;
         let plain = ["setup", "--set", "snapshot.mode=never"];
         for (command, code) in [(&plain[..], 2), (&["consume"], 37)] {
@@ -72,7 +102,7 @@ mod long {
         }
         first.run(&["setup", "--from-clone"]).await.expect(0);
         let again = first.run(&["setup", "--from-clone=0/1"]).await.expect(0);
-        assert!(again.stdout.contains("already set up"), "{}", again.stdout);
+        assert_has(&again.stdout, &["already set up", "ignoring --from-clone"]);
         first.start_consumer();
         first.catch_up().await;
         bed.assert_equal().await;
@@ -87,6 +117,8 @@ mod long {
         let clone = server.session().await;
         let local_write = "INSERT INTO jobs VALUES (1); SELECT pg_stat_force_next_flush()";
         clone.run(local_write).await;
+        let local_ddl = "TRUNCATE queue; ALTER TABLE notes DROP body, ADD body text";
+        clone.run(local_ddl).await;
         publisher.run("INSERT INTO events VALUES (3)").await;
         config.text("subscriber", "url", &server.url());
         let same_group = bed.write(&config, "same_group");
@@ -94,26 +126,33 @@ mod long {
         config.text("kafka", "group.id", &format!("{}.second", bed.name));
         let mut second = bed.not_set_up(&replicating(bed));
         second.config = bed.write(&config, "second");
-        second.run(&["setup", "--from-clone"]).await.expect(0);
+        let joined = second.run(&["setup", "--from-clone"]).await.expect(0);
+        assert_has(
+            &joined.stdout,
+            &["marked  3 tables", "jobs", "notes", "queue"],
+        );
         second.start_consumer();
         second.consumer().expect_in_log(event("table_out_of_sync"));
         clone.run("DELETE FROM jobs").await;
         second.catch_up().await;
-        assert_eq!(list_marked(&second).await, [json!("public.jobs")]);
+        let marked = list_marked(&second).await;
+        assert!(marked.contains(&json!("public.jobs")), "{marked:?}");
+        assert!(!marked.contains(&json!("public.events")), "{marked:?}");
         let found = oracle::differences(&publisher, &clone, PUBLICATION).await;
         assert!(found.is_empty(), "{found:?}");
 
         second.terminate().await;
+        let third = cluster.server("third");
+        third.clone_from("second", CloneMethod::BaseBackup).await;
+        config.text("subscriber", "url", &third.url());
+        config.text("kafka", "group.id", &format!("{}.third", bed.name));
+        join_copy_of_subscriber(&third.session().await, &bed.write(&config, "third")).await;
+
         let kept = second.run(&["teardown"]).await.expect(0).stdout;
         assert!(kept.contains("kept slot"), "{kept}");
         server.crash().await;
-        let again = second
-            .run(&["setup", "--from-clone"])
-            .await
-            .expect(0)
-            .stdout;
-        assert!(again.contains("marked  2 tables"), "{again}");
-        second.run(&["teardown"]).await.expect(0);
+        let again = second.run(&["setup", "--from-clone"]).await.expect(2);
+        assert_has(&again.stderr, &["followed this stream before"]);
 
         first.terminate().await;
         publisher.until_free(&bed.name).await;

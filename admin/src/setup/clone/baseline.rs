@@ -8,10 +8,13 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;
 use crate::session::OrStop;
-use crate::subscriber::out_of_sync;
 
-/// Reads the baseline of a clone that ends at `lsn`.
-pub(super) async fn read_baseline(config: &Config, lsn: Lsn) -> Result<Inventory, Stop> {
+/// Reads the baseline of a clone that ends at `lsn`. `present` is the publisher's inventory.
+pub(super) async fn read_baseline(
+    config: &Config,
+    present: Inventory,
+    lsn: Lsn,
+) -> Result<Inventory, Stop> {
     let mut settings = config.producer.publisher.clone();
     let connect = config.consumer.subscriber.connect.clone();
     settings.connect = connect.with_default_application_name("walbraid setup");
@@ -24,7 +27,6 @@ pub(super) async fn read_baseline(config: &Config, lsn: Lsn) -> Result<Inventory
             .detail("Setup reads from the clone which tables were published when it was taken.")
             .hint("Take a new clone, and keep its publications until setup has run."));
     }
-    let present = out_of_sync::inventory(config).await?;
     Ok(choose_baseline(of_clone, present, lsn))
 }
 

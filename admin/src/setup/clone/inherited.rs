@@ -10,6 +10,7 @@ mod leftovers;
 
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
+use uuid::Uuid;
 use walbraid_producer::REMOVE_CAPTURE;
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 use walbraid_subscriber::store::clones;
@@ -22,6 +23,7 @@ use crate::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::publisher::inheritance::{CALLABLE_REMOVAL, REMOVAL_FUNCTION};
 use crate::session::Session;
 use crate::startup::same_database;
+use crate::subscriber::fan_out::COPY_HINT;
 
 const IDENTITY: &str = "
 SELECT (pg_control_system()).system_identifier::text, oid, pg_is_in_recovery()
@@ -46,6 +48,10 @@ const PREPARED: &str = "SELECT gid, database::text FROM pg_prepared_xacts ORDER 
 const SUBSCRIPTIONS: &str = "
 SELECT subname::text, datname::text FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
 WHERE subenabled ORDER BY 2, 1";
+
+/// Every role can read the names of the origins, which contain their stream's incarnation.
+const STREAM_ORIGIN: &str =
+    "SELECT FROM pg_replication_origin WHERE strpos(roname, $1) > 0 LIMIT 1";
 
 /// The facts that a clone shares with its source, and whether it is still a standby.
 #[derive(Debug)]
@@ -193,7 +199,11 @@ async fn examine_schema(
     incarnation: Incarnation,
 ) -> Result<Option<CloneLeftover>, Stop> {
     let Some(mut others) = clones::list_streams(clone).await? else {
-        return Ok(Some(CloneLeftover::Schema));
+        let id = Uuid::from_bytes(incarnation.0).to_string();
+        return match clone.fetch_optional(STREAM_ORIGIN, &[&id]).await? {
+            Some(_) => Err(describe_subscriber("this stream")),
+            None => Ok(Some(CloneLeftover::Schema)),
+        };
     };
     others.retain(|one| one.name != config.stream || one.incarnation != incarnation);
     if others.is_empty() {
@@ -210,9 +220,14 @@ async fn examine_schema(
     let Some(Stream { name, .. }) = others.iter().find(is_of_publisher) else {
         return Ok(Some(CloneLeftover::Schema));
     };
-    let message = format!("the clone is already the subscriber of stream \"{name}\"");
-    Err(Stop::new(StopKind::Usage, message)
-        .hint("Use that stream's configuration, or make another clone."))
+    Err(describe_subscriber(&format!("stream \"{name}\"")))
+}
+
+fn describe_subscriber(stream: &str) -> Stop {
+    let message = format!("the clone is already a subscriber of {stream}, or a copy of one");
+    Stop::new(StopKind::Usage, message).hint(format!(
+        "{COPY_HINT} If it is the original, use its configuration."
+    ))
 }
 
 /// Whether the clone has a capture, and how the session's role can remove it.

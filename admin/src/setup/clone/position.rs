@@ -13,7 +13,7 @@ use walbraid_producer::join::JoinPoint;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
-use walbraid_subscriber::store::clones::CloneStart;
+use walbraid_subscriber::store::clones::{CloneLsnSource, CloneStart};
 use walbraid_wire::{ConnectOptions, Connection, Error, Replication, Startup};
 
 use self::decision::{PositionFacts, TimelineHistory};
@@ -73,13 +73,14 @@ impl CloneLocator<'_> {
         Ok(decision.start)
     }
 
-    /// Waits until the topic covers `lsn`, and returns each lane's position there. Fails if the
-    /// clone contradicts the LSN.
+    /// Waits until the topic covers the start. Returns each lane's position there, and the IDs of
+    /// the last transactions before it. Fails if the clone contradicts the LSN.
     pub(super) async fn find_lane_positions(
         &self,
         incarnation: Incarnation,
-        lsn: Lsn,
-    ) -> Result<Vec<Position>, Stop> {
+        start: CloneStart,
+    ) -> Result<(Vec<Position>, Vec<u32>), Stop> {
+        let lsn = start.lsn;
         let is_two_phase = self.inspect_slot().await?.two_phase == Some(true);
         // A prepared transaction is either in this list, or has ended below `wal_end`.
         let pending = self.publisher.fetch_all(PENDING_XIDS, &[]).await?;
@@ -92,7 +93,7 @@ impl CloneLocator<'_> {
         let kafka = &self.config.producer.kafka;
         let point = JoinPoint::find(kafka, incarnation, lsn).await;
         let point = point.map_err(|stop| match stop.kind {
-            StopKind::LogTruncated => before_topic(lsn, &kafka.topic),
+            StopKind::LogTruncated => before_topic(start, &kafka.topic),
             _ => stop,
         })?;
         let commits = point.commits();
@@ -106,7 +107,11 @@ impl CloneLocator<'_> {
             let pending = Vec::from_iter(pending.filter_map(|xid| u32::try_from(xid).ok()));
             self.refuse_earlier_prepares(&point, &pending).await?;
         }
-        Ok(point.positions())
+        let earlier = commits.iter().filter(|commit| commit.end_lsn <= lsn);
+        Ok((
+            point.positions(),
+            earlier.map(|commit| commit.xid).collect(),
+        ))
     }
 
     /// The rows of a PREPARE at or below the LSN never reach the consumer. If the transaction was
@@ -227,14 +232,22 @@ fn beyond_wal(lsn: Lsn, wal_end: Lsn) -> Stop {
         )
 }
 
-fn before_topic(lsn: Lsn, topic: &str) -> Stop {
+fn before_topic(start: CloneStart, topic: &str) -> Stop {
+    let advice = match start.source {
+        CloneLsnSource::Option => {
+            "Check the value of --from-clone, which must be the result of \
+             pg_last_wal_replay_lsn() after the clone's first start. If it is right, create"
+        }
+        _ => "Create",
+    };
+    let lsn = start.lsn;
     let message = format!("topic \"{topic}\" does not hold the clone's LSN {lsn}");
     Stop::new(StopKind::LogTruncated, message)
         .detail("The clone is older than the stream, or retention has removed the records.")
-        .hint(
-            "Create a newer clone, after \"walbraid setup --for-clone\". The topic's retention \
-             must cover the time from the backup to the start of the consumer.",
-        )
+        .hint(format!(
+            "{advice} a newer clone, after \"walbraid setup --for-clone\". The topic's retention \
+             must cover the time from the backup to the start of the consumer."
+        ))
 }
 
 fn slot_behind(slot: &Slot, confirmed: Lsn, lsn: Lsn) -> Stop {
@@ -246,4 +259,24 @@ fn slot_behind(slot: &Slot, confirmed: Lsn, lsn: Lsn) -> Stop {
     Stop::new(StopKind::WaitTimedOut, message)
         .detail(format!("The slot is at {confirmed}, and is not advancing."))
         .hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_given_lsn_is_doubted_before_the_clone() {
+        for (source, advice) in [
+            (CloneLsnSource::Option, "Check the value of --from-clone"),
+            (CloneLsnSource::ReplayPosition, "Create a newer clone"),
+        ] {
+            let start = CloneStart {
+                lsn: Lsn(1),
+                source,
+                is_proven: false,
+            };
+            assert!(before_topic(start, "t").hint.unwrap().starts_with(advice));
+        }
+    }
 }

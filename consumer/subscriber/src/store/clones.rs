@@ -82,6 +82,12 @@ pub async fn read(sql: &Sql, stream: &str) -> Result<Option<CloneStart>, Failure
     }))
 }
 
+/// Whether a consumer has reported an applied transaction of the stream.
+pub async fn has_applied(sql: &Sql, stream: &str) -> Result<bool, Failure> {
+    let select = "SELECT FROM walbraid.lanes WHERE stream = $1 AND transactions_applied > 0";
+    Ok(sql.execute(select, &[&stream]).await? > 0)
+}
+
 /// Marks tables whose rows may differ from the publisher's at the clone's start. A table that has
 /// such a mark keeps its reason.
 pub async fn mark_tables(

@@ -51,15 +51,22 @@ struct HistorySplit {
     clone: Option<Lsn>,
     /// Where the publisher left it.
     publisher: Option<Lsn>,
+    /// Whether the clone left a later timeline too. It may have been written to in between.
+    has_later_fork: bool,
 }
 
 fn find_split(clone: &TimelineHistory, publisher: &TimelineHistory) -> Option<HistorySplit> {
     let mut split = None;
+    let last_fork = clone.ancestors.last().map(|step| step.timeline);
     for ((ours, clone), (theirs, publisher)) in clone.steps().zip(publisher.steps()) {
         if ours != theirs {
             break;
         }
-        split = Some(HistorySplit { clone, publisher });
+        split = Some(HistorySplit {
+            clone,
+            publisher,
+            has_later_fork: clone.is_some() && last_fork != Some(ours),
+        });
         if clone != publisher {
             break;
         }
@@ -85,7 +92,7 @@ impl PositionFacts {
         if let Some(left) = split.publisher.filter(|left| lsn > *left) {
             return Err(past_failover(lsn, left));
         }
-        let is_proven = split.clone.is_some();
+        let is_proven = split.clone.is_some() && !split.has_later_fork;
         let remark = match is_proven {
             true => self.given.filter(|given| *given != lsn).map(|given| {
                 format!("ignoring --from-clone={given}: the clone's timeline forks at {lsn}")
@@ -100,7 +107,7 @@ impl PositionFacts {
         Ok(PositionDecision { start, remark })
     }
 
-    /// Also returns the explanation that applies if the clone has no fork.
+    /// Also returns the explanation that applies if they prove nothing.
     fn compare_histories(&self) -> (HistorySplit, String) {
         let unread = |server: &str, error: &str| {
             let doubt = format!("the {server}'s timeline history could not be read ({error})");
@@ -111,7 +118,10 @@ impl PositionFacts {
             (_, Err(error)) => unread("publisher", error),
             (Ok(clone), Ok(publisher)) => {
                 let split = find_split(clone, publisher);
-                let doubt = match split {
+                let doubt = match &split {
+                    Some(split) if split.has_later_fork => {
+                        "it was promoted more than once, and may be a copy of a subscriber"
+                    }
                     Some(_) => "it was not promoted to a timeline of its own",
                     None => "it shares no timeline with the publisher",
                 };
@@ -183,7 +193,6 @@ mod tests {
         let lost: Outcome = Err(StopKind::Timeline);
         for (case, clone, publisher, expected) in [
             ("promoted", "1 100 2", "1", fork(100)),
-            ("promoted twice", "1 100 2 300 3", "1", fork(100)),
             ("after a failover", "1 50 2 100 3", "1 50 2", fork(100)),
             ("before a failover", "1 100 2", "1 200 2", fork(100)),
             ("at a failover", "1 100 3", "1 100 2", fork(100)),
@@ -204,6 +213,18 @@ mod tests {
                 (start.lsn.0, start.source)
             });
             assert_eq!(outcome, expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_second_fork_voids_the_proof() {
+        for (clone, publisher) in [("1 100 2 300 3", "1"), ("1 50 2 100 3 300 4", "1 50 2")] {
+            let decision = decide(clone, publisher, [0, 0, 500]).unwrap();
+            assert_eq!(
+                (decision.start.lsn.0, decision.start.is_proven),
+                (100, false)
+            );
+            assert!(decision.remark.unwrap().contains("more than once"));
         }
     }
 
