@@ -125,7 +125,8 @@ async fn check_failover(config: &Config) -> Vec<Finding> {
     match stream_slot::assess_protection(config, "walbraid check").await {
         Ok(Some(protection)) => protection.to_findings(),
         Ok(None) => {
-            let message = "the slot is on the standby, and is lost if that server is";
+            let message =
+                "the slot is on the standby, and does not survive the loss of that server";
             vec![Finding::good("publisher: failover", message)]
         }
         Err(cause) => vec![unchecked("publisher: failover", &cause)],

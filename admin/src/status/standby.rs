@@ -4,8 +4,8 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use walbraid_producer::inspect;
 use walbraid_producer::source::standby_server;
+use walbraid_schemas::Stop;
 use walbraid_schemas::finding::{Finding, Standing};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::config::Config;
@@ -33,12 +33,7 @@ impl StandbyReport {
             has_slot: connect.slot_standby().is_some(),
             ..Self::default()
         };
-        let examined = tokio::time::timeout(PATIENCE, report.examine(config, &primary)).await;
-        let examined = examined.unwrap_or_else(|_| {
-            let message = format!("standby: no response within {} s", PATIENCE.as_secs());
-            Err(Stop::new(StopKind::ServerUnreachable, message)
-                .hint("Check the standby and \"publisher.standby_url\"."))
-        });
+        let examined = super::promptly("standby", true, report.examine(config, &primary)).await;
         if let Err(stop) = examined {
             (report.findings).push(Finding::error("standby: connection", stop));
         }
@@ -46,7 +41,7 @@ impl StandbyReport {
     }
 
     async fn examine(&mut self, config: &Config, primary: &Session) -> Result<(), Stop> {
-        // Its error says what the loss of a standby with the slot means.
+        // If the slot is on an unreachable standby, this error has the hint for a lost one.
         primary.slot_server().await?;
         let Some(standby) = primary.standby().await? else {
             return Ok(());

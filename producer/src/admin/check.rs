@@ -97,7 +97,7 @@ async fn open_slot_server<'a>(
     facts: Facts,
     config: &Config,
 ) -> Result<(SlotSession<'a>, Facts), Stop> {
-    let server = SlotSession::open(&config.publisher, primary).await?;
+    let server = SlotSession::connect(&config.publisher, primary).await?;
     let facts = server.read_facts(facts).await;
     Ok((server, facts.map_err(|error| error::stop(&error))?))
 }

@@ -346,7 +346,7 @@ async fn make(
         ..SlotOptions::default()
     };
     let (created, connection) = match publisher.connect.slot_standby() {
-        Some(standby) => Box::pin(make_on_standby(publisher, standby, &options)).await?,
+        Some(standby) => Box::pin(create_on_standby(publisher, standby, &options)).await?,
         None => {
             let connected = connect::connect(publisher, None).await;
             let mut connection = connected.map_err(|error| error::stop(&error))?;
@@ -364,7 +364,7 @@ async fn make(
 }
 
 /// The slot starts after everything that the primary has committed, such as the publications.
-async fn make_on_standby(
+async fn create_on_standby(
     publisher: &Publisher,
     standby: &ConnectOptions,
     options: &SlotOptions,

@@ -26,9 +26,9 @@ use crate::source::facts::{self, Facts};
 use crate::source::slot;
 
 /// The function on the primary that lets a standby create a slot without a delay.
-pub const GRANT_FUNCTION: &str = "pg_catalog.pg_log_standby_snapshot()";
+pub const LOG_SNAPSHOT_FUNCTION: &str = "pg_catalog.pg_log_standby_snapshot()";
 
-/// Words an error of the standby.
+/// Describes an error of the standby.
 fn describe_error(error: &Error) -> Stop {
     let key = "\"publisher.standby_url\"";
     error.to_stop_with_url("standby", key, ServerRole::Publisher)
@@ -40,12 +40,6 @@ pub(crate) fn classify_error(error: Error) -> ProducerFailure {
         true => ProducerFailure::Transient(RetryCause::Publisher, describe_error(&error)),
         false => ProducerFailure::Definite(describe_error(&error)),
     }
-}
-
-/// Connects to a standby without comparing it with the publisher.
-pub async fn connect_unchecked(standby: &ConnectOptions) -> Result<Sql, Stop> {
-    let connected = connect::open_sql(standby).await;
-    connected.map_err(|error| describe_error(&error))
 }
 
 /// Fails unless the session `standby`, which was opened with `publisher.standby_url`, is on a
@@ -109,7 +103,7 @@ impl StandbySession {
 }
 
 /// A session on the server that holds the stream's slot.
-pub struct SlotSession<'a> {
+pub(crate) struct SlotSession<'a> {
     primary: &'a Sql,
     /// `None` also if the standby has become the publisher.
     pub(crate) standby: Option<StandbySession>,
@@ -117,11 +111,6 @@ pub struct SlotSession<'a> {
 
 impl<'a> SlotSession<'a> {
     /// Uses `primary` itself, unless the slot is on the standby.
-    pub async fn open(publisher: &Publisher, primary: &'a Sql) -> Result<Self, Stop> {
-        Ok(Self::connect(publisher, primary).await?)
-    }
-
-    /// Like [`Self::open`], and the error says whether it is temporary.
     pub(crate) async fn connect(
         publisher: &Publisher,
         primary: &'a Sql,
@@ -154,7 +143,7 @@ impl<'a> SlotSession<'a> {
     }
 
     /// Ends the session on the standby, if there is one.
-    pub async fn close(self) {
+    pub(crate) async fn close(self) {
         if let Some(standby) = self.standby {
             standby.close().await;
         }

@@ -1,6 +1,6 @@
 //! The statements of a script that concern roles: their attributes, settings and memberships.
 
-use walbraid_producer::source::standby_server::GRANT_FUNCTION;
+use walbraid_producer::source::standby_server::LOG_SNAPSHOT_FUNCTION;
 use walbraid_schemas::quote::{identifier, literal};
 
 use super::GrantScript;
@@ -216,7 +216,7 @@ RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
 END IF;
 {}",
             attempt(
-                &format!("GRANT EXECUTE ON FUNCTION {GRANT_FUNCTION} TO {role};"),
+                &format!("GRANT EXECUTE ON FUNCTION {LOG_SNAPSHOT_FUNCTION} TO {role};"),
                 "RAISE WARNING 'pg_log_standby_snapshot is not granted: %', SQLERRM;"
             )
         ));

@@ -25,7 +25,7 @@ use crate::mapping::Mapped;
 use crate::sql::statement::guarded::ChangeVerb;
 
 /// The xid, commit LSN and commit time of a transaction.
-pub(crate) type Source = (u32, Lsn, i64);
+pub(crate) type TransactionSource = (u32, Lsn, i64);
 
 /// The net effect of a row's changes. Statements are written in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -175,7 +175,7 @@ impl TableFold {
     pub(crate) fn into_runs(
         self,
         builder: &mut Builder,
-        sources: &[Source],
+        sources: &[TransactionSource],
     ) -> Option<Vec<NetRun>> {
         let mut rows: Vec<NetRow> = self.rows.into_values().collect();
         if self.is_guarded {

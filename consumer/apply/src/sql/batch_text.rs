@@ -125,7 +125,7 @@ impl JoinArrays {
         format!("v.c{}", self.types.len())
     }
 
-    /// One more for the values of a column, which are parsed from text if it has no array type.
+    /// Adds the array of a column's values. They are parsed from text if it has no array type.
     pub(super) fn add_column(&mut self, column: &Column) -> String {
         match (column.array_oid, parsed_type(column)) {
             (None, Some(parsed)) => from_text(column, parsed, &self.add(Some(TEXT_ARRAY_OID))),

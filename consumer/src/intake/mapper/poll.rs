@@ -1,9 +1,9 @@
 //! The mapper's periodic queries on the subscriber: holds, changed relations, marks and sequences.
 //!
 //! A task sends the queries together, early enough that they return before the check is due, and
-//! the mapper continues meanwhile. It waits only for a check that is overdue, so no record is
-//! mapped more than one interval after the last one, and for the polls of a hold. Work that a reply
-//! calls for, such as saving marks, follows on the mapper's own task.
+//! the mapper continues meanwhile. It waits only for the polls of a hold and for an overdue check,
+//! so no record is mapped more than one interval after the last check. Work that a reply calls for,
+//! such as saving marks, follows on the mapper's own task.
 //!
 //! After an error the session is dropped, and the next poll tries again.
 

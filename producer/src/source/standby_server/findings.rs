@@ -9,7 +9,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::{Error, Sql};
 
 use super::replay::MAY_LOG_SNAPSHOT;
-use super::{GRANT_FUNCTION, StandbySession, describe_error};
+use super::{LOG_SNAPSHOT_FUNCTION, StandbySession, describe_error};
 use crate::config::Publisher;
 
 const SERVER: &str = "standby: server";
@@ -106,7 +106,8 @@ impl StandbySettings {
             let role = quote::identifier(&self.primary_role);
             let message = format!("role {role} may not call pg_log_standby_snapshot()");
             let hint = format!(
-                "Run on the publisher: GRANT EXECUTE ON FUNCTION {GRANT_FUNCTION} TO {role};"
+                "Run on the publisher: GRANT EXECUTE ON FUNCTION {LOG_SNAPSHOT_FUNCTION} TO \
+                 {role};"
             );
             let finding = Finding::warning("standby: snapshots", message, hint);
             findings.push(finding.detail("Each table copy starts 15 to 45 seconds later."));

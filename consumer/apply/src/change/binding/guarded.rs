@@ -5,7 +5,7 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::row::{Reader, Value};
 
 use super::{BuildError, Builder, unreadable};
-use crate::change::fold::Source;
+use crate::change::fold::TransactionSource;
 use crate::mapping::Mapped;
 use crate::resolution::{ConflictType, Handling};
 use crate::sql::statement::Mask;
@@ -82,7 +82,11 @@ impl Builder {
     }
 
     /// Appends the number and the source of a net change, in text format.
-    pub(crate) fn bind_net_source(&mut self, number: usize, (xid, commit_lsn, time_us): Source) {
+    pub(crate) fn bind_net_source(
+        &mut self,
+        number: usize,
+        (xid, commit_lsn, time_us): TransactionSource,
+    ) {
         let commit_lsn = commit_lsn.to_string();
         for value in [
             Value::Int(number as i64),

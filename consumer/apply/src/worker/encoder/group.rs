@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::ChangeEncoder;
 use crate::change::failure::Place;
-use crate::change::fold::Source;
+use crate::change::fold::TransactionSource;
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::group::{await_commits, begin_group, limit_waits};
 use crate::transaction::unit::Unit;
@@ -22,7 +22,7 @@ static LIMIT_WAITS: LazyLock<Statement> = LazyLock::new(limit_waits);
 #[derive(Debug, Default)]
 pub(super) struct GroupGuard {
     /// The transaction with the latest commit time, if the unit is a guarded group.
-    latest: Option<Source>,
+    latest: Option<TransactionSource>,
     unreviewed_changes: u32,
     /// The statement that begins a group, with the clock skew that it allows.
     begin: Option<(u64, Arc<Statement>)>,

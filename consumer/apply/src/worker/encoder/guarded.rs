@@ -9,7 +9,7 @@ use walbraid_schemas::lsn::Lsn;
 use super::ChangeEncoder;
 use crate::change::binding::BuildError;
 use crate::change::failure::Place;
-use crate::change::fold::Source;
+use crate::change::fold::TransactionSource;
 use crate::change::json;
 use crate::change::key_effect::KeyEffect;
 use crate::mapping::{Mapped, Target, target};
@@ -42,7 +42,7 @@ pub(in crate::worker) struct Guards {
     /// The statements for net changes.
     folds: HashMap<(u64, ChangeVerb), Arc<Statement>>,
     /// One for each transaction of the unit.
-    pub(super) sources: Vec<Source>,
+    pub(super) sources: Vec<TransactionSource>,
     /// Up to this commit LSN, every change that can violate a unique index is guarded.
     pub(in crate::worker) examine_until: Lsn,
     examines: bool,
@@ -134,7 +134,7 @@ impl Guards {
         Some(Arc::clone(statement))
     }
 
-    fn source(&self, place: Place) -> Source {
+    fn source(&self, place: Place) -> TransactionSource {
         self.sources
             .get(place.transaction)
             .copied()
