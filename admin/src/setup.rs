@@ -29,6 +29,7 @@
 //! Each object that is created or found is reported to the operator.
 
 mod before;
+mod clocks;
 mod clone;
 mod copy;
 mod create_schema;
@@ -136,6 +137,12 @@ async fn set_up(
     if tracking::track_deletes(config).await? {
         made.say(true, "triggers that track deletes on the subscriber");
     }
+    Box::pin(clocks::await_publisher_clock(
+        config,
+        publisher,
+        &subscriber,
+    ))
+    .await?;
     export::create_topics(config, &mut made).await?;
     made.conclude();
     if !made.nothing {
