@@ -23,6 +23,7 @@ use walbraid_producer::claim::slot_position;
 use walbraid_producer::inspect;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
+use walbraid_producer::source::standby_server::SERVER_SUBJECT;
 use walbraid_schemas::finding::{CheckId, Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
@@ -113,6 +114,7 @@ async fn examine_sides(config: &Config, note: Option<Finding>) -> (Vec<Finding>,
         }
         SetUp::Unknown => findings.iter_mut().for_each(perhaps_made_by_setup),
     }
+    Box::pin(merge_standby_errors(config, &mut findings)).await;
     try_kafka(config, set_up, &mut findings).await;
     // The copies and the export need the same privileges.
     let mut seen = HashSet::new();
@@ -304,6 +306,18 @@ async fn subscriber(
         }
     }
     set_up
+}
+
+/// Reports a standby that holds the slot and cannot be used once, and not again for the slot.
+async fn merge_standby_errors(config: &Config, findings: &mut Vec<Finding>) {
+    let is_reported = |one: &Finding| one.subject == SERVER_SUBJECT && one.stop().is_some();
+    if let Some(place) = findings.iter().position(is_reported)
+        && let Ok(publisher) = session::primary(config, "walbraid check").await
+        && let Err(stop) = publisher.slot_server().await
+    {
+        findings[place] = Finding::error(SERVER_SUBJECT, stop);
+        findings.retain(|one| one.check != Some(CheckId::Slot));
+    }
 }
 
 /// A slot that is missing is made by setup, unless setup has been run.

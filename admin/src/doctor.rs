@@ -57,6 +57,7 @@ pub async fn examine_configured(config: &Config, options: &DoctorArgs) -> Doctor
         let adding = Box::pin(standby::add_findings(config, &mut report.findings));
         let _ = tokio::time::timeout(TIMEOUT, adding).await;
     }
+    standby::explain_feedback(&mut reports);
     if let Some(("subscriber", Ok(report))) = reports.last_mut() {
         // The findings stay if the stream's state cannot be read.
         let folding = Box::pin(indexes::fold_pending(config, &mut report.findings));

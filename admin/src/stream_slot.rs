@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use walbraid_producer::FailoverProtection;
 use walbraid_producer::config::Publisher;
+use walbraid_producer::inspect;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::{slot, standby_server};
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;
 use crate::session::{self, OrStop, Session};
@@ -21,6 +22,11 @@ use crate::subscriber::unknown_stream;
 /// The manager can create the slot between our DROP and our CREATE.
 const ATTEMPTS_MAX: u32 = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(1);
+
+/// A standby that replays an LSN within this time is not blamed for a timeout.
+const REPLAY_GRACE: Duration = Duration::from_millis(500);
+/// The time limit for asking the standby after a timeout.
+const REPLAY_QUERY_LIMIT: Duration = Duration::from_secs(5);
 
 /// Whether `publisher.failover` leaves the kind of a new slot to the server's version. A standby
 /// has no failover slots.
@@ -39,6 +45,46 @@ pub(crate) async fn refuse_unfit_standby(config: &Config, publisher: &Session) -
     let findings = Box::pin(standby_server::standby_findings(publisher, settings)).await;
     let stop = findings.iter().find_map(Finding::stop);
     stop.cloned().map_or(Ok(()), Err)
+}
+
+/// Adds to the error of a timeout that the slot's standby has not replayed `lsn`, if that is so.
+/// The default is the publisher's present position.
+pub(crate) async fn add_replay_lag(config: &Config, lsn: Option<Lsn>, mut stop: Stop) -> Stop {
+    if !is_on_standby(config) {
+        return stop;
+    }
+    let described = Box::pin(describe_replay_lag(config, lsn));
+    let sentence = match tokio::time::timeout(REPLAY_QUERY_LIMIT, described).await {
+        Ok(Ok(None)) => return stop,
+        Ok(Ok(Some(sentence))) => sentence,
+        Ok(Err(error)) => format!("The standby's replay is unknown: {}.", error.message),
+        Err(_) => "The standby's replay is unknown: a server does not respond.".to_owned(),
+    };
+    let earlier = stop.detail.take().filter(|detail| !detail.is_empty());
+    stop.detail(earlier.map(|detail| detail + " ").unwrap_or_default() + &sentence)
+}
+
+async fn describe_replay_lag(config: &Config, lsn: Option<Lsn>) -> Result<Option<String>, Stop> {
+    let publisher = session::primary(config, "walbraid").await?;
+    let lsn = match lsn {
+        Some(lsn) => lsn,
+        None => (inspect::committed_lsn(&publisher).await).or_stop("publisher")?,
+    };
+    let standby = publisher.slot_server().await?;
+    let has_replayed = standby_server::wait_for_replay(standby, lsn, REPLAY_GRACE).await;
+    if has_replayed.or_stop("standby")? {
+        return Ok(None);
+    }
+    let select = "SELECT pg_is_in_recovery() AND pg_is_wal_replay_paused()";
+    let is_paused: bool = standby.fetch_one(select, &[]).await?.get(0);
+    let cause = if is_paused {
+        ": its replay is paused"
+    } else {
+        ""
+    };
+    Ok(Some(format!(
+        "The standby that holds the slot has not replayed {lsn}{cause}."
+    )))
 }
 
 /// Whether the slot is Patroni's, nothing has read it, and the topic holds no stream.

@@ -152,13 +152,21 @@ pub(crate) async fn published(
 
 /// The number of rows without those of inheritance children, at most one more than the bound.
 async fn rows(client: &Client, name: &str) -> Result<i64, tokio_postgres::Error> {
+    count_rows(client, name, "true", ROWS_MAX + 1).await
+}
+
+/// The number of rows that meet `filter`, up to `limit`.
+pub(crate) async fn count_rows(
+    client: &Client,
+    name: &str,
+    filter: &str,
+    limit: i64,
+) -> Result<i64, tokio_postgres::Error> {
     let kind = "SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass";
     let is_partitioned: bool = client.query_one(kind, &[&name]).await?.get(0);
     let only = if is_partitioned { "" } else { "ONLY " };
-    let sql = format!(
-        "SELECT count(*) FROM (SELECT FROM {only}{name} LIMIT {}) AS t",
-        ROWS_MAX + 1
-    );
+    let sql =
+        format!("SELECT count(*) FROM (SELECT FROM {only}{name} WHERE {filter} LIMIT {limit}) t");
     Ok(client.query_one(&sql, &[]).await?.get(0))
 }
 

@@ -20,7 +20,10 @@ const LOCKS_LISTED_MAX: usize = 5;
 pub(super) const LOCK_WAITER: &str = "lock_waiter";
 
 pub(super) const FEEDBACK_HINT: &str = "Run walbraid doctor --url on the standby and end its \
-    oldest transaction, or set hot_standby_feedback = off there.";
+    oldest transaction, or set hot_standby_feedback = off there, unless walbraid reads it.";
+const NEEDED_FEEDBACK_HINT: &str = "Keep the feedback on: the standby's slots and table copies \
+    may depend on it. Run walbraid doctor on the standby, and look for a paused or delayed replay, \
+    an unread slot or an old transaction.";
 
 /// Something that holds back xmin, catalog_xmin, WAL or a lock.
 #[derive(Default)]
@@ -33,6 +36,18 @@ pub(super) struct ResourceHolder {
     pub(super) xid_age: Option<i32>,
     /// Whether it affects vacuum in the connected database.
     pub(super) is_local: bool,
+}
+
+/// Changes the advice for a standby that may be the configured one, or that has logical slots.
+pub(super) fn protect_feedback(holders: &mut [ResourceHolder], has_configured_standby: bool) {
+    for ResourceHolder { finding, .. } in holders {
+        if finding.kind == "standby_feedback"
+            && (has_configured_standby || finding.holds.contains(&"catalog_xmin"))
+        {
+            NEEDED_FEEDBACK_HINT.clone_into(&mut finding.hint);
+            finding.sql.clear();
+        }
+    }
 }
 
 pub(super) async fn sample(sql: &Client) -> Result<Vec<Row>, Error> {

@@ -85,6 +85,7 @@ pub(super) async fn examine(
     }
     let mut holders = report.checked("sessions", holders::read(&sql, &earlier, options).await)?;
     holders.extend(report.checked("slots", slots::read(&sql, own_slot, options).await)?);
+    holders::protect_feedback(&mut holders, connect.standby().is_some());
     holders.sort_by(|one, other| {
         let seconds = |finding: &DoctorFinding| finding.age_seconds.unwrap_or_default();
         let (one, other) = (&one.finding, &other.finding);

@@ -3,6 +3,7 @@
 use walbraid_producer::source::standby_server;
 use walbraid_schemas::finding::{Finding, Standing, Statement};
 
+use super::DoctorReports;
 use super::finding::{DoctorFinding, FindingLevel};
 use crate::config::Config;
 use crate::session;
@@ -12,6 +13,25 @@ pub(super) async fn add_findings(config: &Config, findings: &mut Vec<DoctorFindi
     if let Ok(primary) = session::primary(config, "walbraid doctor").await {
         let found = standby_server::standby_findings(&primary, &config.producer.publisher).await;
         findings.extend(found.iter().filter_map(convert_finding));
+    }
+}
+
+/// Names a replay that does not advance as a cause of the feedback that the publisher holds.
+pub(super) fn explain_feedback(reports: &mut DoctorReports) {
+    let [(_, Ok(publisher)), ("standby", Ok(standby)), ..] = &mut reports[..] else {
+        return;
+    };
+    let is_replay = |one: &&DoctorFinding| one.object == standby_server::REPLAY_SUBJECT;
+    let Some(replay) = standby.findings.iter().find(is_replay) else {
+        return;
+    };
+    for finding in &mut publisher.findings {
+        if finding.kind == "standby_feedback" {
+            let cause = &replay.message;
+            finding.cost.push(format!(
+                "The configured {cause}, which holds its feedback back."
+            ));
+        }
     }
 }
 

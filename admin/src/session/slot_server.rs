@@ -87,6 +87,13 @@ impl Session {
         Box::pin(standby_server::explain_misplaced_slot(self, &settings)).await
     }
 
+    /// The message and the hint for a slot of the stream's name on the other server.
+    pub(crate) async fn find_leftover_slot(&self) -> Option<(String, String)> {
+        let settings = &self.standby.as_ref()?.settings;
+        let standby = self.standby().await.ok()??;
+        Box::pin(standby_server::find_leftover_slot(self, standby, settings)).await
+    }
+
     /// Fails if a process reads the slot, or if the slot is on the other server.
     pub(crate) async fn refuse_held_slot(&self, name: &str) -> Result<(), Stop> {
         self.inspect_slot(name).await?;

@@ -13,6 +13,8 @@
 //! A run that is cut off leaves the slot, whose snapshot is gone, and with the announcement that it
 //! was copying: the next run refuses to make a stream of half a copy.
 
+mod empty_tables;
+
 use std::time::Duration;
 
 use walbraid_producer::source::slot;
@@ -66,8 +68,11 @@ impl SetupRun<'_> {
         }
         // What fails from here on may be gone on from.
         let ending = async {
-            snapshot.release().await;
             self.mark_copy(Lsn::INVALID).await?;
+            let (config, name) = (self.config, &snapshot.name);
+            let marking = empty_tables::mark_empty_tables(config, self.subscriber, &tables, name);
+            Box::pin(marking).await?;
+            snapshot.release().await;
             // It is a reminder, and the session that has waited may be lost.
             let reminded = async {
                 let publisher = session::publisher(self.config, "walbraid setup").await?;

@@ -321,10 +321,15 @@ impl StreamVerdict {
         marked.dedup();
         let unfinished = subscriber.copies.unfinished();
         let failing = unfinished.iter().filter(|one| one.error.is_some()).count();
+        // A copy that waits for a standby's replay has an error too.
+        let state = match report.standby {
+            Some(_) => "waiting or failing",
+            None => "failing",
+        };
         let failed = subscriber.copies.failed_statements().count();
         for (number, title) in [
             (marked.len(), format!("{} out of sync", count(marked.len()))),
-            (failing, format!("failing copy of {}", count(failing))),
+            (failing, format!("{state} copy of {}", count(failing))),
             (failed, count_of(failed, "failed schema statement")),
         ] {
             if number > 0 {

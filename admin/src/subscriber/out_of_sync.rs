@@ -31,7 +31,15 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// The tables that the stream publishes now.
 pub(crate) async fn inventory(config: &Config) -> Result<Inventory, Stop> {
     let inventory = walbraid_producer::take_inventory(&config.producer.publisher);
-    inventory.await.or_stop("publisher")
+    let inventory = inventory.await.or_stop("publisher");
+    // The error may be the standby's, which the inventory also reads.
+    if inventory.is_err()
+        && config.producer.publisher.connect.standby().is_some()
+        && let Ok(publisher) = Box::pin(session::publisher(config, "walbraid")).await
+    {
+        publisher.standby().await?;
+    }
+    inventory
 }
 
 /// One finding for each mark.

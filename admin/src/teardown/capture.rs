@@ -16,6 +16,9 @@ pub(super) async fn remove(
     is_switch: bool,
     report: &mut TeardownReport,
 ) -> Result<(), Stop> {
+    if let Some((message, hint)) = publisher.find_leftover_slot().await {
+        report.kept.push(format!("{message}. {hint}"));
+    }
     let select = format!(
         "SELECT ARRAY(SELECT format('\"%s\"', slot_name) FROM ({SLOTS_OF_DATABASE}) s ORDER BY 1)
          WHERE EXISTS ({INSTALLED_CAPTURE})"

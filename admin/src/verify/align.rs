@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::VerifyArgs;
 use crate::session::{self, OrStop, Session};
+use crate::stream_slot;
 use crate::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
 use crate::subscriber::{progress, unknown_stream};
 
@@ -177,16 +178,14 @@ impl<'a> ServerPair<'a> {
                 pause = RETRY_MAX.min(pause * 2);
             }
         };
-        let progress = tokio::time::timeout(self.options.timeout, attempts)
-            .await
-            .map_err(|_| {
-                Stop::new(
-                    StopKind::WaitTimedOut,
-                    "could not bring both servers to the same LSN in time",
-                )
+        let Ok(progress) = tokio::time::timeout(self.options.timeout, attempts).await else {
+            let message = "could not bring both servers to the same LSN in time";
+            let stop = Stop::new(StopKind::WaitTimedOut, message)
                 .detail(reason.get())
-                .hint("Run walbraid status, or raise --timeout.")
-            })??;
+                .hint("Run walbraid status, or raise --timeout.");
+            return Err(stream_slot::add_replay_lag(self.config, None, stop).await);
+        };
+        let progress = progress?;
         tokio::try_join!(self.publisher.share(), self.subscriber.share())?;
         Ok(progress.into_values().max().unwrap_or_default())
     }

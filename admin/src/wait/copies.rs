@@ -138,7 +138,11 @@ impl PendingCopies {
 
 fn remaining(progress: &CopyProgress) -> Option<String> {
     match progress.unfinished().first() {
-        Some(table) => Some(format!("{}; {}", describe(table), progress.summary())),
+        Some(table) => {
+            // An error's hint ends with a period.
+            let (table, summary) = (describe(table), progress.summary());
+            Some(format!("{}; {summary}", table.trim_end_matches('.')))
+        }
         None => (progress.statements_left() > 0).then(|| progress.summary()),
     }
 }

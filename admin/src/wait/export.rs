@@ -214,6 +214,7 @@ impl<'a> ExportWait<'a> {
             ));
         }
         let message = format!("the export has not caught up with {} in time", self.lsn);
-        Stop::new(StopKind::WaitTimedOut, message).detail(detail.join(" "))
+        let stop = Stop::new(StopKind::WaitTimedOut, message).detail(detail.join(" "));
+        crate::stream_slot::add_replay_lag(self.config, Some(self.lsn), stop).await
     }
 }

@@ -24,6 +24,7 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::running::RunningSchemaChange;
 use crate::session::{self, Session};
 use crate::startup::refusal::{self, PATIENCE};
+use crate::stream_slot;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
 use crate::subscriber::{progress, unknown_stream};
 use crate::switch_state;
@@ -314,7 +315,7 @@ impl<'a> SubscriberWait<'a> {
             let start = " The stream cannot advance until you start `walbraid run` or a consumer.";
             stop.hint = stop.hint.map(|hint| hint + start);
         }
-        stop.detail(detail.join(" "))
+        stream_slot::add_replay_lag(self.config, Some(lsn), stop.detail(detail.join(" "))).await
     }
 }
 

@@ -1,5 +1,7 @@
 //! Classifies and words the errors of a copy.
 
+use std::sync::Arc;
+
 use walbraid_schemas::snapshot::{CopyFailure, FailureKind};
 use walbraid_schemas::stop_text::COPY_STOPPED;
 use walbraid_schemas::{Column, Stop, StopKind, quote};
@@ -12,6 +14,8 @@ use crate::error::ProducerFailure;
 pub(super) struct CopyError {
     pub failure: CopyFailure,
     pub class: CopyErrorClass,
+    /// The error of a session that reads for the copy, if `failure` only repeats it.
+    session_error: Option<Arc<walbraid_wire::Error>>,
 }
 
 /// The consequence of a failed attempt.
@@ -32,6 +36,7 @@ impl CopyError {
         Self {
             failure: CopyFailure::new(kind, message, Some(hint.to_owned())),
             class: CopyErrorClass::Lasting,
+            session_error: None,
         }
     }
 
@@ -39,6 +44,7 @@ impl CopyError {
         Self {
             failure: CopyFailure::new(FailureKind::Other, message, None),
             class: CopyErrorClass::Temporary,
+            session_error: None,
         }
     }
 
@@ -71,6 +77,19 @@ impl CopyError {
         }
     }
 
+    fn from_server(server: &str, error: &walbraid_wire::Error) -> Self {
+        let stop = error.to_stop(server, ServerRole::Publisher);
+        Self::from_stop(stop, error.is_transient())
+    }
+
+    /// The same error for a copy that reads the standby.
+    pub(super) fn attribute_to_standby(self) -> Self {
+        match &self.session_error {
+            Some(error) => Self::from_server("standby", error),
+            None => self,
+        }
+    }
+
     /// The failure as the subscriber is told it.
     pub(super) fn into_failure(self) -> CopyFailure {
         self.failure
@@ -90,6 +109,7 @@ impl CopyError {
             } else {
                 CopyErrorClass::Lasting
             },
+            session_error: None,
         }
     }
 }
@@ -115,10 +135,11 @@ impl From<walbraid_wire::Error> for CopyError {
                 "publisher: snapshot too old",
                 "Raise old_snapshot_threshold above the duration of the copy, or set it to -1.",
             ),
-            _ => Self::from_stop(
-                error.to_stop("publisher", ServerRole::Publisher),
-                error.is_transient(),
-            ),
+            _ => {
+                let mut converted = Self::from_server("publisher", &error);
+                converted.session_error = Some(Arc::new(error));
+                converted
+            }
         }
     }
 }
@@ -145,6 +166,20 @@ impl From<walbraid_kafka::Error> for CopyError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lost_connection_names_the_server_that_the_copy_reads() {
+        let lost = || walbraid_wire::Error::Closed { source: None };
+        let of_primary = CopyError::from(ProducerFailure::from(lost()));
+        for (error, server) in [
+            (CopyError::from(lost()), "publisher"),
+            (CopyError::from(lost()).attribute_to_standby(), "standby"),
+            (of_primary.attribute_to_standby(), "publisher"),
+        ] {
+            assert!(error.failure.message.starts_with(server), "{error:?}");
+            assert_eq!(error.class, CopyErrorClass::Temporary);
+        }
+    }
 
     #[test]
     fn only_a_final_error_is_sent_as_stopped_whatever_its_hint() {

@@ -17,6 +17,7 @@ use walbraid_wire::{ConnectOptions, Connection, Error, Sql, SqlState, Startup};
 use super::CopierContext;
 use super::copy_error::CopyError;
 use crate::config::Publisher;
+use crate::error::ProducerFailure;
 use crate::source::committed::committed_lsn;
 use crate::source::facts::PINNED_SETTINGS;
 use crate::source::standby_server::{StandbySession, classify_error, replay};
@@ -49,7 +50,10 @@ impl SnapshotExport {
         } = context;
         let (mut walsender, primary) = match publisher.connect.standby() {
             Some(standby) => {
-                let primary = connect::sql(publisher).await?;
+                // The primary's errors must not pass for those of the copy's sessions.
+                let primary = connect::sql(publisher)
+                    .await
+                    .map_err(ProducerFailure::from)?;
                 let walsender = await_standby((publisher, &primary), standby, on_delay).await?;
                 (walsender, Some(primary))
             }
@@ -131,7 +135,10 @@ async fn await_standby(
     on_delay: impl FnOnce(CopyFailure),
 ) -> Result<Connection, CopyError> {
     let standby = StandbySession::open(publisher, options, primary).await?;
-    let (needed, mut on_delay) = (committed_lsn(primary).await?, Some(on_delay));
+    let needed = committed_lsn(primary)
+        .await
+        .map_err(ProducerFailure::from)?;
+    let mut on_delay = Some(on_delay);
     loop {
         let replayed = replay::wait_for_replay(&standby.sql, needed, REPLAY_PATIENCE).await;
         if replayed.map_err(classify_error)? {

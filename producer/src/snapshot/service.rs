@@ -261,6 +261,10 @@ impl CopyService {
         };
         self.context.metrics.snapshot.failures.inc();
         request.failures += 1;
+        let error = match self.context.publisher.connect.standby() {
+            Some(_) => error.attribute_to_standby(),
+            None => error,
+        };
         let class = error.class;
         let failure = error.into_failure();
         request.phase = match class {

@@ -128,7 +128,27 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     }
     pipeline.run(&["teardown"]).await.expect(0);
     assert_eq!(publisher.value(SLOTS).await, "0");
-    pipeline.run(&["setup", "--copy", "true"]).await.expect(0);
+
+    // Of the tables that the command leaves empty, only one has a published row.
+    bed.both("CREATE TABLE vacant (id int PRIMARY KEY); CREATE TABLE part (id int PRIMARY KEY)")
+        .await;
+    publisher
+        .run(
+            "INSERT INTO part VALUES (1);
+             CREATE PUBLICATION few FOR TABLE t, vacant, part WHERE (id > 1)",
+        )
+        .await;
+    let arguments = [
+        "setup",
+        "--set=publisher.publication=few",
+        "--copy",
+        "false | cat",
+    ];
+    let warned = pipeline.run(&arguments).await.expect(0).stderr;
+    assert!(warned.contains("left empty: public.t"), "{warned}");
+    let marks = "SELECT string_agg(table_name || ' ' || cause, ', ') FROM walbraid.out_of_sync";
+    let marks = bed.subscriber().await.value(marks).await;
+    assert_eq!(marks, "t unfinished_copy");
 }
 
 /// What is left to do may wait for long: for Kafka, or for a lock as here.

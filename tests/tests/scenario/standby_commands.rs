@@ -5,6 +5,7 @@ mod long {
     use walbraid_tests::bed::Pipeline;
     use walbraid_tests::clients::Client;
     use walbraid_tests::cluster::{ClusterBed, StandbyOptions};
+    use walbraid_tests::log::event;
     use walbraid_tests::process::run;
     use walbraid_tests::wait::{PATIENCE, until};
 
@@ -118,6 +119,60 @@ mod long {
         assert!(!std::fs::read_to_string(&file).unwrap().contains("standby"));
         assert_eq!(standby.session().await.value(LOGICAL_SLOTS).await, "0");
         run(&file, &["teardown", "--yes"]).await.expect(0);
+    }
+
+    #[tokio::test]
+    async fn commands_name_a_paused_standby_a_wrong_url_and_a_leftover_slot() {
+        let rig = ClusterBed::with_subscriber(18).await;
+        let (bed, publisher) = (&rig.bed, rig.bed.publisher().await);
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        let standby = rig.start_standby(StandbyOptions::PROTECTED).await;
+        let mut config = bed.config();
+        config.text("publisher", "standby_url", &standby.url());
+        config.set("publisher", "slot_on_standby", true);
+        let mut pipeline = bed.not_set_up(&config);
+        let outcome = pipeline.run(&["setup", "--copy", "false | cat"]).await;
+        assert_has(&outcome.expect(0).stderr, &["left empty: public.t"]);
+        start_processes(&mut pipeline).await;
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
+
+        let session = standby.session().await;
+        session.run("SELECT pg_wal_replay_pause()").await;
+        publisher.run("INSERT INTO t VALUES (2)").await;
+        for command in ["wait", "verify"] {
+            let error = refusal(&pipeline, &[command, "--timeout=2"]).await;
+            assert_has(&error, &["has not replayed", "its replay is paused"]);
+        }
+        let report = until("doctor lists the feedback", PATIENCE, async || {
+            let report = pipeline.run(&["doctor"]).await.stdout;
+            report.contains("a standby's feedback").then_some(report)
+        })
+        .await;
+        assert_has(&report, &["Keep the feedback on", "configured standby's"]);
+        assert!(!report.contains("hot_standby_feedback = off"), "{report}");
+        session.run("SELECT pg_wal_replay_resume()").await;
+        pipeline.catch_up().await;
+        pipeline.terminate().await;
+
+        let url = standby.url().replace(&bed.name, "absent");
+        let wrong = format!("--set=publisher.standby_url={url}");
+        let report = refusal(&pipeline, &["check", &wrong]).await;
+        let hint = "Specify the publisher's database in \"publisher.standby_url\"";
+        assert_eq!(report.matches(hint).count(), 1, "{report}");
+        assert!(!report.contains("publisher: database \"absent"), "{report}");
+
+        let slot = "SELECT slot_name FROM pg_replication_slots WHERE NOT temporary";
+        let slot = session.value(slot).await;
+        let create = format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')");
+        publisher.run(&create).await;
+        let drop = format!("on the publisher: SELECT pg_drop_replication_slot('{slot}');");
+        for command in [&["check"][..], &["status"], &["teardown", "--yes"]] {
+            let outcome = pipeline.run(command).await;
+            assert_has(&(outcome.stdout + &outcome.stderr), &[&drop]);
+        }
     }
 
     #[tokio::test]

@@ -239,7 +239,7 @@ mod long {
         let insert = "INSERT INTO other VALUES (-1, 'written apart')";
         standby.session().await.run(insert).await;
         let said = pipeline.producer().stops(TIMELINE).await;
-        assert_has(&said, &["standby has been promoted"]);
+        assert_has(&said, &["standby has been promoted", "drop it there"]);
         bed.assert_equal().await;
 
         // The promotion turns out to be a failover.

@@ -87,6 +87,9 @@ fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
             "Another session or a prepared transaction holds a lock. Find it in pg_locks on the \
              {side}, and retry after it ends."
         ),
+        SqlState::INVALID_CATALOG_NAME if side == "standby" => {
+            format!("Specify the publisher's database in {url}.")
+        }
         SqlState::INVALID_CATALOG_NAME => {
             format!("Create the database, or specify another one in {url}.")
         }
@@ -126,7 +129,10 @@ fn avoid_pooler(url: &str) -> String {
 
 /// The configuration key of a server's connection string, in quotes.
 pub(super) fn name_url_key(side: &str) -> String {
-    format!("\"{side}.url\"")
+    match side {
+        "standby" => "\"publisher.standby_url\"".to_owned(),
+        _ => format!("\"{side}.url\""),
+    }
 }
 
 /// The function of replication origins that a message names, in every language.
@@ -191,6 +197,9 @@ mod tests {
         );
         check(&server("28000", "peer", None), None);
         check(&server("3D000", "", None), Some("\"publisher.url\""));
+        let of_standby = "Specify the publisher's database in \"publisher.standby_url\".";
+        let remedy = server("3D000", "", None).remedy("standby");
+        assert_eq!(remedy.as_deref(), Some(of_standby));
         check(&server("42P01", "", None), None);
         check(
             &server("08P01", "unsupported startup parameter: DateStyle", None),

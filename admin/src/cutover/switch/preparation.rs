@@ -213,7 +213,8 @@ impl<'a> CutoverProcedure<'a> {
             limit.as_secs_f64()
         );
         let hint = "Try again under less load, or raise the limit.";
-        Err(Stop::new(StopKind::WaitTimedOut, message).hint(hint))
+        let stop = Stop::new(StopKind::WaitTimedOut, message).hint(hint);
+        Err(crate::stream_slot::add_replay_lag(self.config, None, stop).await)
     }
 
     pub(super) fn sessions(&self) -> (&Session, &Session) {

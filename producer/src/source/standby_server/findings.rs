@@ -11,10 +11,13 @@ use walbraid_wire::{Error, Sql};
 use super::replay::MAY_LOG_SNAPSHOT;
 use super::{LOG_SNAPSHOT_FUNCTION, StandbySession, describe_error};
 use crate::config::Publisher;
+use crate::source::slot;
 
-const SERVER: &str = "standby: server";
+/// The subject of the finding about the standby itself, and the connection to it.
+pub const SERVER_SUBJECT: &str = "standby: server";
 const PHYSICAL_SLOT: &str = "standby: primary_slot_name";
-const REPLAY: &str = "standby: replay";
+/// The subject of the finding about a replay that is paused, delayed or cut off.
+pub const REPLAY_SUBJECT: &str = "standby: replay";
 
 const SETTINGS: &str = "
 select current_setting('wal_level') = 'logical'
@@ -31,21 +34,57 @@ pub async fn standby_findings(primary: &Sql, publisher: &Publisher) -> Vec<Findi
     };
     let standby = match StandbySession::open(publisher, options, primary).await {
         Ok(standby) => standby,
-        Err(failure) => return vec![Finding::error(SERVER, failure.into())],
+        Err(failure) => return vec![Finding::error(SERVER_SUBJECT, failure.into())],
     };
-    let findings = if standby.identity.is_in_recovery {
+    let mut findings = if standby.identity.is_in_recovery {
         match StandbySettings::read(primary, &standby.sql).await {
             Ok(settings) => settings.judge(publisher.connect.slot_standby().is_some()),
-            Err(error) => vec![Finding::error(SERVER, describe_error(&error))],
+            Err(error) => vec![Finding::error(SERVER_SUBJECT, describe_error(&error))],
         }
     } else {
         let message = "standby has been promoted, and is now the publisher";
         let hint = "Remove \"publisher.standby_url\" and \"publisher.slot_on_standby\". For \
                     table copies, you can then name another standby.";
-        vec![Finding::warning(SERVER, message, hint).detail("All reads go to the primary.")]
+        vec![Finding::warning(SERVER_SUBJECT, message, hint).detail("All reads go to the primary.")]
     };
+    // Without a slot on the configured server, the other one may be the stream's only slot.
+    let configured = publisher
+        .connect
+        .slot_standby()
+        .map_or(primary, |_| &standby.sql);
+    if standby.identity.is_in_recovery
+        && let Ok(Some(_)) = slot::inspect(configured, &publisher.slot).await
+        && let Some((message, hint)) = find_leftover_slot(primary, &standby.sql, publisher).await
+    {
+        findings.push(Finding::warning("standby: leftover slot", message, hint));
+    }
     standby.close().await;
     findings
+}
+
+/// The message and the hint for an unread slot of the stream's name on the server that is not
+/// configured to hold it. A standby's copy of the primary's slot does not count.
+pub async fn find_leftover_slot(
+    primary: &Sql,
+    standby: &Sql,
+    publisher: &Publisher,
+) -> Option<(String, String)> {
+    const SELECT: &str = "
+        select from pg_replication_slots s
+         where slot_name::text = $1 and database = current_database() and not active
+           and not (pg_is_in_recovery() and to_jsonb(s) @> '{\"synced\": true}')";
+    let name = &publisher.slot;
+    let (other, server) = match publisher.connect.slot_standby() {
+        Some(_) => (primary, "publisher"),
+        None if slot::is_under_patroni(standby).await.ok()? => return None,
+        None => (standby, "standby"),
+    };
+    other.query_opt(SELECT, &[name]).await.ok()??;
+    let drop = format!("SELECT pg_drop_replication_slot({});", quote::literal(name));
+    Some((
+        format!("leftover slot \"{name}\" retains WAL on the {server}"),
+        format!("This stream does not use it. Run on the {server}: {drop}"),
+    ))
 }
 
 #[derive(Clone)]
@@ -97,7 +136,7 @@ impl StandbySettings {
                 .hint("Set wal_level = logical on the standby and restart it.")
         });
         let mut findings = vec![
-            Finding::of(SERVER, wal_level),
+            Finding::of(SERVER_SUBJECT, wal_level),
             Finding::of("standby: hot_standby_feedback", self.judge_feedback()),
             self.judge_physical_slot(has_slot),
         ];
@@ -191,7 +230,7 @@ impl StandbySettings {
             )
         };
         Some(
-            Finding::warning(REPLAY, message, hint).detail(match has_slot {
+            Finding::warning(REPLAY_SUBJECT, message, hint).detail(match has_slot {
                 true => "The stream and table copies wait for its replay.",
                 false => "Table copies wait for its replay.",
             }),

@@ -137,7 +137,8 @@ fn judge_history(
         let stop = Stop::new(StopKind::Timeline, message)
             .detail("Its WAL and its rows can differ from the publisher's, so it is not read.")
             .hint(format!(
-                "{remedy} If the stream's slot is on the replaced standby: {BEGIN_ANEW}"
+                "{remedy} If the stream's slot is on the replaced standby, drop it there with \
+                 pg_drop_replication_slot. {BEGIN_ANEW}"
             ));
         Err(ProducerFailure::Definite(stop))
     };

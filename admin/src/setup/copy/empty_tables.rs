@@ -1,0 +1,126 @@
+//! Marks the tables that a `--copy` command has left empty.
+//!
+//! A shell pipeline hides the failure of `pg_dump`, so the exit code proves little. Only the tables
+//! that are empty on the subscriber are read in the slot's snapshot, up to their first row.
+
+use std::collections::HashMap;
+
+use tokio_postgres::error::SqlState;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::out_of_sync::Mark;
+use walbraid_subscriber::store::marks;
+
+use crate::config::Config;
+use crate::copies::copied::count_rows;
+use crate::copies::copy_targets::{self, count, list};
+use crate::session::{self, OrStop, Session};
+
+const REASON: &str = "the --copy command left it empty, but the publisher had rows";
+
+/// PostgreSQL 14 has no column `rowfilter`.
+const ROW_FILTERS: &str = "
+SELECT schemaname::text, tablename::text, string_agg('(' || filter || ')', ' OR ')
+FROM pg_publication_tables t, LATERAL (SELECT to_jsonb(t) ->> 'rowfilter') f (filter)
+WHERE pubname::text = ANY ($1) GROUP BY 1, 2 HAVING bool_and(filter IS NOT NULL)";
+
+/// Marks those of the published `tables` that have rows only in `snapshot`. It warns of the tables
+/// that it cannot read.
+pub(super) async fn mark_empty_tables(
+    config: &Config,
+    subscriber: &Session,
+    tables: &[(String, String)],
+    snapshot: &str,
+) -> Result<(), Stop> {
+    let names = (tables.iter()).map(|(schema, name)| TableName::new(schema.clone(), name.clone()));
+    let (mut empty, mut unread) = (Vec::new(), Vec::new());
+    // A policy must not make a table look empty.
+    subscriber.run("SET row_security = off").await?;
+    let missing = [SqlState::UNDEFINED_TABLE, SqlState::INVALID_SCHEMA_NAME];
+    for table in copy_targets::select(config, names) {
+        let name = quote::qualified(&table.schema, &table.name);
+        match count_rows(subscriber, &name, "true", 1).await {
+            Ok(0) => empty.push(table),
+            Ok(_) => {}
+            Err(error) if error.code().is_some_and(|code| missing.contains(code)) => {
+                empty.push(table);
+            }
+            Err(error) => unread.push((table, session::stop("subscriber", &error.into()))),
+        }
+    }
+    let found = find_filled(config, &empty, snapshot, &mut unread).await;
+    let filled = found.unwrap_or_else(|stop| {
+        unread.extend(empty.iter().map(|table| (table.clone(), stop.clone())));
+        Vec::new()
+    });
+    if let Some((_, stop)) = unread.first() {
+        let names = Vec::from_iter(unread.iter().map(|(table, _)| table));
+        tracing::warn!(
+            event = "rows_not_counted",
+            hint = "Run `walbraid verify` once the stream is running.",
+            "could not check that the --copy command filled {}: {}",
+            list(&names),
+            stop.message
+        );
+    }
+    let mark =
+        |table: &TableName| Mark::with_cause(table.clone(), MarkCause::UnfinishedCopy, REASON);
+    let Some(first) = filled.first() else {
+        return Ok(());
+    };
+    subscriber.run("BEGIN").await?;
+    for table in &filled {
+        marks::insert(subscriber, &config.stream, &mark(table)).await?;
+    }
+    subscriber.run("COMMIT").await?;
+    tracing::warn!(
+        event = "table_out_of_sync",
+        hint = mark(first).hint(),
+        "marked {} out of sync, which the --copy command left empty: {}",
+        count(filled.len()),
+        list(&filled)
+    );
+    Ok(())
+}
+
+/// The tables that have a published row in `snapshot`. Adds those that cannot be read to `unread`.
+async fn find_filled(
+    config: &Config,
+    tables: &[TableName],
+    snapshot: &str,
+    unread: &mut Vec<(TableName, Stop)>,
+) -> Result<Vec<TableName>, Stop> {
+    if tables.is_empty() {
+        return Ok(Vec::new());
+    }
+    let publisher = session::publisher(config, "walbraid setup").await?;
+    let server = publisher.slot_server().await?;
+    let begin = format!(
+        "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {};
+         SET row_security = off; SAVEPOINT probe",
+        quote::literal(snapshot)
+    );
+    server.run(&begin).await?;
+    let publications = &config.producer.publisher.publications;
+    let mut filters: HashMap<TableName, &str> = HashMap::new();
+    let rows = server.fetch_all(ROW_FILTERS, &[publications]).await?;
+    for row in &rows {
+        let (schema, name): (String, String) = (row.get(0), row.get(1));
+        filters.insert(TableName::new(schema, name), row.get(2));
+    }
+    let mut filled = Vec::new();
+    for table in tables {
+        let name = quote::qualified(&table.schema, &table.name);
+        let filter = filters.get(table).copied().unwrap_or("true");
+        let counted = count_rows(server, &name, filter, 1).await;
+        // This releases the table's lock, and ends an error.
+        server.run("ROLLBACK TO probe").await?;
+        match counted.or_stop(server.server()) {
+            Ok(0) => {}
+            Ok(_) => filled.push(table.clone()),
+            Err(stop) => unread.push((table.clone(), stop)),
+        }
+    }
+    Ok(filled)
+}
