@@ -321,6 +321,7 @@ impl SetupRun<'_> {
                 .await?;
         }
         self.request_copies(&inventory, made).await?;
+        Box::pin(self.mark_unplanned_clone(&inventory, made)).await?;
         if self.copy.is_some() {
             walbraid_subscriber::conflicts::mark_copied(self.subscriber, &stream.name).await?;
         }

@@ -10,7 +10,6 @@ use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupRun, copy};
 use crate::operator::Operator;
-use crate::pending_clone;
 use crate::startup::same_database;
 use crate::stream_slot;
 use crate::subscriber;
@@ -27,15 +26,8 @@ impl SetupRun<'_> {
         same_database::refuse(self.publisher, self.subscriber).await?;
         let known = self.known(stream).await?;
         let is_ready = matches!(known, Some((_, true)));
-        // A reverse stream leads to the clone's original.
-        if !is_ready
-            && !self.is_reversal
-            && pending_clone::has_cloned_rows(self.config, self.publisher, self.subscriber).await?
-        {
-            let mut stop = pending_clone::describe_clone(StopKind::Usage);
-            let suggestion = unknown_stream::suggestion(self.config, self.subscriber).await;
-            stop.hint = suggestion.or(stop.hint);
-            return Err(stop);
+        if !is_ready {
+            Box::pin(self.refuse_unplanned_clone(known.is_some())).await?;
         }
         let unannounced = known.is_none().then_some(self.subscriber);
         let adopts =

@@ -14,6 +14,7 @@ mod inherited;
 mod position;
 mod repetition;
 mod scope;
+mod unplanned;
 
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::inventory::{Inventory, TableName};
@@ -148,14 +149,7 @@ impl SetupRun<'_> {
             let proof = "the position is proven by the clone's timeline history";
             made.operator.report(proof);
         }
-        if !doubted.is_empty() {
-            made.operator.report(&format!(
-                "marked  {} ({}): {reason}; once the consumer has caught up, \"walbraid verify\" \
-                 clears the marks of equal tables",
-                copy_targets::count(doubted.len()),
-                copy_targets::list(&doubted)
-            ));
-        }
+        report_marks(made.operator, &doubted, reason);
         let next = "no row is copied; start \"walbraid consume\", and keep the producer running";
         made.operator.report(next);
         Ok(())
@@ -232,6 +226,17 @@ impl SetupRun<'_> {
         let written = written.filter(|one| !one.routes.is_empty());
         let tables = copy_targets::select(self.config, written.map(|one| one.target().clone()));
         Ok((tables, "rows may have been written on the clone"))
+    }
+}
+
+fn report_marks(operator: &dyn Operator, tables: &[TableName], reason: &str) {
+    if !tables.is_empty() {
+        operator.report(&format!(
+            "marked  {} ({}): {reason}; once the consumer has caught up, \"walbraid verify\" \
+             clears the marks of equal tables",
+            copy_targets::count(tables.len()),
+            copy_targets::list(tables)
+        ));
     }
 }
 

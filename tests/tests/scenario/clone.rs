@@ -158,5 +158,10 @@ mod long {
         publisher.until_free(&bed.name).await;
         first.run(&["teardown"]).await.expect(0);
         assert_removed(bed).await;
+
+        // A stream that is newer than the clone is not known to fit it.
+        let created = first.run(&plain).await.expect(0).stdout;
+        assert_has(&created, &["marked  4 tables", "older than the stream"]);
+        assert_eq!(list_marked(&first).await.len(), 4);
     }
 }
