@@ -55,7 +55,9 @@ pub async fn examine_configured(config: &Config, options: &DoctorArgs) -> Doctor
     let mut reports = examine_all(&targets, options).await;
     if let Some((_, Ok(report))) = reports.iter_mut().find(|(name, _)| *name == "standby") {
         let adding = Box::pin(standby::add_findings(config, &mut report.findings));
-        let _ = tokio::time::timeout(TIMEOUT, adding).await;
+        if tokio::time::timeout(TIMEOUT, adding).await.is_err() {
+            report.findings.push(standby::describe_timeout());
+        }
     }
     standby::explain_feedback(&mut reports);
     if let Some(("subscriber", Ok(report))) = reports.last_mut() {

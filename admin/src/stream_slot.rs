@@ -124,7 +124,7 @@ pub(crate) async fn create<T, F: Future<Output = Result<T, Stop>>>(
     let mut settings = config.producer.publisher.clone();
     let name = &config.producer.publisher.slot;
     let server = publisher.slot_server().await?;
-    if is_on_standby(config) {
+    if replaces && is_on_standby(config) {
         // The old slot must not be dropped if the new one would be refused.
         refuse_unfit_standby(config, publisher).await?;
     }

@@ -16,6 +16,16 @@ pub(super) async fn add_findings(config: &Config, findings: &mut Vec<DoctorFindi
     }
 }
 
+/// The finding for a comparison that did not end in time.
+pub(super) fn describe_timeout() -> DoctorFinding {
+    let message = "the standby was not compared with the publisher: a server does not respond";
+    let (level, subject) = (FindingLevel::Warning, standby_server::SERVER_SUBJECT);
+    DoctorFinding {
+        hint: "Run `walbraid check` to compare them.".to_owned(),
+        ..DoctorFinding::new(level, "unfit_standby", subject, message.to_owned())
+    }
+}
+
 /// Names a replay that does not advance as a cause of the feedback that the publisher holds.
 pub(super) fn explain_feedback(reports: &mut DoctorReports) {
     let [(_, Ok(publisher)), ("standby", Ok(standby)), ..] = &mut reports[..] else {

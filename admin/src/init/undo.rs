@@ -192,19 +192,16 @@ fn refuse_stream(server: SqlServer, config: &Config) -> String {
         "RAISE EXCEPTION 'stream \"%\" still exists', {stream}\n        \
          USING HINT = 'Run walbraid teardown first.';"
     );
+    let settings = &config.producer.publisher;
+    let has_slot = format!("{} IN ({SLOTS_OF_DATABASE})", literal(&settings.slot));
     match server {
-        // The primary sees only the physical slot of the standby that has the stream's slot.
-        SqlServer::Publisher if config.producer.publisher.connect.slot_standby().is_some() => {
-            format!(
-                "IF EXISTS (SELECT FROM pg_replication_slots\n    \
+        // Without the capture, the primary sees only the standby's physical slot.
+        SqlServer::Publisher if settings.connect.slot_standby().is_some() => format!(
+            "IF {has_slot}\nOR EXISTS (SELECT FROM pg_replication_slots\n    \
              WHERE slot_type = 'physical' AND slot_name IN ({SLOTS_OF_DATABASE}))\n\
              THEN\n    {refuse}\nEND IF;"
-            )
-        }
-        SqlServer::Publisher => format!(
-            "IF {} IN ({SLOTS_OF_DATABASE}) THEN\n    {refuse}\nEND IF;",
-            literal(&config.producer.publisher.slot)
         ),
+        SqlServer::Publisher => format!("IF {has_slot} THEN\n    {refuse}\nEND IF;"),
         SqlServer::Subscriber => streams::build_if_exists(&config.stream, &refuse),
     }
 }

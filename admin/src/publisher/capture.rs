@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use tokio_postgres::types::PgLsn;
+pub(crate) use walbraid_producer::SLOTS_OF_DATABASE;
 use walbraid_producer::config::Publisher;
 use walbraid_producer::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, capture_script, capture_status,
@@ -20,15 +21,6 @@ use crate::session::{OrStop, Session};
 
 /// The capture, as the output of a command names it.
 pub(crate) const CAPTURE_NAME: &str = "DDL capture (schema \"walbraid_ddl\") on the publisher";
-
-/// Selects the database's pgoutput slots. The publisher does not know which of them are walbraid's,
-/// so any of them may need the capture. It cannot see a standby's slots either. A physical slot
-/// that holds back the catalog stands for those while a producer is connected to the database.
-pub(crate) const SLOTS_OF_DATABASE: &str = "SELECT slot_name FROM pg_replication_slots
-    WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
-        OR slot_type = 'physical' AND catalog_xmin IS NOT NULL AND EXISTS (
-            SELECT FROM pg_stat_activity
-            WHERE datname = current_database() AND application_name = 'walbraid produce')";
 
 /// Selects a row if the database has a capture that setup has installed.
 pub(crate) const INSTALLED_CAPTURE: &str = "SELECT FROM pg_namespace WHERE nspname = 'walbraid_ddl'

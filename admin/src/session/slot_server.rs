@@ -5,6 +5,7 @@
 
 use tokio::sync::OnceCell;
 use walbraid_producer::config::Publisher;
+use walbraid_producer::record_standby_slot;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::standby_server;
 use walbraid_schemas::{Stop, StopKind};
@@ -104,9 +105,13 @@ impl Session {
         }
     }
 
-    /// Drops the slot. Returns whether there was one.
+    /// Drops the slot and the capture's record of it. Returns whether there was a slot.
     pub(crate) async fn drop_slot(&self, name: &str) -> Result<bool, Stop> {
         let server = self.slot_server().await?;
-        slot::drop(server, name).await.or_stop(server.server)
+        let was_present = slot::drop(server, name).await.or_stop(server.server)?;
+        // The record also outlives a lost standby that is no longer configured.
+        let removed = record_standby_slot(self, name, false).await;
+        removed.or_stop(self.server)?;
+        Ok(was_present)
     }
 }

@@ -3,6 +3,7 @@
 //! These are setup's first changes. The capture therefore precedes the slot and the baseline
 //! inventory, and if the role may not install it, standard output holds nothing but the SQL.
 
+use walbraid_producer::record_standby_slot;
 use walbraid_schemas::Stop;
 
 use super::{SetupProgress, SourceSetup};
@@ -10,6 +11,8 @@ use crate::config::KeylessTables;
 use crate::publisher::capture::{self, CAPTURE_NAME};
 use crate::publisher::keyless;
 use crate::publisher::whole_rows::WholeRowRule;
+use crate::session::OrStop;
+use crate::stream_slot::is_on_standby;
 use crate::text::count_of;
 
 impl SourceSetup<'_> {
@@ -24,6 +27,12 @@ impl SourceSetup<'_> {
             }
             None if config.producer_options.replicates_ddl => made.say(false, CAPTURE_NAME),
             None => {}
+        }
+        // A new slot is recorded when it is created. This one may be older than the capture.
+        let slot = &config.producer.publisher.slot;
+        if is_on_standby(config) && publisher.inspect_slot(slot).await?.is_some() {
+            let recorded = record_standby_slot(publisher, slot, true).await;
+            recorded.or_stop("publisher")?;
         }
         let exported = match WholeRowRule::find(config) {
             Some(rule) => rule.apply(publisher).await?,

@@ -37,6 +37,7 @@ const SCRIPT: &str = concat!(
     include_str!("ddl/capture.sql"),
     include_str!("ddl/trail.sql"),
     include_str!("ddl/drift.sql"),
+    include_str!("ddl/standby_slots.sql"),
     include_str!("ddl/finish.sql"),
 );
 
@@ -76,6 +77,30 @@ pub const REPLICA_IDENTITIES: &str = include_str!("ddl/identities.sql");
 /// key. It has the former identity and the exports. The table's facts read it too, to keep the key.
 #[doc(hidden)]
 pub const WHOLE_ROW_TABLES: &str = include_str!("ddl/whole_row_tables.sql");
+
+/// Selects the slots that [`record_standby_slot`] has recorded. It needs no privilege.
+macro_rules! standby_slots {
+    () => {
+        "SELECT enumlabel AS slot_name FROM pg_enum JOIN pg_type t ON t.oid = enumtypid
+    WHERE typnamespace = to_regnamespace('walbraid_ddl') AND starts_with(typname, 'standby_slot_')"
+    };
+}
+
+/// Selects the database's pgoutput slots, and those on standbys that the capture has recorded. The
+/// publisher does not know which of them are walbraid's, so any of them may need the capture.
+///
+/// A stream without the capture has no record. A physical slot that holds back the catalog stands
+/// for its slot while a producer is connected to the database.
+#[doc(hidden)]
+pub const SLOTS_OF_DATABASE: &str = concat!(
+    "SELECT slot_name FROM pg_replication_slots
+    WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
+        OR slot_type = 'physical' AND catalog_xmin IS NOT NULL AND EXISTS (
+            SELECT FROM pg_stat_activity
+            WHERE datname = current_database() AND application_name = 'walbraid produce')
+    UNION ",
+    standby_slots!()
+);
 
 /// A macro, because `concat!` takes no constant.
 macro_rules! drop_triggers {
@@ -162,6 +187,7 @@ fn script() -> String {
         script = script.replace(&format!("{{listed {class}}}"), &with_result_types(query));
     }
     script
+        .replace("{standby slots}", standby_slots!())
         .replace("{identities}", REPLICA_IDENTITIES.trim_end())
         .replace("{whole row tables}", WHOLE_ROW_TABLES.trim_end())
 }
@@ -241,6 +267,19 @@ pub(crate) async fn read_trails(sql: &Sql) -> Result<Vec<TableTrail>, Error> {
     sql.query(select, &[]).await?.iter().map(trail).collect()
 }
 
+/// Records on the primary that a slot is on a standby, or removes that record. This does nothing
+/// without a capture, with that of an earlier release, or for a role that may not use it.
+#[doc(hidden)]
+pub async fn record_standby_slot(sql: &Sql, slot: &str, is_present: bool) -> Result<(), Error> {
+    let select = concat!(standby_slots!(), " AND enumlabel = $1");
+    let found = sql.query_typed(select, &[(&slot, Type::NAME)]).await?;
+    if found.is_empty() == is_present && may_call(sql, "record_standby_slot").await? {
+        let call = "SELECT walbraid_ddl.record_standby_slot($1, $2)";
+        sql.execute(call, &[&slot, &is_present]).await?;
+    }
+    Ok(())
+}
+
 /// Reads the signing key. `skips_messages` says that the claim reads no logical messages.
 pub(crate) async fn read_key(
     settings: &Publisher,
@@ -263,7 +302,15 @@ pub(crate) async fn read_key(
             ),
             _ => {}
         }
-        if skips_messages && settings.connect.slot_standby().is_some() {
+        let is_on_standby = settings.connect.slot_standby().is_some();
+        if is_on_standby {
+            match record_standby_slot(&sql, &settings.slot, true).await {
+                // The producer must also start in a database that takes no writes.
+                Err(error) if error.sqlstate() == Some(SqlState::READ_ONLY_SQL_TRANSACTION) => {}
+                recorded => recorded?,
+            }
+        }
+        if skips_messages && is_on_standby {
             let standby = connect::open_slot_sql(settings).await?;
             let found = slot::inspect(&standby, &settings.slot).await?;
             standby.close().await?;

@@ -12,7 +12,6 @@ use serde::Deserialize;
 use tokio_postgres::Client;
 use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::Lsn;
-use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::{CreatedSlot, SlotOptions, Snapshot};
 use walbraid_wire::{ConnectOptions, Connection, Error, SqlState};
@@ -22,6 +21,7 @@ use crate::error;
 use crate::hints::BEGIN_ANEW;
 use crate::source::committed::committed_lsn;
 use crate::source::connect;
+use crate::source::ddl::record_standby_slot;
 use crate::source::facts::Facts;
 use crate::source::standby_server::{self, StandbySession, replay};
 
@@ -363,7 +363,8 @@ async fn make(
     }
 }
 
-/// The slot starts after everything that the primary has committed, such as the publications.
+/// The slot starts after everything that the primary has committed, such as the publications. The
+/// caller has refused an unfit standby.
 async fn create_on_standby(
     publisher: &Publisher,
     standby: &ConnectOptions,
@@ -371,10 +372,6 @@ async fn create_on_standby(
 ) -> Result<(Result<CreatedSlot, Error>, Connection), Stop> {
     let stop = |error: Error| error::stop(&error);
     let primary = connect::sql(publisher).await.map_err(stop)?;
-    let findings = standby_server::standby_findings(&primary, publisher).await;
-    if let Some(refusal) = findings.iter().find_map(Finding::stop) {
-        return Err(refusal.clone());
-    }
     let standby = StandbySession::open(publisher, standby, &primary).await?;
     let needed = committed_lsn(&primary).await.map_err(stop)?;
     let limit = match publisher.slot_lock_timeout_ms {
@@ -391,6 +388,10 @@ async fn create_on_standby(
     let mut walsender = standby.connect_walsender().await?;
     standby.close().await;
     let created = replay::create_slot((&mut walsender, &primary), &publisher.slot, options).await;
+    if created.is_ok() {
+        let recorded = record_standby_slot(&primary, &publisher.slot, true).await;
+        recorded.map_err(stop)?;
+    }
     Ok((created, walsender))
 }
 

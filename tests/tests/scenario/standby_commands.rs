@@ -2,7 +2,7 @@
 
 mod long {
     use serde_json::Value;
-    use walbraid_tests::bed::Pipeline;
+    use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::cluster::{ClusterBed, StandbyOptions};
     use walbraid_tests::log::event;
@@ -15,6 +15,7 @@ mod long {
 
     const LOGICAL_SLOTS: &str = "
         SELECT count(*) FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary";
+    const RECORDED_SLOTS: &str = "SELECT count(*) FROM pg_type WHERE typname ~ '^standby_slot_'";
     const CRITICAL: i32 = 6;
 
     /// The output of a command that must fail.
@@ -32,6 +33,20 @@ mod long {
         pipeline.start_producer();
         pipeline.start_consumer();
         pipeline.catch_up().await;
+    }
+
+    async fn assert_capture_outlives_another_stream(pipeline: &Pipeline, bed: &Bed) {
+        let slot = format!("--set=publisher.slot={}_b", bed.name);
+        let topic = format!("--set=kafka.topic={}_b", bed.topic.name);
+        let on_primary = "--set=publisher.slot_on_standby=false";
+        let other = ["--set=stream=other", &slot, &topic, on_primary];
+        let setup = [&["setup", "--for-clone"], &other[..]].concat();
+        pipeline.run(&setup).await.expect(0);
+        let teardown = [&["teardown", "--yes"], &other[..]].concat();
+        let outcome = pipeline.run(&teardown).await.expect(0);
+        let kept = format!("other streams may use it (slots \"{}\")", bed.name);
+        assert_has(&(outcome.stdout + &outcome.stderr), &[&kept]);
+        assert_eq!(bed.publisher().await.value(RECORDED_SLOTS).await, "1");
     }
 
     #[tokio::test]
@@ -63,6 +78,8 @@ mod long {
         assert_eq!(status["standby"]["has_slot"], true);
         assert_eq!(publisher.value(LOGICAL_SLOTS).await, "0");
         pipeline.terminate().await;
+
+        assert_capture_outlives_another_stream(&pipeline, bed).await;
 
         let elsewhere = ["teardown", "--yes", "--set=publisher.slot_on_standby=false"];
         assert_has(&refusal(&pipeline, &elsewhere).await, &["standby"]);
@@ -118,6 +135,7 @@ mod long {
         let file = forward.with_extension("reverse.toml");
         assert!(!std::fs::read_to_string(&file).unwrap().contains("standby"));
         assert_eq!(standby.session().await.value(LOGICAL_SLOTS).await, "0");
+        assert_eq!(publisher.value(RECORDED_SLOTS).await, "0");
         run(&file, &["teardown", "--yes"]).await.expect(0);
     }
 

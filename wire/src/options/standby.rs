@@ -13,16 +13,9 @@ pub(crate) struct StandbyOptions {
 impl ConnectOptions {
     /// Adds a standby for table copies. With `has_slot`, it also holds the stream's slot.
     #[doc(hidden)]
-    pub fn with_standby(mut self, standby: ConnectOptions, has_slot: bool) -> ConnectOptions {
-        let options = standby.without_standby();
+    pub fn with_standby(mut self, mut options: ConnectOptions, has_slot: bool) -> ConnectOptions {
+        options.standby = None;
         self.standby = Some(Arc::new(StandbyOptions { options, has_slot }));
-        self
-    }
-
-    /// The primary's options alone.
-    #[doc(hidden)]
-    pub fn without_standby(mut self) -> ConnectOptions {
-        self.standby = None;
         self
     }
 

@@ -118,7 +118,7 @@ BEGIN
         WHERE oid = 'walbraid_ddl.read_state'::regproc
     LOOP
         EXECUTE 'GRANT EXECUTE ON FUNCTION walbraid_ddl.read_trails, walbraid_ddl.audit, '
-            'walbraid_ddl.read_whole_row_rules TO ' || producer;
+            'walbraid_ddl.read_whole_row_rules, walbraid_ddl.record_standby_slot TO ' || producer;
     END LOOP;
 END
 $$;

@@ -139,8 +139,10 @@ BEGIN
         -- Another consumer of the publication may not accept more columns.
         ELSIF one.omitting_publications IS NOT NULL AND (
             'walbraid_' = ALL (SELECT left(unnest(one.omitting_publications), 9))
-            OR (SELECT count(*) FROM pg_replication_slots
-                WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary) <= 1)
+            OR (SELECT count(*) FROM (
+                SELECT slot_name FROM pg_replication_slots
+                WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
+                UNION {standby slots}) s) <= 1)
         THEN
             omitters := omitters || one.omitting_publications;
         ELSIF one.has_hidden_column AND one.is_full AND one.lacks_key THEN
