@@ -25,12 +25,13 @@ const JOIN_HINT: &str = "Run \"walbraid setup --from-clone\".";
 /// Servers that were built from one image share the first two values, so the oldest tables are
 /// compared too. The row of `ctid` names the transaction that created a table.
 const IDENTITY: &str = "
-SELECT (SELECT system_identifier FROM pg_control_system()),
+SELECT (SELECT system_identifier::text FROM pg_control_system()),
        (SELECT oid FROM pg_database WHERE datname = current_database()),
        ARRAY(SELECT format('%s %s', c.oid, a.xmin)
              FROM pg_class c JOIN pg_attribute a ON (a.attrelid, a.attnum) = (c.oid, -1)
              WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.oid >= 16384
-             ORDER BY c.oid LIMIT 20)";
+             ORDER BY c.oid LIMIT 20),
+       pg_is_in_recovery()";
 
 const MAY_IDENTIFY: &str = "SELECT has_function_privilege('pg_control_system()', 'EXECUTE')";
 
@@ -138,9 +139,13 @@ pub(crate) async fn has_cloned_rows(
     if is_two_way(&config.consumer_options) {
         return Ok(false);
     }
-    let original = DatabaseOrigin::read(publisher).await?;
-    let both = original.zip(DatabaseOrigin::read(subscriber).await?);
-    if !both.is_some_and(|(original, other)| original.is_shared_with(&other))
+    for server in [publisher, subscriber] {
+        if !server.fetch_one(MAY_IDENTIFY, &[]).await?.get::<_, bool>(0) {
+            return Ok(false);
+        }
+    }
+    let original = DatabaseIdentity::read(publisher).await?;
+    if !original.is_shared_with(&DatabaseIdentity::read(subscriber).await?)
         || same_database::refuse(publisher, subscriber).await.is_err()
     {
         return Ok(false);
@@ -152,29 +157,29 @@ pub(crate) async fn has_cloned_rows(
         .is_err())
 }
 
-/// The facts that a physical copy shares with its original.
-struct DatabaseOrigin {
-    system_identifier: i64,
-    oid: u32,
-    oldest_tables: Vec<String>,
+/// The facts that a physical copy shares with its original, and whether it is still a standby.
+#[derive(Debug)]
+pub(crate) struct DatabaseIdentity {
+    pub(crate) system_identifier: String,
+    pub(crate) database_oid: u32,
+    pub(crate) oldest_tables: Vec<String>,
+    pub(crate) is_in_recovery: bool,
 }
 
-impl DatabaseOrigin {
-    /// `None` if the role may not read the system identifier.
-    async fn read(server: &Session) -> Result<Option<Self>, Stop> {
-        if !server.fetch_one(MAY_IDENTIFY, &[]).await?.get::<_, bool>(0) {
-            return Ok(None);
-        }
+impl DatabaseIdentity {
+    pub(crate) async fn read(server: &Session) -> Result<Self, Stop> {
         let row = server.fetch_one(IDENTITY, &[]).await?;
-        Ok(Some(Self {
+        Ok(Self {
             system_identifier: row.get(0),
-            oid: row.get(1),
+            database_oid: row.get(1),
             oldest_tables: row.get(2),
-        }))
+            is_in_recovery: row.get(3),
+        })
     }
 
     fn is_shared_with(&self, other: &Self) -> bool {
-        (self.system_identifier, self.oid) == (other.system_identifier, other.oid)
+        self.system_identifier == other.system_identifier
+            && self.database_oid == other.database_oid
             && (self.oldest_tables.iter()).any(|table| other.oldest_tables.contains(table))
     }
 }

@@ -9,7 +9,6 @@
 mod leftovers;
 
 use tokio_postgres::Row;
-use tokio_postgres::types::Oid;
 use uuid::Uuid;
 use walbraid_producer::REMOVE_CAPTURE;
 use walbraid_schemas::{Incarnation, Stop, StopKind};
@@ -19,15 +18,12 @@ use walbraid_subscriber::store::streams::Stream;
 use self::leftovers::CloneLeftover;
 use crate::config::Config;
 use crate::operator::Operator;
+use crate::pending_clone::DatabaseIdentity;
 use crate::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::publisher::inheritance::{CALLABLE_REMOVAL, REMOVAL_FUNCTION};
 use crate::session::Session;
 use crate::startup::same_database;
 use crate::subscriber::fan_out::COPY_HINT;
-
-const IDENTITY: &str = "
-SELECT (pg_control_system()).system_identifier::text, oid, pg_is_in_recovery()
-FROM pg_database WHERE datname = current_database()";
 
 /// A role without `pg_read_all_stats` sees a standby's row, but not its state.
 const SERVER: &str = "
@@ -53,24 +49,7 @@ WHERE subenabled ORDER BY 2, 1";
 const STREAM_ORIGIN: &str =
     "SELECT FROM pg_replication_origin WHERE strpos(roname, $1) > 0 LIMIT 1";
 
-/// The facts that a clone shares with its source, and whether it is still a standby.
-#[derive(Debug)]
-struct DatabaseIdentity {
-    system_identifier: String,
-    database_oid: Oid,
-    is_in_recovery: bool,
-}
-
 impl DatabaseIdentity {
-    async fn read(session: &Session) -> Result<Self, Stop> {
-        let row = session.fetch_one(IDENTITY, &[]).await?;
-        Ok(Self {
-            system_identifier: row.get(0),
-            database_oid: row.get(1),
-            is_in_recovery: row.get(2),
-        })
-    }
-
     /// The reason why this is no writable clone of `publisher`.
     fn find_refusal(&self, publisher: &Self) -> Option<Stop> {
         let (own, wanted) = (&self.system_identifier, &publisher.system_identifier);
@@ -278,6 +257,7 @@ mod tests {
         let identify = |system: &str, database_oid, is_in_recovery| DatabaseIdentity {
             system_identifier: system.to_owned(),
             database_oid,
+            oldest_tables: Vec::new(),
             is_in_recovery,
         };
         let publisher = identify("7", 5, false);
