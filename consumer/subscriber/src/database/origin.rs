@@ -24,7 +24,8 @@
 //! - The anchor is stored in the row of lane 0, and also as an origin if the role may create one
 //!   (`privileges`). Either is accepted. Only the row survives `pg_upgrade`.
 //! - The row holds the OIDs of the database and of its table, which a restore into the same cluster
-//!   changes. In another cluster they can repeat, so there an `xmin` must match too.
+//!   changes. In another cluster they can repeat, so there an `xmin` must match too, as it must if
+//!   the system identifier is unknown. The anchor of an earlier release has no `xmin`.
 
 pub mod privileges;
 
@@ -166,7 +167,7 @@ impl LaneOrigins {
                  OR EXISTS (
                      SELECT FROM walbraid.lanes WHERE anchor = {ROW_ANCHOR}
                          AND (anchor_system_identifier = {SYSTEM_IDENTIFIER}
-                              OR anchor_xmin = {VERSION_XMIN}) IS NOT FALSE)"
+                              OR anchor_xmin = {VERSION_XMIN} OR anchor_xmin IS NULL))"
         );
         let row = client
             .query_typed_one(&sql, &[(&self.to_first_lane().anchor(), Type::TEXT)])

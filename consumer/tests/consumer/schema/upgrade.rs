@@ -53,6 +53,14 @@ async fn the_upgrade_stores_an_anchor_in_the_row_only_if_its_origin_exists() {
                            FROM walbraid.lanes, walbraid.version v, pg_control_system()";
         assert_eq!(place.flag(is_complete).await, has_origin);
         assert_eq!(origins.require_anchor(sql).await.is_ok(), has_origin);
+        for (xmin, is_accepted) in [("anchor_xmin", true), ("1", false), ("NULL", true)] {
+            let update = format!(
+                "UPDATE walbraid.lanes SET anchor_system_identifier = NULL, anchor_xmin = {xmin}"
+            );
+            sql.batch_execute(&update).await.unwrap();
+            let found = origins.require_anchor(sql).await;
+            assert_eq!(found.is_ok(), has_origin && is_accepted, "{xmin}");
+        }
         place.done("").await;
     }
 }
