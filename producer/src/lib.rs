@@ -48,8 +48,8 @@ pub use snapshot::describe_tables;
 #[doc(hidden)]
 pub use source::ddl::audit::read_catalog_version;
 pub use source::ddl::{
-    CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, REPLICA_IDENTITIES, WHOLE_ROW_TABLES,
-    capture_script, capture_status,
+    CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, REPLICA_IDENTITIES, SLOTS_OF_DATABASE,
+    WHOLE_ROW_TABLES, capture_script, capture_status, record_standby_slot,
 };
 #[doc(hidden)]
 pub use source::failover::protection::{FailoverProtection, FailoverState};

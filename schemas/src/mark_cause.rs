@@ -30,7 +30,7 @@ pub enum MarkCause {
     Withheld,
     /// A transaction that changed it was skipped.
     Skipped,
-    /// A promotion ended its copy.
+    /// A promotion ended its copy, or a `--copy` command left it empty.
     UnfinishedCopy,
     /// An UPDATE found no row.
     UpdateMissing,
