@@ -130,7 +130,8 @@ fn configured(is_configured: bool, server: &str) -> Result<(), Stop> {
 pub fn as_producer(config: &Config) -> walbraid_producer::Config {
     let mut producer = config.producer.clone();
     let name = |options: ConnectOptions| options.with_default_application_name("walbraid produce");
-    producer.publisher.connect = name(map_standby(producer.publisher.connect, name));
+    let with_named_standby = map_standby(producer.publisher.connect, name);
+    producer.publisher.connect = name(with_named_standby);
     producer
 }
 
