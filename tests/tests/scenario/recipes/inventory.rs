@@ -37,6 +37,14 @@ const NOT_RUN: &[(RecipeName, &str)] = &[
         "it is part of the reader's own migration, and locks no table",
     ),
     (
+        ("docs/guides/standby.md", "GRANT EXECUTE"),
+        "it creates a slot and grants a function, and locks no table",
+    ),
+    (
+        ("docs/guides/standby.md", "record_standby_slot"),
+        "it changes only the capture's own record, and locks no table",
+    ),
+    (
         ("docs/operations/failover.md", "pg_drop_replication_slot"),
         "it runs on a standby, and locks no table",
     ),
