@@ -26,6 +26,8 @@ PURE_CRATES = ("schemas", "catalog", "producer/decode", "consumer/apply")
 # The tests of these modules run in one process, because they share a Kafka Connect worker or take
 # turns with a topic.
 GROUPS = ("debezium::long::", "debezium::settings::", "demo::")
+# Each test of these modules keeps two cores busy for minutes. Beside another, it misses deadlines.
+HEAVY = ("site::long::", "conflicts::administration::long::", "conflicts::copies::long::")
 # Long tests start within this part of the queue, so that none runs alone at the end.
 LONG_SHARE = 0.8
 LOW_PRIORITY = 10
@@ -76,6 +78,10 @@ class Job:
     def label(self) -> str:
         more = f" and {len(self.tests) - 1} more" if len(self.tests) > 1 else ""
         return self.executable.label(self.tests[0]) + more
+
+    @property
+    def is_heavy(self) -> bool:
+        return self.tests[0].startswith(HEAVY)
 
 
 @dataclass(frozen=True)
@@ -145,6 +151,14 @@ def order_jobs(jobs: list[Job], history: History, rank_by_edits: Callable[[Execu
     return sorted(jobs, key=position)
 
 
+def take_job(queue: deque[Job], running: Iterable[Job]) -> Job:
+    """Removes the next job. While a heavy one runs, the other heavy ones come last."""
+    has_heavy = any(job.is_heavy for job in running)
+    job = next((job for job in queue if not (has_heavy and job.is_heavy)), queue[0])
+    queue.remove(job)
+    return job
+
+
 class Runner:
     """Runs jobs in the environment that `prepare` returns, and kills one after `limit_s`.
 
@@ -157,7 +171,7 @@ class Runner:
         self.limit_s = limit_s
         self.lock = threading.Lock()  # guards standard output, the queues and the fields below
         self.history = history
-        self.running: set[int] = set()
+        self.running: dict[int, Job] = {}
         self.stopped = False
 
     def run(self, jobs: list[Job], concurrency: int) -> list[Outcome]:
@@ -185,9 +199,9 @@ class Runner:
                 queue = next(filter(None, queues), None)
                 if self.stopped or queue is None:
                     break
-                job = queue.popleft()
+                job = take_job(queue, self.running.values())
                 process = _start(job, environment)
-                self.running.add(process.pid)
+                self.running[process.pid] = job
             outcomes.append(self._follow(job, process))
         return outcomes
 
@@ -226,7 +240,7 @@ class Runner:
         cpu_s = usage.ru_utime + usage.ru_stime
         outcome = Outcome(job, passed, failed, seconds, failed_tests, problem, cpu_s)
         with self.lock:
-            self.running.remove(process.pid)
+            del self.running[process.pid]
             if not self.stopped:
                 self.history.tests |= outcome.list_records()
             if failed or problem:

@@ -4,6 +4,7 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from collections import deque
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -79,6 +80,15 @@ class Order(unittest.TestCase):
             runner.plan_jobs({EXECUTABLE: sorted(expected)}, False), History(history.path),
             lambda _, test: ranks[f"{SCENARIOS}{test}.rs"], lambda _: False)
         self.assertEqual([job.tests[0] for job in jobs], expected)
+
+    def test_a_heavy_test_starts_beside_another_only_if_nothing_else_is_left(self) -> None:
+        site, mesh, light = (runner.Job(EXECUTABLE, [name]) for name in (
+            "site::long::a", "conflicts::administration::long::a", "verify::long::a"))
+        for waiting, running, expected in [([mesh, light], [site], light),
+                                           ([mesh, light], [light], mesh), ([mesh], [site], mesh)]:
+            queue = deque(waiting)
+            self.assertEqual(runner.take_job(queue, running), expected)
+            self.assertEqual(list(queue), [job for job in waiting if job != expected])
 
     def test_a_damaged_history_is_an_empty_one(self) -> None:
         (self.folder / "history.json").write_text("{")
