@@ -13,7 +13,7 @@ use crate::subscriber::SetUp;
 
 const APPLICATION: &str = "walbraid check";
 
-/// What is free once the stream has `$2` slots and walsenders there. Temporary slots count as free.
+/// The free slots and walsenders once the stream has `$2` of each. Temporary slots count as free.
 const FREE_SLOTS: &str = "
 SELECT current_setting('max_replication_slots')::int8 - $2::int8 - count(*),
        current_setting('max_wal_senders')::int8 - $2::int8 - (
