@@ -31,51 +31,75 @@ const PAUSE: Duration = Duration::from_millis(1);
 const LONGEST: Duration = Duration::from_secs(300);
 const P50_CEILING_MS: f64 = 15.0;
 const P99_CEILING_MS: f64 = 60.0;
+/// How far walbraid's p99 may exceed that of a record through Kafka alone.
+const P99_EXCESS_MAX_MS: f64 = 5.0;
 
-/// Runs `rounds` rounds; true when both ceilings were kept.
+/// The p50 and the p99 of one system, for each round.
+#[derive(Default)]
+struct RoundQuantiles {
+    p50: Samples,
+    p99: Samples,
+}
+
+/// Runs `rounds` rounds in alternating order. Returns whether all limits were kept.
 pub(crate) async fn run(rounds: u32) -> bool {
     let bed = Bed::new().await;
     small::prepare(&bed).await;
-    let (mut middles, mut tails) = (Samples::default(), Samples::default());
-    let mut written = 0;
+    let mut systems =
+        ["walbraid", "Kafka alone", "native"].map(|name| (name, RoundQuantiles::default()));
+    let (mut excesses, mut written) = (Samples::default(), 0);
     for round in 1..=rounds {
-        let mut pipeline = bed.pipeline().await;
-        pipeline.catch_up().await;
-        let canary = Canary::start(&bed.topic.kafka, PER_SECOND).await;
-        let ours = measure(&bed, &mut written, SECONDS).await;
-        let kafka = canary.finish().await;
-        pipeline.catch_up().await;
-        pipeline.terminate().await;
-        pipeline.run(&["teardown"]).await.expect(0);
-
-        native::subscribe(&bed).await;
-        native::enable(&bed).await;
-        let theirs = measure(&bed, &mut written, SECONDS).await;
-        native::unsubscribe(&bed).await;
-        let figures = [
-            ("walbraid", &ours),
-            ("Kafka alone", &kafka),
-            ("native", &theirs),
-        ];
-        for (name, figures) in figures {
+        let ((ours, kafka), theirs) = if round % 2 == 1 {
+            let first = measure_walbraid(&bed, &mut written).await;
+            (first, measure_native(&bed, &mut written).await)
+        } else {
+            let first = measure_native(&bed, &mut written).await;
+            (measure_walbraid(&bed, &mut written).await, first)
+        };
+        excesses.push(ours.quantile(0.99) - kafka.quantile(0.99));
+        for ((name, quantiles), figures) in systems.iter_mut().zip([ours, kafka, theirs]) {
+            let [p50, p99, longest] = [0.5, 0.99, 1.0].map(|share| figures.quantile(share));
             println!(
-                "round {round}: {name} p50 {:.2} ms, p99 {:.2} ms, at most {:.0} ms",
-                figures.quantile(0.5),
-                figures.quantile(0.99),
-                figures.quantile(1.0)
+                "round {round}: {name} p50 {p50:.2} ms, p99 {p99:.2} ms, at most {longest:.0} ms"
             );
+            quantiles.p50.push(p50);
+            quantiles.p99.push(p99);
         }
-        middles.push(ours.quantile(0.5));
-        tails.push(ours.quantile(0.99));
     }
     bed.assert_equal().await;
-    println!("p50 {middles} ms\np99 {tails} ms");
-    let (p50, p99) = (middles.median(), tails.median());
+    for (name, RoundQuantiles { p50, p99 }) in &systems {
+        println!("{name}, ms: p50 {p50}, p99 {p99}");
+    }
+    println!("walbraid's p99 minus Kafka's, ms: {excesses}");
+    let [(_, ours), ..] = &systems;
+    let (p50, p99, excess) = (ours.p50.median(), ours.p99.median(), excesses.median());
     println!(
-        "latency p50 {p50:.2} ms, p99 {p99:.2} ms \
-         (ceilings {P50_CEILING_MS} ms, {P99_CEILING_MS} ms)"
+        "latency p50 {p50:.2} ms, p99 {p99:.2} ms (ceilings {P50_CEILING_MS} ms, \
+         {P99_CEILING_MS} ms), p99 {excess:+.2} ms against Kafka's own \
+         (ceiling +{P99_EXCESS_MAX_MS} ms)"
     );
-    p50 <= P50_CEILING_MS && p99 <= P99_CEILING_MS
+    p50 <= P50_CEILING_MS && p99 <= P99_CEILING_MS && excess <= P99_EXCESS_MAX_MS
+}
+
+/// The latencies of a new stream, and those of Kafka alone during the same time.
+async fn measure_walbraid(bed: &Bed, written: &mut u64) -> (Samples, Samples) {
+    let mut pipeline = bed.pipeline().await;
+    pipeline.catch_up().await;
+    let canary = Canary::start(&bed.topic.kafka, PER_SECOND).await;
+    let ours = measure(bed, written, SECONDS).await;
+    let kafka = canary.finish().await;
+    pipeline.catch_up().await;
+    pipeline.terminate().await;
+    pipeline.run(&["teardown"]).await.expect(0);
+    (ours, kafka)
+}
+
+async fn measure_native(bed: &Bed, written: &mut u64) -> Samples {
+    native::subscribe(bed).await;
+    native::enable(bed).await;
+    let latencies = measure(bed, written, SECONDS).await;
+    native::unsubscribe(bed).await;
+    latencies
 }
 
 /// Latencies in milliseconds, for so long behind the warm-up.

@@ -28,6 +28,8 @@ pub(super) enum Workload {
     Pgbench,
     Sysbench,
     Mix,
+    /// A quarter of the pgbench backlog, as a restart leaves it. The start counts for more.
+    Short,
     Insert,
     Update,
     Delete,
@@ -39,10 +41,11 @@ pub(super) enum Workload {
 }
 
 impl Workload {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Pgbench,
         Self::Sysbench,
         Self::Mix,
+        Self::Short,
         Self::Insert,
         Self::Update,
         Self::Delete,
@@ -63,6 +66,7 @@ impl Workload {
             Self::Pgbench => "pgbench",
             Self::Sysbench => "sysbench",
             Self::Mix => "mix",
+            Self::Short => "short",
             Self::Insert => "insert",
             Self::Update => "update",
             Self::Delete => "delete",
@@ -78,6 +82,7 @@ impl Workload {
             Self::Pgbench => "pgbench, default script",
             Self::Sysbench => "sysbench oltp_write_only",
             Self::Mix => "Application-like mix",
+            Self::Short => "pgbench, short backlog",
             Self::Insert => "One large INSERT",
             Self::Update => "One large UPDATE",
             Self::Delete => "One large DELETE",
@@ -91,6 +96,7 @@ impl Workload {
     pub(super) fn verdict(self, ratio: f64) -> Verdict<'static> {
         let (floor, target) = match self {
             Self::Pgbench | Self::Sysbench | Self::Mix => (1.7, 2.2),
+            Self::Short => (1.1, 1.4),
             Self::Insert => (1.2, 1.6),
             Self::Update => (1.4, 1.7),
             Self::Delete => (1.5, 2.2),
@@ -154,6 +160,7 @@ impl Workload {
     pub(super) async fn write_backlog(self, bed: &Bed, percent: u32) {
         let full_size = match self {
             Self::Pgbench | Self::Sysbench | Self::Mix | Self::Cold => 60_000,
+            Self::Short => 15_000,
             Self::Insert | Self::Update | Self::Delete => LARGE_ROWS,
             Self::Trigger => 10_000,
             Self::LastUpdateWins | Self::LocalRows => 30_000,
@@ -166,7 +173,7 @@ impl Workload {
             pgbench(url, &format!("{options} -b {name}")).await;
         };
         match self {
-            Self::Pgbench => script("tpcb-like").await,
+            Self::Pgbench | Self::Short => script("tpcb-like").await,
             Self::Trigger | Self::Cold => script("simple-update").await,
             Self::Sysbench | Self::LastUpdateWins | Self::LocalRows => {
                 let options =
