@@ -136,9 +136,20 @@ fn plan_hierarchy(source: &CatalogSchema, target: &CatalogSchema) -> CommandPlan
     let (mut plan, parts) = (CommandPlan::default(), source.parts());
     for new in source.of_kind(ObjectKind::Table) {
         let parents = statements::list(new, "inherits");
-        let sql = match target.get(&new.id) {
-            Some(old) => statements::detach(new, old),
-            None if parents.is_empty() => continue,
+        let make_step = |sql: String| CommandStep::new(&new.id, sql, StepFailure::Stop);
+        match target.get(&new.id) {
+            Some(old) => {
+                if let Some(sql) = statements::detach_partition(new, old) {
+                    // A clone taken during DETACH PARTITION CONCURRENTLY has a pending detach.
+                    let finalize = format!("{sql} FINALIZE");
+                    let mut step = make_step(sql);
+                    step.statements.push(finalize);
+                    plan.steps.push(step);
+                }
+                let freed = statements::end_inheritance(new, old);
+                plan.steps.extend(freed.into_iter().map(make_step));
+            }
+            None if parents.is_empty() => {}
             None => {
                 let all = parts.get(&new.id).into_iter().flatten().copied();
                 let mut columns =
@@ -146,18 +157,9 @@ fn plan_hierarchy(source: &CatalogSchema, target: &CatalogSchema) -> CommandPlan
                 columns.sort_by_key(|column| column.position());
                 plan.created.extend(new.table_name());
                 let sql = statements::create_table(new, &columns, &parents, source);
-                vec![(StepAction::Create, sql)]
+                plan.steps.push(make_step(sql));
             }
-        };
-        let step = |(action, sql): (StepAction, String)| {
-            // A clone from the middle of DETACH PARTITION CONCURRENTLY has a pending detach.
-            let is_detach = action == StepAction::alter("partition of");
-            let finalize = is_detach.then(|| format!("{sql} FINALIZE"));
-            let mut step = CommandStep::new(&new.id, sql, StepFailure::Stop);
-            step.statements.extend(finalize);
-            step
-        };
-        plan.steps.extend(sql.into_iter().map(step));
+        }
     }
     plan.has_more = !plan.steps.is_empty();
     plan

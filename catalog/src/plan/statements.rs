@@ -331,18 +331,27 @@ fn add_labels(new: &CatalogObject, old: &CatalogObject) -> FactRemedy {
 
 /// The statements that take a table out of its parents, if those or its bound change.
 pub(crate) fn detach(new: &CatalogObject, old: &CatalogObject) -> Vec<(StepAction, String)> {
+    let detached = detach_partition(new, old).map(|sql| (StepAction::alter("partition of"), sql));
+    let freed = end_inheritance(new, old).into_iter();
+    let freed = freed.map(|sql| (StepAction::alter("inherits"), sql));
+    detached.into_iter().chain(freed).collect()
+}
+
+/// The statement that detaches a partition whose parent or bound changes.
+pub(crate) fn detach_partition(new: &CatalogObject, old: &CatalogObject) -> Option<String> {
     let name = &old.id.name;
     let moves = ["partition of", "partition bound"].map(|fact| new.fact(fact) != old.fact(fact));
-    let parent = old.fact("partition of").filter(|_| moves.contains(&true));
-    let wanted = list(new, "inherits");
+    let parent = old.fact("partition of").filter(|_| moves.contains(&true))?;
+    Some(format!("ALTER TABLE {parent} DETACH PARTITION {name}"))
+}
+
+/// A statement for each parent that the table no longer inherits from.
+pub(crate) fn end_inheritance(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
+    let (name, wanted) = (&old.id.name, list(new, "inherits"));
     let former = list(old, "inherits")
         .into_iter()
         .filter(|one| !wanted.contains(one));
-    let detached = parent.map(|parent| format!("ALTER TABLE {parent} DETACH PARTITION {name}"));
-    let detached = detached.map(|sql| (StepAction::alter("partition of"), sql));
-    let freed = former.map(|parent| format!("ALTER TABLE {name} NO INHERIT {parent}"));
-    let freed = freed.map(|sql| (StepAction::alter("inherits"), sql));
-    detached.into_iter().chain(freed).collect()
+    Vec::from_iter(former.map(|parent| format!("ALTER TABLE {name} NO INHERIT {parent}")))
 }
 
 fn alter_table(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemedy {
