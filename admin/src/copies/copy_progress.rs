@@ -76,6 +76,11 @@ impl CopyProgress {
         tables
     }
 
+    /// Whether a table is not ready, or a statement has yet to run.
+    pub(crate) fn has_work(&self) -> bool {
+        self.tables.iter().any(|one| one.state != State::Ready) || self.statements_left() > 0
+    }
+
     /// The number of statements that have neither run nor failed.
     pub(crate) fn statements_left(&self) -> usize {
         self.statements
@@ -105,8 +110,17 @@ impl CopyProgress {
     }
 }
 
-/// One table's name, state, rows, bytes and time left.
+/// One table's name, state, rows, bytes, time left and last error.
 pub fn describe(table: &Progress) -> String {
+    let state = describe_state(table);
+    match &table.error {
+        Some(error) => format!("{state}, last error: {error}"),
+        None => state,
+    }
+}
+
+/// Like [`describe`], without the error.
+pub(crate) fn describe_state(table: &Progress) -> String {
     let mut text = format!("{} {}", table.table, table.state.name());
     if table.state != State::Pending {
         text += &format!(", {}", HumanCount(table.rows));
@@ -117,9 +131,6 @@ pub fn describe(table: &Progress) -> String {
     }
     if let Some(left) = table.time_left.filter(|_| table.state == State::Copying) {
         text += &format!(", {} left", HumanDuration(left));
-    }
-    if let Some(error) = &table.error {
-        text += &format!(", last error: {error}");
     }
     text
 }

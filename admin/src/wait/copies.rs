@@ -17,7 +17,7 @@ use walbraid_subscriber::store::table_sync::count_requested;
 
 use super::OLD_STOP_MS;
 use crate::config::Config;
-use crate::copies::copy_progress::{CopyProgress, describe};
+use crate::copies::copy_progress::{CopyProgress, describe_state};
 use crate::copies::copy_targets::list;
 use crate::session::Session;
 use crate::startup::refusal;
@@ -111,9 +111,7 @@ impl PendingCopies {
         };
         let has_copies =
             !unfinished.is_empty() || progress.statements_left() > progress.indexes.len();
-        let copies = remaining(progress).filter(|_| has_copies);
-        let mut details =
-            Vec::from_iter(copies.map(|text| format!("Table copies are not finished: {text}.")));
+        let mut details = Vec::from_iter(has_copies.then(|| describe_remaining(progress)));
         let indexes = progress.indexes.iter().take(INDEXES_DESCRIBED_MAX);
         details.extend(indexes.map(|index| format!("The {index}.")));
         let (described, others) = marks.split_at(marks.len().min(MARKS_DESCRIBED_MAX));
@@ -136,15 +134,16 @@ impl PendingCopies {
     }
 }
 
-fn remaining(progress: &CopyProgress) -> Option<String> {
-    match progress.unfinished().first() {
-        Some(table) => {
-            // An error's hint ends with a period.
-            let (table, summary) = (describe(table), progress.summary());
-            Some(format!("{}; {summary}", table.trim_end_matches('.')))
+fn describe_remaining(progress: &CopyProgress) -> String {
+    let first = progress.unfinished().first().map(|table| {
+        let state = describe_state(table);
+        match &table.error {
+            Some(error) => format!("{state} (last error: {error}); "),
+            None => format!("{state}; "),
         }
-        None => (progress.statements_left() > 0).then(|| progress.summary()),
-    }
+    });
+    let (first, summary) = (first.unwrap_or_default(), progress.summary());
+    format!("Table copies are not finished: {first}{summary}.")
 }
 
 impl<'a> CopyWait<'a> {
@@ -214,7 +213,7 @@ impl<'a> CopyWait<'a> {
         let rows = progress.tables.len() + progress.statements.len();
         let pause = POLL_PER_ROW * u32::try_from(rows).unwrap_or(u32::MAX);
         self.next_read = Instant::now() + POLL.max(pause);
-        self.has_seen_work |= remaining(&progress).is_some();
+        self.has_seen_work |= progress.has_work();
         if self.has_seen_work {
             let requested = count_requested(subscriber, stream).await?;
             progress.omitted = requested.saturating_sub(progress.tables.len());
@@ -244,6 +243,6 @@ impl<'a> CopyWait<'a> {
             }
         }
         (self.on_progress)(&progress);
-        Ok(remaining(&progress).is_none().then_some(progress))
+        Ok((!progress.has_work()).then_some(progress))
     }
 }
