@@ -23,7 +23,6 @@ use walbraid_producer::claim::slot_position;
 use walbraid_producer::inspect;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
-use walbraid_producer::source::standby_server::SERVER_SUBJECT;
 use walbraid_schemas::finding::{CheckId, Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
@@ -114,7 +113,9 @@ async fn examine_sides(config: &Config, note: Option<Finding>) -> (Vec<Finding>,
         }
         SetUp::Unknown => findings.iter_mut().for_each(perhaps_made_by_setup),
     }
-    Box::pin(merge_standby_errors(config, &mut findings)).await;
+    if stream_slot::is_on_standby(config) {
+        merge_standby_errors(&mut findings);
+    }
     try_kafka(config, set_up, &mut findings).await;
     // The copies and the export need the same privileges.
     let mut seen = HashSet::new();
@@ -309,13 +310,12 @@ async fn subscriber(
 }
 
 /// Reports a standby that holds the slot and cannot be used once, and not again for the slot.
-async fn merge_standby_errors(config: &Config, findings: &mut Vec<Finding>) {
-    let is_reported = |one: &Finding| one.subject == SERVER_SUBJECT && one.stop().is_some();
-    if let Some(place) = findings.iter().position(is_reported)
-        && let Ok(publisher) = session::primary(config, "walbraid check").await
-        && let Err(stop) = publisher.slot_server().await
+fn merge_standby_errors(findings: &mut Vec<Finding>) {
+    let is_connection = |one: &&mut Finding| one.check == Some(CheckId::StandbyConnection);
+    if let Some(finding) = findings.iter_mut().find(is_connection)
+        && let Standing::Error(stop) = &mut finding.standing
     {
-        findings[place] = Finding::error(SERVER_SUBJECT, stop);
+        *stop = session::add_lost_standby_hint(stop.clone());
         findings.retain(|one| one.check != Some(CheckId::Slot));
     }
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_wire::{ConnectOptions, Environment};
+use walbraid_wire::{ConnectOptions, Environment, STANDBY_SERVER};
 
 use self::server::ServerReport;
 use crate::config::Config;
@@ -46,21 +46,27 @@ pub async fn examine_configured(config: &Config, options: &DoctorArgs) -> Doctor
             (!is_on_standby).then_some(slot),
         ));
         if let Some(standby) = publisher.connect.standby() {
-            targets.push(("standby", standby, is_on_standby.then_some(slot)));
+            targets.push((STANDBY_SERVER, standby, is_on_standby.then_some(slot)));
         }
     }
     if config.sides.subscriber {
         targets.push(("subscriber", &config.consumer.subscriber.connect, None));
     }
     let mut reports = examine_all(&targets, options).await;
-    if let Some((_, Ok(report))) = reports.iter_mut().find(|(name, _)| *name == "standby") {
-        let adding = Box::pin(standby::add_findings(config, &mut report.findings));
-        if tokio::time::timeout(TIMEOUT, adding).await.is_err() {
-            report.findings.push(standby::describe_timeout());
+    // The reports are in the order of the targets.
+    if config.sides.publisher
+        && publisher.connect.standby().is_some()
+        && let [(_, of_publisher), (_, Ok(of_standby)), ..] = &mut reports[..]
+    {
+        let adding = standby::add_findings(config, of_publisher.as_mut().ok(), of_standby);
+        let added = tokio::time::timeout(TIMEOUT, Box::pin(adding)).await;
+        if added.is_err() {
+            of_standby.findings.push(standby::describe_timeout());
         }
     }
-    standby::explain_feedback(&mut reports);
-    if let Some(("subscriber", Ok(report))) = reports.last_mut() {
+    if config.sides.subscriber
+        && let Some((_, Ok(report))) = reports.last_mut()
+    {
         // The findings stay if the stream's state cannot be read.
         let folding = Box::pin(indexes::fold_pending(config, &mut report.findings));
         let _ = tokio::time::timeout(TIMEOUT, folding).await;

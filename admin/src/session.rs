@@ -10,12 +10,14 @@ use std::ops::Deref;
 
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
+use walbraid_producer::PRODUCER_APPLICATION_NAME;
 use walbraid_producer::source::facts::{self, LOCK_LIMIT};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 use walbraid_wire::{ConnectOptions, Connection, Error, Replication, ServerRole, Sql, Startup};
 
 use self::slot_server::StandbyLink;
+pub(crate) use self::slot_server::add_lost_standby_hint;
 use crate::config::{Config, map_standby};
 
 /// A session that knows its server. Its own methods fail with a stop that names that server. The
@@ -129,7 +131,8 @@ fn configured(is_configured: bool, server: &str) -> Result<(), Stop> {
 /// The producer's configuration, with the application name that the publisher sees.
 pub fn as_producer(config: &Config) -> walbraid_producer::Config {
     let mut producer = config.producer.clone();
-    let name = |options: ConnectOptions| options.with_default_application_name("walbraid produce");
+    let name =
+        |options: ConnectOptions| options.with_default_application_name(PRODUCER_APPLICATION_NAME);
     let with_named_standby = map_standby(producer.publisher.connect, name);
     producer.publisher.connect = name(with_named_standby);
     producer

@@ -161,8 +161,8 @@ impl<'a> StreamReport<'a> {
                 let session = session::primary(config, "walbraid status").await?;
                 ask_slot_server(config, &session, name, publisher).await
             };
-            let found = Box::pin(promptly("standby", true, ask)).await;
-            state.slot = found.map_err(|stop| away.push(stop)).ok().flatten();
+            let found = Box::pin(standby::ask_promptly(ask)).await;
+            state.slot = found.map_err(|stop| away.push(stop)).ok();
         }
         away.extend(ends.as_ref().err().cloned());
         away.extend(registry_away.clone());
@@ -299,22 +299,20 @@ async fn promptly<T>(
         return Ok(None);
     }
     let late = |_| {
-        let message = format!(
-            "{server}: no response within {} s",
-            refusal::PATIENCE.as_secs()
-        );
-        Stop::new(StopKind::ServerUnreachable, message).hint(match server {
-            "standby" => "Check the standby and \"publisher.standby_url\".".to_owned(),
-            _ => format!(
-                "Check \"{server}.url\", or remove it if this host is not meant to reach the \
-                 {server}."
-            ),
-        })
+        describe_silence(server).hint(format!(
+            "Check \"{server}.url\", or remove it if this host is not meant to reach the {server}."
+        ))
     };
     tokio::time::timeout(refusal::PATIENCE, query)
         .await
         .map_err(late)?
         .map(Some)
+}
+
+fn describe_silence(server: &str) -> Stop {
+    let seconds = refusal::PATIENCE.as_secs();
+    let message = format!("{server}: no response within {seconds} s");
+    Stop::new(StopKind::ServerUnreachable, message)
 }
 
 async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamState), Stop> {

@@ -72,7 +72,7 @@ async fn describe_replay_lag(config: &Config, lsn: Option<Lsn>) -> Result<Option
     };
     let standby = publisher.slot_server().await?;
     let has_replayed = standby_server::wait_for_replay(standby, lsn, REPLAY_GRACE).await;
-    if has_replayed.or_stop("standby")? {
+    if has_replayed.or_stop(standby.server())? {
         return Ok(None);
     }
     let select = "SELECT pg_is_in_recovery() AND pg_is_wal_replay_paused()";

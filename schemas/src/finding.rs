@@ -94,11 +94,13 @@ pub enum CheckId {
     TableMark,
     SequenceExistence,
     SequenceLag,
+    StandbyConnection,
+    StandbyReplay,
 }
 
 impl CheckId {
     /// The subject of the check, unless its findings have more specific ones.
-    pub fn subject(self) -> &'static str {
+    pub const fn subject(self) -> &'static str {
         match self {
             Self::PublisherConnection => "publisher: connection",
             Self::SubscriberConnection => "subscriber: connection",
@@ -113,6 +115,8 @@ impl CheckId {
             }
             Self::TableMark => "subscriber: tables in sync",
             Self::SequenceExistence | Self::SequenceLag => "subscriber: sequences",
+            Self::StandbyConnection => "standby: server",
+            Self::StandbyReplay => "standby: replay",
         }
     }
 

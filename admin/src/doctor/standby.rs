@@ -1,18 +1,27 @@
 //! Findings about the standby that only a comparison with its primary shows.
 
 use walbraid_producer::source::standby_server;
-use walbraid_schemas::finding::{Finding, Standing, Statement};
+use walbraid_schemas::finding::{CheckId, Finding, Standing, Statement};
 
-use super::DoctorReports;
 use super::finding::{DoctorFinding, FindingLevel};
+use super::server::ServerReport;
 use crate::config::Config;
 use crate::session;
 
 /// Adds nothing if the primary does not answer. Its own report says so.
-pub(super) async fn add_findings(config: &Config, findings: &mut Vec<DoctorFinding>) {
-    if let Ok(primary) = session::primary(config, "walbraid doctor").await {
-        let found = standby_server::standby_findings(&primary, &config.producer.publisher).await;
-        findings.extend(found.iter().filter_map(convert_finding));
+pub(super) async fn add_findings(
+    config: &Config,
+    publisher: Option<&mut ServerReport>,
+    standby: &mut ServerReport,
+) {
+    let Ok(primary) = session::primary(config, "walbraid doctor").await else {
+        return;
+    };
+    let found = standby_server::standby_findings(&primary, &config.producer.publisher).await;
+    (standby.findings).extend(found.iter().filter_map(convert_finding));
+    let is_replay = |one: &&Finding| one.check == Some(CheckId::StandbyReplay);
+    if let Some((publisher, replay)) = publisher.zip(found.iter().find(is_replay)) {
+        explain_feedback(publisher, replay);
     }
 }
 
@@ -27,17 +36,10 @@ pub(super) fn describe_timeout() -> DoctorFinding {
 }
 
 /// Names a replay that does not advance as a cause of the feedback that the publisher holds.
-pub(super) fn explain_feedback(reports: &mut DoctorReports) {
-    let [(_, Ok(publisher)), ("standby", Ok(standby)), ..] = &mut reports[..] else {
-        return;
-    };
-    let is_replay = |one: &&DoctorFinding| one.object == standby_server::REPLAY_SUBJECT;
-    let Some(replay) = standby.findings.iter().find(is_replay) else {
-        return;
-    };
+fn explain_feedback(publisher: &mut ServerReport, replay: &Finding) {
     for finding in &mut publisher.findings {
         if finding.kind == "standby_feedback" {
-            let cause = &replay.message;
+            let (cause, _, _) = replay.parts();
             finding.cost.push(format!(
                 "The configured {cause}, which holds its feedback back."
             ));

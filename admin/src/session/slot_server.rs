@@ -9,12 +9,22 @@ use walbraid_producer::record_standby_slot;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::standby_server;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_wire::STANDBY_SERVER;
 
 use super::{OrStop, SETTINGS, Session};
 use crate::config::Config;
 
 const LOST_STANDBY_HINT: &str = "The stream's slot is on the standby. If that server is lost for \
     good, see \"walbraid help standby a-lost-standby\".";
+
+/// Adds the cost of a lost standby to the error, if the slot's standby cannot be reached.
+pub(crate) fn add_lost_standby_hint(stop: Stop) -> Stop {
+    if stop.kind != StopKind::ServerUnreachable {
+        return stop;
+    }
+    let hint = stop.hint.clone().map(|hint| hint + " ");
+    stop.hint(hint.unwrap_or_default() + LOST_STANDBY_HINT)
+}
 
 /// The standby of a session with the publisher.
 #[derive(Debug)]
@@ -48,7 +58,7 @@ impl Session {
         };
         let connect = || async {
             let options = (options.clone()).with_default_application_name(&link.application);
-            let standby = Session::connect("standby", &options, SETTINGS).await?;
+            let standby = Session::connect(STANDBY_SERVER, &options, SETTINGS).await?;
             standby_server::verify_standby(self, &standby, &link.settings).await?;
             Ok::<_, Stop>(standby)
         };
@@ -62,13 +72,7 @@ impl Session {
         if link.is_none_or(|link| link.settings.connect.slot_standby().is_none()) {
             return Ok(self);
         }
-        let standby = self.standby().await.map_err(|stop| match stop.kind {
-            StopKind::ServerUnreachable => {
-                let hint = stop.hint.clone().map(|hint| hint + " ");
-                stop.hint(hint.unwrap_or_default() + LOST_STANDBY_HINT)
-            }
-            _ => stop,
-        });
+        let standby = self.standby().await.map_err(add_lost_standby_hint);
         Ok(standby?.unwrap_or(self))
     }
 

@@ -7,10 +7,20 @@ use walbraid_producer::source::standby_server;
 use walbraid_schemas::Stop;
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_subscriber::store::lanes::reason::Reason;
+use walbraid_wire::STANDBY_SERVER;
 
 use crate::config::Config;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
+
+/// Queries the standby for a few seconds at most.
+pub(super) async fn ask_promptly<T>(
+    query: impl Future<Output = Result<T, Stop>>,
+) -> Result<T, Stop> {
+    let hint = "Check the standby and \"publisher.standby_url\".";
+    let answer = tokio::time::timeout(PATIENCE, query).await;
+    answer.map_err(|_| super::describe_silence(STANDBY_SERVER).hint(hint))?
+}
 
 /// The standby that serves the copies, and perhaps the slot.
 #[derive(Default)]
@@ -33,7 +43,7 @@ impl StandbyReport {
             has_slot: connect.slot_standby().is_some(),
             ..Self::default()
         };
-        let examined = super::promptly("standby", true, report.examine(config, &primary)).await;
+        let examined = ask_promptly(report.examine(config, &primary)).await;
         if let Err(stop) = examined {
             (report.findings).push(Finding::error("standby: connection", stop));
         }
@@ -48,7 +58,8 @@ impl StandbyReport {
         };
         let (end, _) = inspect::wal_position(primary).await.or_stop("publisher")?;
         let replayed = standby_server::read_replay_lsn(standby).await;
-        self.replay_lag_bytes = Some(end.0.saturating_sub(replayed.or_stop("standby")?.0));
+        let replayed = replayed.or_stop(standby.server())?;
+        self.replay_lag_bytes = Some(end.0.saturating_sub(replayed.0));
         self.findings = standby_server::standby_findings(primary, &config.producer.publisher).await;
         (self.findings).retain(|finding| !matches!(finding.standing, Standing::Good(_)));
         Ok(())

@@ -16,7 +16,7 @@ use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::schema::UPGRADE_HINT;
 
 use crate::config::Config;
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, Session};
 
 const SUBJECT: &str = "subscriber: tables in sync";
 const UNAVAILABLE: &str = "cannot store out-of-sync marks: schema \"walbraid\" is out of date";
@@ -30,16 +30,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 
 /// The tables that the stream publishes now.
 pub(crate) async fn inventory(config: &Config) -> Result<Inventory, Stop> {
-    let inventory = walbraid_producer::take_inventory(&config.producer.publisher);
-    let inventory = inventory.await.or_stop("publisher");
-    // The error may be the standby's, which the inventory also reads.
-    if inventory.is_err()
-        && config.producer.publisher.connect.standby().is_some()
-        && let Ok(publisher) = Box::pin(session::publisher(config, "walbraid")).await
-    {
-        publisher.standby().await?;
-    }
-    inventory
+    walbraid_producer::take_inventory_or_stop(&config.producer.publisher).await
 }
 
 /// One finding for each mark.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use walbraid_schemas::snapshot::{CopyFailure, FailureKind};
 use walbraid_schemas::stop_text::COPY_STOPPED;
 use walbraid_schemas::{Column, Stop, StopKind, quote};
-use walbraid_wire::{ServerRole, SqlState};
+use walbraid_wire::{STANDBY_SERVER, ServerRole, SqlState};
 
 use crate::error::ProducerFailure;
 
@@ -85,7 +85,7 @@ impl CopyError {
     /// The same error for a copy that reads the standby.
     pub(super) fn attribute_to_standby(self) -> Self {
         match &self.session_error {
-            Some(error) => Self::from_server("standby", error),
+            Some(error) => Self::from_server(STANDBY_SERVER, error),
             None => self,
         }
     }

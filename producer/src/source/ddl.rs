@@ -86,18 +86,33 @@ macro_rules! standby_slots {
     };
 }
 
+/// A macro, because `concat!` takes no constant.
+macro_rules! producer_application_name {
+    () => {
+        "walbraid produce"
+    };
+}
+
+/// The default application name of a producer's sessions. [`SLOTS_OF_DATABASE`] looks for it.
+#[doc(hidden)]
+pub const PRODUCER_APPLICATION_NAME: &str = producer_application_name!();
+
 /// Selects the database's pgoutput slots, and those on standbys that the capture has recorded. The
 /// publisher does not know which of them are walbraid's, so any of them may need the capture.
 ///
 /// A stream without the capture has no record. A physical slot that holds back the catalog stands
-/// for its slot while a producer is connected to the database.
+/// for its slot while a producer is connected to the database. The primary has neither a slot nor
+/// a walsender of such a producer, so only the application name identifies it there. A producer
+/// whose URL sets another name is not recognized.
 #[doc(hidden)]
 pub const SLOTS_OF_DATABASE: &str = concat!(
     "SELECT slot_name FROM pg_replication_slots
     WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
         OR slot_type = 'physical' AND catalog_xmin IS NOT NULL AND EXISTS (
             SELECT FROM pg_stat_activity
-            WHERE datname = current_database() AND application_name = 'walbraid produce')
+            WHERE datname = current_database() AND application_name = '",
+    producer_application_name!(),
+    "')
     UNION ",
     standby_slots!()
 );

@@ -13,5 +13,5 @@ mod watcher;
 
 pub(crate) use output::OutgoingInventory;
 pub(crate) use selection::{TableSelection, selections};
-pub use survey::take_inventory;
+pub use survey::{take_inventory, take_inventory_or_stop};
 pub(crate) use watcher::InventoryWatcher;

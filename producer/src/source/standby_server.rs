@@ -12,9 +12,9 @@ pub(crate) mod timeline_guard;
 use std::ops::Deref;
 
 use walbraid_schemas::{Stop, StopKind, quote};
-use walbraid_wire::{ConnectOptions, Connection, Error, ServerRole, Sql};
+use walbraid_wire::{ConnectOptions, Connection, Error, STANDBY_SERVER, ServerRole, Sql};
 
-pub use self::findings::{REPLAY_SUBJECT, SERVER_SUBJECT, find_leftover_slot, standby_findings};
+pub use self::findings::{SERVER_SUBJECT, find_leftover_slot, standby_findings};
 use self::identity::ServerIdentity;
 pub use self::replay::{read_replay_lsn, wait_for_replay};
 use crate::config::Publisher;
@@ -30,7 +30,7 @@ pub const LOG_SNAPSHOT_FUNCTION: &str = "pg_catalog.pg_log_standby_snapshot()";
 
 /// Describes an error of the standby.
 fn describe_error(error: &Error) -> Stop {
-    error.to_stop("standby", ServerRole::Publisher)
+    error.to_stop(STANDBY_SERVER, ServerRole::Publisher)
 }
 
 /// Classifies an error of the standby.

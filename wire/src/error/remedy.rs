@@ -14,6 +14,11 @@ use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
 use crate::error::{Error, NO_PASSWORD};
 
+/// The name of the server of `publisher.standby_url`, for [`Error::to_stop`] and
+/// [`Error::remedy`]. Those are released, and identify a server by its name.
+#[doc(hidden)]
+pub const STANDBY_SERVER: &str = "standby";
+
 /// The server's function that looks the role up.
 const ROLE_LOOKUP: &str = "InitializeSessionUserId";
 /// The server's function that checks the CONNECT privilege.
@@ -87,7 +92,7 @@ fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
             "Another session or a prepared transaction holds a lock. Find it in pg_locks on the \
              {side}, and retry after it ends."
         ),
-        SqlState::INVALID_CATALOG_NAME if side == "standby" => {
+        SqlState::INVALID_CATALOG_NAME if side == STANDBY_SERVER => {
             format!("Specify the publisher's database in {url}.")
         }
         SqlState::INVALID_CATALOG_NAME => {
@@ -130,7 +135,7 @@ fn avoid_pooler(url: &str) -> String {
 /// The configuration key of a server's connection string, in quotes.
 pub(super) fn name_url_key(side: &str) -> String {
     match side {
-        "standby" => "\"publisher.standby_url\"".to_owned(),
+        STANDBY_SERVER => "\"publisher.standby_url\"".to_owned(),
         _ => format!("\"{side}.url\""),
     }
 }

@@ -14,8 +14,8 @@ use walbraid_admin::ddl::pending::await_schema_changes;
 use walbraid_admin::publisher::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
 use walbraid_admin::session::{self, OrStop, Session};
 use walbraid_admin::subscriber::tables;
-use walbraid_producer::capture_status;
 use walbraid_producer::source::publication;
+use walbraid_producer::{PRODUCER_APPLICATION_NAME, capture_status};
 use walbraid_schemas::{Stop, StopKind};
 
 /// Tables that are named in a line.
@@ -49,7 +49,7 @@ pub(crate) async fn alongside<T>(
 /// Warns of a capture that harms backups, and of tables whose changes the publisher may refuse.
 pub(crate) async fn of_publisher(config: &Config) {
     in_a_moment(async {
-        let publisher = reached(session::publisher(config, "walbraid produce")).await?;
+        let publisher = reached(session::publisher(config, PRODUCER_APPLICATION_NAME)).await?;
         let status = capture_status(&publisher).await.or_stop("publisher")?;
         if status.is_some_and(|status| status.breaks_restores) {
             tracing::warn!(

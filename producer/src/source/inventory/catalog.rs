@@ -147,8 +147,11 @@ select oid, array_agg(enum order by enum) from holder group by 1";
 
 impl CatalogSnapshot {
     /// Reads the snapshot. After an error the session must not be used again.
-    pub(super) async fn read(sql: &Sql, settings: &Publisher) -> Result<Self, Error> {
-        let standby_xmin = read_standby_xmin(settings).await?;
+    pub(super) async fn read(
+        sql: &Sql,
+        settings: &Publisher,
+        standby_xmin: Option<String>,
+    ) -> Result<Self, Error> {
         sql.batch_execute("begin isolation level repeatable read read only")
             .await?;
         let row = sql
@@ -226,7 +229,7 @@ impl CatalogSnapshot {
 }
 
 /// The `catalog_xmin` of a slot that is on the standby.
-async fn read_standby_xmin(settings: &Publisher) -> Result<Option<String>, Error> {
+pub(super) async fn read_standby_xmin(settings: &Publisher) -> Result<Option<String>, Error> {
     let Some(options) = settings.connect.slot_standby() else {
         return Ok(None);
     };

@@ -4,10 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use tokio::time::timeout;
+use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::{Entry, Inventory, Member, Storage, TableName};
-use walbraid_wire::{Error, Sql, SqlState};
+use walbraid_wire::{Error, STANDBY_SERVER, ServerRole, Sql, SqlState};
 
-use super::catalog::{CatalogSnapshot, CatalogTable, CommandStamp};
+use super::catalog::{CatalogSnapshot, CatalogTable, CommandStamp, read_standby_xmin};
 use super::{membership, probe, selection};
 use crate::config::Publisher;
 use crate::source::committed::committed_lsn;
@@ -24,9 +25,23 @@ const STANDBY_WAIT: Duration = Duration::from_secs(2);
 /// The tables that the stream publishes now.
 pub async fn take_inventory(settings: &Publisher) -> Result<Inventory, Error> {
     let sql = open(settings).await?;
-    let survey = take(&sql, settings, None).await?;
+    let standby_xmin = read_standby_xmin(settings).await?;
+    let survey = take(&sql, settings, standby_xmin, None).await?;
     sql.close().await?;
     Ok(survey.inventory)
+}
+
+/// Like [`take_inventory`], for a command. The stop names the server that failed.
+#[doc(hidden)]
+pub async fn take_inventory_or_stop(settings: &Publisher) -> Result<Inventory, Stop> {
+    let of_publisher = |error: Error| error.to_stop("publisher", ServerRole::Administered);
+    let of_standby = |error: Error| error.to_stop(STANDBY_SERVER, ServerRole::Administered);
+    let sql = open(settings).await.map_err(of_publisher)?;
+    let standby_xmin = read_standby_xmin(settings).await.map_err(of_standby)?;
+    let survey = take(&sql, settings, standby_xmin, None).await;
+    let inventory = survey.map_err(of_publisher)?.inventory;
+    sql.close().await.map_err(of_publisher)?;
+    Ok(inventory)
 }
 
 pub(super) async fn open(settings: &Publisher) -> Result<Sql, Error> {
@@ -49,9 +64,10 @@ pub(super) struct InventorySurvey {
 pub(super) async fn take(
     sql: &Sql,
     settings: &Publisher,
+    standby_xmin: Option<String>,
     previous: Option<&Inventory>,
 ) -> Result<InventorySurvey, Error> {
-    let catalog = CatalogSnapshot::read(sql, settings).await?;
+    let catalog = CatalogSnapshot::read(sql, settings, standby_xmin).await?;
     let known = previous.iter().flat_map(|inventory| &inventory.members);
     let known: HashMap<u32, &Member> = known.map(|member| (member.oid, member)).collect();
     let mut inventory = Inventory::default();

@@ -216,7 +216,9 @@ impl InventoryPoller {
             return Err(Error::Closed { source: None });
         }
         if version != self.version || !self.relations.is_empty() {
-            let mut survey = survey::take(&sql, &self.settings, self.latest.as_deref()).await?;
+            let standby_xmin = catalog::read_standby_xmin(&self.settings).await?;
+            let previous = self.latest.as_deref();
+            let mut survey = survey::take(&sql, &self.settings, standby_xmin, previous).await?;
             self.table_count = survey.table_count;
             if !survey
                 .inventory

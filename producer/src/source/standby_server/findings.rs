@@ -4,7 +4,7 @@
 //! keeps that feedback in force while the standby is disconnected.
 
 use tokio_postgres::types::Type;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::{Error, Sql};
 
@@ -14,10 +14,8 @@ use crate::config::Publisher;
 use crate::source::slot;
 
 /// The subject of the finding about the standby itself, and the connection to it.
-pub const SERVER_SUBJECT: &str = "standby: server";
+pub const SERVER_SUBJECT: &str = CheckId::StandbyConnection.subject();
 const PHYSICAL_SLOT: &str = "standby: primary_slot_name";
-/// The subject of the finding about a replay that is paused, delayed or cut off.
-pub const REPLAY_SUBJECT: &str = "standby: replay";
 
 const SETTINGS: &str = "
 select current_setting('wal_level') = 'logical'
@@ -34,7 +32,7 @@ pub async fn standby_findings(primary: &Sql, publisher: &Publisher) -> Vec<Findi
     };
     let standby = match StandbySession::open(publisher, options, primary).await {
         Ok(standby) => standby,
-        Err(failure) => return vec![Finding::error(SERVER_SUBJECT, failure.into())],
+        Err(failure) => return vec![CheckId::StandbyConnection.report(Stop::from(failure))],
     };
     let mut findings = if standby.identity.is_in_recovery {
         match StandbySettings::read(primary, &standby.sql).await {
@@ -229,12 +227,12 @@ impl StandbySettings {
                 "Use a standby without a delay.",
             )
         };
-        Some(
-            Finding::warning(REPLAY_SUBJECT, message, hint).detail(match has_slot {
-                true => "The stream and table copies wait for its replay.",
-                false => "Table copies wait for its replay.",
-            }),
-        )
+        let check = CheckId::StandbyReplay;
+        let finding = Finding::warning(check.subject(), message, hint).with_check(check);
+        Some(finding.detail(match has_slot {
+            true => "The stream and table copies wait for its replay.",
+            false => "Table copies wait for its replay.",
+        }))
     }
 }
 
