@@ -373,7 +373,7 @@ pub(crate) async fn read_tables(
 ) -> Result<BTreeMap<TableName, ReplicatedTable>, Stop> {
     let select = PARTIAL_TABLES.replace("%s", PUBLICATION_TABLES);
     let rows = publisher
-        .fetch_all(&select, &[&config.producer.publisher.publications])
+        .fetch_listing(&select, &[&config.producer.publisher.publications])
         .await?;
     let mut tables = BTreeMap::new();
     for row in rows {

@@ -68,6 +68,16 @@ impl Session {
         self.sql.query(select, values).await.or_stop(self.server)
     }
 
+    /// Like [`Self::fetch_all`], for a query that reads `pg_publication_tables`.
+    pub(crate) async fn fetch_listing(
+        &self,
+        select: &str,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Stop> {
+        let rows = walbraid_wire::fetch_listing(&self.sql, select, values).await;
+        rows.or_stop(self.server)
+    }
+
     /// The row of a query that returns exactly one.
     pub async fn fetch_one(
         &self,

@@ -7,6 +7,8 @@
 //! [`Sql`] owns the task that drives the client's connection. [`Sql::close`] waits for the task to
 //! end; dropping the value ends it at once.
 
+pub(crate) mod listing;
+
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;

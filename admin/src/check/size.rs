@@ -1,5 +1,6 @@
 //! Warns if a stream is larger than any that has been measured.
 
+use tokio_postgres::Row;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::quote;
 
@@ -39,13 +40,13 @@ pub(super) async fn findings(config: &Config) -> Vec<Finding> {
         return Vec::new();
     };
     let publications = &config.producer.publisher.publications;
-    let row = publisher.fetch_one(SIZE, &[publications]).await;
-    match row {
-        Ok(row) => judge_size(
-            row.get(0),
-            row.get(1),
-            &quote::readable(row.get(2), row.get(3)),
-        ),
+    let judge = |row: &Row| {
+        let largest = quote::readable(row.get(2), row.get(3));
+        judge_size(row.get(0), row.get(1), &largest)
+    };
+    let rows = publisher.fetch_listing(SIZE, &[publications]).await;
+    match rows {
+        Ok(rows) => rows.iter().flat_map(judge).collect(),
         Err(cause) => vec![unchecked(SUBJECT, &cause)],
     }
 }

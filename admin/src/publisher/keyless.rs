@@ -251,7 +251,7 @@ pub(crate) async fn set_full(config: &Config, publisher: &Session) -> Result<usi
         "SELECT FROM ({}) t WHERE {IS_PENDING} OR omitting_publications IS NOT NULL",
         describe_published(&config.producer.publisher.publications)
     );
-    let before = publisher.fetch_all(&select, &[]).await?;
+    let before = publisher.fetch_listing(&select, &[]).await?;
     if before.is_empty() {
         return Ok(0);
     }
@@ -262,7 +262,7 @@ pub(crate) async fn set_full(config: &Config, publisher: &Session) -> Result<usi
             "could not set REPLICA IDENTITY FULL on the published tables without a key: {refusal}"
         );
     }
-    let after = publisher.fetch_all(&select, &[]).await?;
+    let after = publisher.fetch_listing(&select, &[]).await?;
     Ok(before.len().saturating_sub(after.len()))
 }
 

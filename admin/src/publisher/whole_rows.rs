@@ -160,12 +160,12 @@ END;",
             "SELECT name::text FROM ({}) t WHERE change IS NOT NULL",
             self.describe_tables()
         );
-        let before = publisher.fetch_all(&select, &[]).await?;
+        let before = publisher.fetch_listing(&select, &[]).await?;
         if before.is_empty() {
             return Ok(0);
         }
         locks::run_procedure(publisher, &self.set_identities()).await?;
-        let after = publisher.fetch_all(&select, &[]).await?;
+        let after = publisher.fetch_listing(&select, &[]).await?;
         if !after.is_empty() {
             tracing::warn!(
                 event = "whole_rows_refused",
@@ -184,7 +184,7 @@ END;",
             "SELECT name::text FROM ({}) t WHERE is_recorded AND is_full",
             self.describe_tables()
         );
-        let rows = publisher.fetch_all(&select, &[]).await?;
+        let rows = publisher.fetch_listing(&select, &[]).await?;
         Ok(rows.iter().map(|row| row.get(0)).collect())
     }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::literal;
+use walbraid_wire::LISTING_MAX_ATTEMPTS;
 
 use super::{PIN_SEARCH_PATH, do_block, dollar_quote, read_refusal};
 use crate::session::Session;
@@ -83,6 +84,7 @@ fn retry(statements: &str, subject: &str, wait_max_ms: u32, before_pause: &str) 
         "DECLARE
     deadline timestamptz := clock_timestamp() + interval '{PATIENCE_S} s';
     failures integer := 0;
+    internal_errors integer := 0;
 BEGIN
 LOOP
 BEGIN
@@ -90,7 +92,13 @@ PERFORM set_config('lock_timeout',
     least({FIRST_WAIT_MS} + {WAIT_STEP_MS} * failures, {wait_max_ms})::text, true);
 {statements}
 EXIT;
-EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+EXCEPTION WHEN internal_error THEN
+    -- pg_publication_tables fails if a table is dropped while it is read.
+    internal_errors := internal_errors + 1;
+    IF internal_errors >= {LISTING_MAX_ATTEMPTS} THEN
+        RAISE;
+    END IF;
+WHEN lock_not_available OR deadlock_detected THEN
     failures := failures + 1;
     IF clock_timestamp() > deadline THEN
         RAISE lock_not_available USING

@@ -99,7 +99,8 @@ impl SetupRun<'_> {
         let mut scope = servers.scope.clone();
         let select = GENERATED.replace("%s", PUBLICATION_TABLES);
         let publications = &self.config.producer.publisher.publications;
-        for row in self.publisher.fetch_all(&select, &[publications]).await? {
+        let publisher = self.publisher;
+        for row in publisher.fetch_listing(&select, &[publications]).await? {
             let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
             if let Some(table) = scope.tables.get_mut(&name) {
                 table.generated_columns.push(row.get(2));

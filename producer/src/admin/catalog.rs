@@ -8,7 +8,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::quote;
-use walbraid_wire::Error;
+use walbraid_wire::{Error, fetch_listing};
 
 use crate::config::Publisher;
 
@@ -21,7 +21,7 @@ pub async fn published_tables(
         "SELECT DISTINCT schemaname::text, tablename::text FROM {PUBLICATION_TABLES} t
          WHERE relid = target AND schemaname <> $2 ORDER BY 1, 2"
     );
-    let rows = client.query(&sql, &[&publications, &OWN_SCHEMA]).await?;
+    let rows = fetch_listing(client, &sql, &[&publications, &OWN_SCHEMA]).await?;
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 

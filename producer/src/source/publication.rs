@@ -5,10 +5,9 @@
 //! it decodes, so that what is mended now may still be wrong there.
 
 use tokio_postgres::Client;
-use tokio_postgres::error::SqlState;
 use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_wire::Error;
+use walbraid_wire::{Error, fetch_listing};
 
 use crate::config;
 use crate::error::ProducerFailure;
@@ -249,26 +248,11 @@ pub async fn identified_otherwise(client: &Client, names: &[String]) -> Result<V
     list_by_identity(client, &condition, names).await
 }
 
-/// `pg_publication_tables` lists the tables and then opens them. It fails with an internal error
-/// if one is dropped in between.
-const LISTING_MAX_ATTEMPTS: u32 = 5;
-
 /// The tables that a query about publications names.
 async fn named(client: &Client, sql: &str, names: &[String]) -> Result<Vec<String>, Error> {
     // The planner expects a thousand rows from each function, and would compile the query.
     client.batch_execute("set jit = off").await?;
-    let mut attempts = 1;
-    let rows = loop {
-        match client.query(sql, &[&names]).await {
-            Err(error)
-                if error.code() == Some(&SqlState::INTERNAL_ERROR)
-                    && attempts < LISTING_MAX_ATTEMPTS =>
-            {
-                attempts += 1;
-            }
-            result => break result?,
-        }
-    };
+    let rows = fetch_listing(client, sql, &[&names]).await?;
     Ok(rows
         .into_iter()
         .map(|row| row.try_get(0))

@@ -238,3 +238,32 @@ async fn of_each_publication_what_it_shows_arrives_and_nothing_else() {
     }
     pipeline.terminate().await;
 }
+
+mod long {
+    use walbraid_tests::bed::Bed;
+    use walbraid_tests::wait::{PATIENCE, until};
+
+    const IS_BLOCKING: &str = "SELECT EXISTS (SELECT FROM pg_locks
+        WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))";
+
+    #[tokio::test]
+    async fn commands_survive_a_table_that_is_dropped_while_they_list_it() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let (publisher, pipeline) = (bed.publisher().await, bed.not_set_up(&bed.config()));
+        let commands: [&[&str]; 3] = [&["setup"], &["check"], &["schema", "diff"]];
+        for command in commands {
+            publisher.run("CREATE TABLE old (id int PRIMARY KEY)").await;
+            publisher.run("BEGIN; DROP TABLE old").await;
+            let commit = async {
+                until("the command waits for the table", PATIENCE, async || {
+                    publisher.holds(IS_BLOCKING).await.then_some(())
+                })
+                .await;
+                publisher.run("COMMIT").await;
+            };
+            let (outcome, ()) = tokio::join!(pipeline.run(command), commit);
+            outcome.expect(0);
+        }
+    }
+}

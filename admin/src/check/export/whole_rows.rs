@@ -49,7 +49,7 @@ async fn read_partial_tables(
          FROM ({}) t WHERE is_wanted AND NOT is_full",
         WholeRowRule::select_exported(config, export).describe_tables()
     );
-    let rows = publisher.fetch_all(&select, &[]).await?;
+    let rows = publisher.fetch_listing(&select, &[]).await?;
     let tables = rows.iter().map(|row| PartialTable {
         exported_name: row.get(0),
         obstacle: row.get(1),

@@ -10,6 +10,7 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::{Carrier, Column, Identity, Table, quote};
+use walbraid_wire::fetch_listing;
 
 use crate::database::catalog::leaves;
 use crate::database::catalog::value_types::ValueTypes;
@@ -105,12 +106,8 @@ impl Published {
     /// Reads the tables of `publications`, ordered by name, without walbraid's own.
     pub async fn read(publisher: &Client, publications: &[String]) -> Result<Vec<Self>, Error> {
         publisher.batch_execute("SET jit = off").await?;
-        let rows = publisher
-            .query(
-                &COLUMNS.replace("%s", PUBLICATION_TABLES),
-                &[&publications, &OWN_SCHEMA],
-            )
-            .await?;
+        let select = COLUMNS.replace("%s", PUBLICATION_TABLES);
+        let rows = fetch_listing(publisher, &select, &[&publications, &OWN_SCHEMA]).await?;
         let oids = rows.iter().filter_map(|row| row.get("atttypid")).collect();
         let types = ValueTypes::read_once(publisher, oids).await?;
         let oid = |row: &Row| row.get::<_, Oid>("oid");

@@ -5,11 +5,12 @@
 //! stream if its schema is published or has a published table, or if that schema has no table at
 //! all and the role may read the sequence.
 
-use tokio_postgres::types::{Oid, Type};
+use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error, Row};
 use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::quote;
 use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
+use walbraid_wire::fetch_listing;
 
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON. A standby cannot read unlogged
 /// sequences.
@@ -103,7 +104,6 @@ pub async fn published_sequences(
         "{schemas}",
         if has_schemas { PUBLISHED_SCHEMAS } else { "" },
     );
-    let parameters = [(&publications as _, Type::TEXT_ARRAY)];
-    let rows = publisher.query_typed(&query, &parameters).await?;
+    let rows = fetch_listing(publisher, &query, &[&publications]).await?;
     rows.iter().map(PublishedSequence::from_row).collect()
 }
