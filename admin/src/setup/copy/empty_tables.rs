@@ -66,17 +66,14 @@ pub(super) async fn mark_empty_tables(
     }
     let mark =
         |table: &TableName| Mark::with_cause(table.clone(), MarkCause::UnfinishedCopy, REASON);
-    let Some(first) = filled.first() else {
+    let new_marks = Vec::from_iter(filled.iter().map(mark));
+    let Some(first) = new_marks.first() else {
         return Ok(());
     };
-    subscriber.run("BEGIN").await?;
-    for table in &filled {
-        marks::insert(subscriber, &config.stream, &mark(table)).await?;
-    }
-    subscriber.run("COMMIT").await?;
+    marks::insert_all(subscriber, &config.stream, &new_marks).await?;
     tracing::warn!(
         event = "table_out_of_sync",
-        hint = mark(first).hint(),
+        hint = first.hint(),
         "marked {} out of sync, which the --copy command left empty: {}",
         count(filled.len()),
         list(&filled)
@@ -96,15 +93,16 @@ async fn find_filled(
     }
     let publisher = session::publisher(config, "walbraid setup").await?;
     let server = publisher.slot_server().await?;
+    // The view ignores the snapshot, and cannot be read again inside a failed transaction.
+    let publications = &config.producer.publisher.publications;
+    let rows = server.fetch_listing(ROW_FILTERS, &[publications]).await?;
     let begin = format!(
         "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {};
          SET row_security = off; SAVEPOINT probe",
         quote::literal(snapshot)
     );
     server.run(&begin).await?;
-    let publications = &config.producer.publisher.publications;
     let mut filters: HashMap<TableName, &str> = HashMap::new();
-    let rows = server.fetch_all(ROW_FILTERS, &[publications]).await?;
     for row in &rows {
         let (schema, name): (String, String) = (row.get(0), row.get(1));
         filters.insert(TableName::new(schema, name), row.get(2));

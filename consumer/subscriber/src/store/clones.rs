@@ -7,9 +7,9 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_wire::Sql;
 
+use super::marks::{self, Mark};
 use super::schema;
 use super::streams::{self, Stream};
-use crate::database::encoding::{escaped, legible};
 
 /// The source of a clone's LSN.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -96,20 +96,9 @@ pub async fn mark_tables(
     tables: &[TableName],
     reason: &str,
 ) -> Result<(), Failure> {
-    let insert = "
-        INSERT INTO walbraid.out_of_sync_writer
-            (stream, table_schema, table_name, cause, subject, reason)
-        SELECT $1::text, t.space, t.name, $4::text, '', $5::text
-        FROM unnest($2::text[], $3::text[]) t (space, name)
-        ON CONFLICT DO NOTHING";
-    let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
-    let names = (tables.iter()).map(|table| (stored(&table.schema), stored(&table.name)));
-    let (schemas, names): (Vec<String>, Vec<String>) = names.unzip();
-    let cause = MarkCause::UnprovenClone;
-    let reason = legible(sql.server_encoding(), reason.to_owned());
-    sql.execute(insert, &[&stream, &schemas, &names, &cause.name(), &reason])
-        .await?;
-    Ok(())
+    let mark =
+        |table: &TableName| Mark::with_cause(table.clone(), MarkCause::UnprovenClone, reason);
+    marks::insert_all(sql, stream, &Vec::from_iter(tables.iter().map(mark))).await
 }
 
 /// All streams of a database that has schema `walbraid`, including unfinished ones. `None` if the

@@ -64,24 +64,38 @@ pub(crate) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
 /// Adds a mark. If it exists with a different condition, only a manual repair can clear it.
 /// An existing row is always written, so that a [`MarkSnapshot`] notices the recurrence.
 pub async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
+    insert_all(sql, stream, std::slice::from_ref(mark)).await
+}
+
+/// Like [`insert`], in one statement. Marks that have the same key must be equal.
+#[doc(hidden)]
+pub async fn insert_all(sql: &Sql, stream: &str, marks: &[Mark]) -> Result<(), Failure> {
     let insert = "
         INSERT INTO walbraid.out_of_sync_writer AS m
             (stream, table_schema, table_name, cause, subject, reason, relation, belongs, seen_lsn)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
+        SELECT DISTINCT $1::text, t.*
+        FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::oid[],
+                    $8::boolean[], $9::pg_lsn[]) t
         ON CONFLICT (stream, table_schema, table_name, cause, subject) DO UPDATE
         SET relation = CASE WHEN m.relation = excluded.relation THEN m.relation END,
             repairing = false, seen_lsn = excluded.seen_lsn";
-    let [schema, name, cause, subject] = key(sql, mark);
-    let reason = legible(sql.server_encoding(), mark.reason.clone());
-    let (relation, belongs) = mark
-        .until
-        .map(|until| (until.relation, until.belongs))
-        .unzip();
-    let seen = mark.seen_lsn.map(|lsn| PgLsn::from(lsn.0));
+    let mut keys: [Vec<Cow<'_, str>>; 4] = Default::default();
+    let (mut reasons, mut relations) = (Vec::new(), Vec::new());
+    let (mut belongs, mut seen) = (Vec::new(), Vec::new());
+    for mark in marks {
+        for (column, part) in keys.iter_mut().zip(key(sql, mark)) {
+            column.push(part);
+        }
+        reasons.push(legible(sql.server_encoding(), mark.reason.clone()));
+        relations.push(mark.until.map(|until| until.relation));
+        belongs.push(mark.until.map(|until| until.belongs));
+        seen.push(mark.seen_lsn.map(|lsn| PgLsn::from(lsn.0)));
+    }
+    let [schemas, names, causes, subjects] = &keys;
     sql.execute(
         insert,
         &[
-            &stream, &schema, &name, &cause, &subject, &reason, &relation, &belongs, &seen,
+            &stream, schemas, names, causes, subjects, &reasons, &relations, &belongs, &seen,
         ],
     )
     .await?;
