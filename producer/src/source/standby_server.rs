@@ -157,28 +157,56 @@ impl Deref for SlotSession<'_> {
     }
 }
 
+/// A slot of the stream's name on the server that is not configured to hold it.
+struct OtherSlot {
+    /// The server's name in messages.
+    server: &'static str,
+    is_active: bool,
+    /// The server got the slot as a copy, before it was promoted.
+    was_synced: bool,
+    drop_statement: String,
+}
+
+impl OtherSlot {
+    /// `other` is a session on that server. A standby's copy of the primary's slot does not count.
+    async fn find(other: &Sql, publisher: &Publisher) -> Option<Self> {
+        const SELECT: &str = "
+            select active, is_synced
+              from pg_catalog.pg_replication_slots s,
+                   lateral (select pg_catalog.to_jsonb(s) @> '{\"synced\": true}') f (is_synced)
+             where slot_name::text = $1 and database = pg_catalog.current_database()
+               and not temporary and not (is_synced and pg_catalog.pg_is_in_recovery())";
+        let row = other.query_opt(SELECT, &[&publisher.slot]).await.ok()??;
+        let server = match publisher.connect.slot_standby() {
+            Some(_) => "publisher",
+            // Patroni keeps copies of the primary's slots on its standbys.
+            None if slot::is_under_patroni(other).await.ok()? => return None,
+            None => "standby",
+        };
+        let name = quote::literal(&publisher.slot);
+        Some(Self {
+            server,
+            is_active: row.try_get(0).ok()?,
+            was_synced: row.try_get(1).ok()?,
+            drop_statement: format!("SELECT pg_drop_replication_slot({name});"),
+        })
+    }
+}
+
 /// For a slot that is missing on the configured server: the error if the other server has it.
 /// `None` if that server cannot be asked.
 pub async fn explain_misplaced_slot(primary: &Sql, publisher: &Publisher) -> Option<Stop> {
-    const SELECT: &str = "
-        select from pg_catalog.pg_replication_slots s
-         where slot_name::text = $1 and database = pg_catalog.current_database() and not temporary
-           and pg_catalog.to_jsonb(s) ->> 'synced' is distinct from 'true'";
     let (name, options) = (&publisher.slot, publisher.connect.standby()?);
-    let (found, configured, value) = if publisher.connect.slot_standby().is_some() {
-        primary.query_opt(SELECT, &[name]).await.ok()??;
-        ("publisher", "standby", false)
+    let (other, configured, value) = if publisher.connect.slot_standby().is_some() {
+        (OtherSlot::find(primary, publisher).await, "standby", false)
     } else {
         let standby = connect::open_sql(options).await.ok()?;
-        standby.query_opt(SELECT, &[name]).await.ok()??;
-        // Patroni keeps copies of the primary's slots on its standbys.
-        if slot::is_under_patroni(&standby).await.ok()? {
-            return None;
-        }
-        ("standby", "publisher", true)
+        let other = OtherSlot::find(&standby, publisher).await;
+        (other, "publisher", true)
     };
+    let other = other.filter(|other| !other.was_synced)?;
+    let (found, drop) = (other.server, other.drop_statement);
     let message = format!("slot \"{name}\" is on the {found}, not on the {configured}");
-    let drop = format!("SELECT pg_drop_replication_slot({});", quote::literal(name));
     Some(
         Stop::new(StopKind::Usage, message)
             .detail("A slot cannot be moved to another server.")

@@ -9,7 +9,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::{Error, Sql};
 
 use super::replay::MAY_LOG_SNAPSHOT;
-use super::{LOG_SNAPSHOT_FUNCTION, StandbySession, describe_error};
+use super::{LOG_SNAPSHOT_FUNCTION, OtherSlot, StandbySession, describe_error};
 use crate::config::Publisher;
 use crate::source::slot;
 
@@ -67,18 +67,13 @@ pub async fn find_leftover_slot(
     standby: &Sql,
     publisher: &Publisher,
 ) -> Option<(String, String)> {
-    const SELECT: &str = "
-        select from pg_replication_slots s
-         where slot_name::text = $1 and database = current_database() and not active
-           and not (pg_is_in_recovery() and to_jsonb(s) @> '{\"synced\": true}')";
-    let name = &publisher.slot;
-    let (other, server) = match publisher.connect.slot_standby() {
-        Some(_) => (primary, "publisher"),
-        None if slot::is_under_patroni(standby).await.ok()? => return None,
-        None => (standby, "standby"),
-    };
-    other.query_opt(SELECT, &[name]).await.ok()??;
-    let drop = format!("SELECT pg_drop_replication_slot({});", quote::literal(name));
+    let session = publisher
+        .connect
+        .slot_standby()
+        .map_or(standby, |_| primary);
+    let other = OtherSlot::find(session, publisher).await;
+    let other = other.filter(|other| !other.is_active)?;
+    let (name, server, drop) = (&publisher.slot, other.server, other.drop_statement);
     Some((
         format!("leftover slot \"{name}\" retains WAL on the {server}"),
         format!("This stream does not use it. Run on the {server}: {drop}"),
