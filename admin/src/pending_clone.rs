@@ -46,7 +46,7 @@ pub struct AwaitedClone {
 impl AwaitedClone {
     /// `None` also if the configured subscriber has the stream, or if Kafka does not answer.
     pub(crate) async fn find(config: &Config) -> Option<Self> {
-        if timeout(PATIENCE, Box::pin(has_stream(config))).await == Ok(true) {
+        if has_stream(config).await == Some(true) {
             return None;
         }
         Self::read_roster(config).await
@@ -98,13 +98,37 @@ impl AwaitedClone {
     }
 }
 
-async fn has_stream(config: &Config) -> bool {
-    let Ok(subscriber) = session::subscriber(config, APPLICATION).await else {
-        return false;
+/// A clone that has yet to join its stream.
+pub(crate) enum PendingClone {
+    Awaited(AwaitedClone),
+    /// The configured subscriber is a clone, but the stream does not wait for one.
+    Unjoined,
+}
+
+impl PendingClone {
+    /// `None` also if the servers do not answer.
+    pub(crate) async fn find(config: &Config) -> Option<Self> {
+        let answer = has_stream(config).await;
+        if answer == Some(true) {
+            return None;
+        }
+        if let Some(awaited) = AwaitedClone::read_roster(config).await {
+            return Some(Self::Awaited(awaited));
+        }
+        (answer == Some(false) && is_unjoined_clone(config).await).then_some(Self::Unjoined)
+    }
+}
+
+/// `None` if the subscriber does not answer.
+async fn has_stream(config: &Config) -> Option<bool> {
+    let ask = async {
+        let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
+        let found = streams::find_if_installed(&subscriber, &config.stream).await;
+        // A clone can inherit another stream of that name.
+        let topic = &config.producer.kafka.topic;
+        Some(matches!(found, Ok(Some((stream, _))) if stream.topic == *topic))
     };
-    let found = streams::find_if_installed(&subscriber, &config.stream).await;
-    // A clone can inherit another stream of that name.
-    matches!(found, Ok(Some((stream, _))) if stream.topic == config.producer.kafka.topic)
+    timeout(PATIENCE, Box::pin(ask)).await.ok()?
 }
 
 /// Says how long the topic keeps a clone's backlog, if its settings can be read.
@@ -195,10 +219,10 @@ pub(crate) fn describe_clone(kind: StopKind) -> Stop {
         ))
 }
 
-/// Whether the configured subscriber is a clone that lacks the stream. False if that is unknown.
-pub(crate) async fn is_unjoined_clone(config: &Config) -> bool {
+/// Whether the configured subscriber, which lacks the stream, is a clone. False if that is unknown.
+async fn is_unjoined_clone(config: &Config) -> bool {
     let ask = async {
-        if !config.sides.publisher || has_stream(config).await {
+        if !config.sides.publisher {
             return None;
         }
         let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
@@ -224,9 +248,9 @@ pub async fn advise_joining(config: &Config, stop: Stop) -> Stop {
     if stop.kind != StopKind::NotSetUp {
         return stop;
     }
-    match AwaitedClone::find(config).await {
-        Some(awaited) => awaited.to_stop(),
-        None if is_unjoined_clone(config).await => stop.hint(format!(
+    match PendingClone::find(config).await {
+        Some(PendingClone::Awaited(awaited)) => awaited.to_stop(),
+        Some(PendingClone::Unjoined) => stop.hint(format!(
             "The subscriber is a clone of the publisher. {JOIN_HINT}"
         )),
         None => stop,
