@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use tokio::time::timeout;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use walbraid_catalog::{DifferenceKind, ObjectKind, SchemaDifference};
@@ -26,7 +27,7 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::copies::copy_targets::{count, list};
 use crate::schema_diff::DifferenceWatcher;
 use crate::session::{self, OrStop, Session};
-use crate::stream_state::{SlotState, poll_within};
+use crate::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::subscriber::out_of_sync;
 use crate::text::count_of;
 
@@ -92,7 +93,8 @@ impl PendingProbe {
             let outcome = catch_up(config, publisher, subscriber, CATCH_UP).await;
             work.is_caught_up = matches!(outcome, Ok(Some(true)));
             let is_on_its_way = !work.is_caught_up && {
-                let search = search_backlog(config, (publisher, subscriber), &stream);
+                let sessions = (publisher, subscriber);
+                let search = search_backlog(config, sessions, &stream, BacklogSearch::Brief);
                 Box::pin(search).await.unwrap_or(true)
             };
             let after = read_last_change(config, subscriber).await;
@@ -237,36 +239,49 @@ pub async fn await_schema_changes(config: &Config, application: &str, timeout: D
     }
 }
 
-/// Whether the backlog may hold a schema change. The slot itself is not decoded, because that would
-/// keep a starting producer from it.
-async fn search_backlog(
+/// How far [`search_backlog`] goes before it assumes a schema change.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum BacklogSearch {
+    /// Reads the topic for a limited time. The slot is not decoded, because that would keep a
+    /// starting producer from it.
+    Brief,
+    /// Reads the whole backlog in the topic, and decodes a slot that no producer reads.
+    Thorough,
+}
+
+/// Whether the slot or the topic may hold a schema change that the subscriber has yet to apply.
+pub(crate) async fn search_backlog(
     config: &Config,
     (publisher, subscriber): (&Session, &Session),
     stream: &Stream,
+    search: BacklogSearch,
 ) -> Result<bool, Stop> {
     let end = inspect::committed_lsn(publisher).await;
     let end = end.or_stop("publisher")?;
     let applied = read_applied(subscriber, stream).await?;
     inspect::request_heartbeat(publisher).await;
-    let is_in_topic = poll_within(CATCH_UP, SLOT_POLL, async || {
+    // The slot comes first: what has left it since is found in the topic.
+    let is_slot_clear = poll_within(CATCH_UP, SLOT_POLL, async || {
         let slot = SlotState::read(config, publisher, &stream.slot).await?;
-        let has_passed = slot.confirmed_lsn() >= Some(end);
-        Ok((has_passed || !slot.is_read()).then_some(has_passed))
+        if slot.is_read() || search == BacklogSearch::Brief {
+            let has_passed = slot.confirmed_lsn() >= Some(end);
+            return Ok((has_passed || !slot.is_read()).then_some(has_passed));
+        }
+        let found = Box::pin(slot.peek(config, publisher, applied, CATCH_UP)).await?;
+        Ok(Some(matches!(found, None | Some(BacklogFinding::Lost(_)))))
     });
-    if is_in_topic.await? != Some(true) {
+    if is_slot_clear.await? != Some(true) {
         return Ok(true);
     }
-    let search = topic_holds_schema_changes(config, applied, end);
-    let found = tokio::time::timeout(SEARCH_TIME_MAX, search).await;
-    found.unwrap_or(Ok(true))
+    let read = topic_holds_schema_changes(config, applied, end);
+    match search {
+        BacklogSearch::Brief => timeout(SEARCH_TIME_MAX, read).await.unwrap_or(Ok(true)),
+        BacklogSearch::Thorough => read.await,
+    }
 }
 
 /// Whether the topic may hold a schema change after `applied`, up to `end`.
-pub(crate) async fn topic_holds_schema_changes(
-    config: &Config,
-    applied: Lsn,
-    end: Lsn,
-) -> Result<bool, Stop> {
+async fn topic_holds_schema_changes(config: &Config, applied: Lsn, end: Lsn) -> Result<bool, Stop> {
     let mut tail = open_tail(config, applied).await?;
     while let Some(tail) = &mut tail
         && let Some(piece) = tail.next_piece().await?

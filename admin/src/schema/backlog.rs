@@ -15,17 +15,15 @@ use walbraid_schemas::{Lsn, Stop, Table};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::config::Config;
-use crate::ddl::pending::{open_tail, read_applied, topic_holds_schema_changes};
+use crate::ddl::pending::{BacklogSearch, open_tail, read_applied, search_backlog};
 use crate::operator::Operator;
 use crate::schema_diff::SchemaComparer;
 use crate::session::OrStop;
-use crate::stream_state::{BacklogFinding, SlotState, StreamState, poll_within};
-use crate::subscriber::progress::request_heartbeat;
+use crate::stream_state::{BacklogFinding, SlotState, StreamState};
 use crate::wait;
 
 /// How long a running stream gets to show that it has no backlog.
 const CATCH_UP: Duration = Duration::from_secs(3);
-const SLOT_POLL: Duration = Duration::from_millis(50);
 
 /// What lies between the subscriber's progress and the publisher's present position.
 pub(super) struct StreamBacklog {
@@ -122,27 +120,9 @@ pub(super) async fn may_hold_schema_changes(
     config: &Config,
     servers: &SchemaComparer,
 ) -> Result<bool, Stop> {
-    let publisher = &servers.publisher;
     let stream = streams::require(&servers.subscriber, &config.stream).await?;
-    let end = inspect::committed_lsn(publisher).await;
-    let (end, applied) = (
-        end.or_stop("publisher")?,
-        read_applied(&servers.subscriber, &stream).await?,
-    );
-    request_heartbeat(config, publisher).await;
-    // The slot comes first: what has left it since is found in the topic.
-    let is_slot_clear = poll_within(CATCH_UP, SLOT_POLL, async || {
-        let slot = SlotState::read(config, publisher, &stream.slot).await?;
-        if slot.is_read() {
-            return Ok((slot.confirmed_lsn() >= Some(end)).then_some(true));
-        }
-        let found = slot.peek(config, publisher, applied, CATCH_UP).await?;
-        Ok(Some(matches!(found, None | Some(BacklogFinding::Lost(_)))))
-    });
-    if is_slot_clear.await? != Some(true) {
-        return Ok(true);
-    }
-    topic_holds_schema_changes(config, applied, end).await
+    let sessions = (&servers.publisher, &servers.subscriber);
+    search_backlog(config, sessions, &stream, BacklogSearch::Thorough).await
 }
 
 async fn read_shapes(config: &Config, from: Lsn, end: Lsn) -> Result<Vec<Arc<Table>>, Failure> {
