@@ -15,7 +15,7 @@ const LOCALE: &str = "
 SELECT datname::text, pg_encoding_to_char(encoding)::text, datcollate::text, datctype::text,
     CASE j ->> 'datlocprovider' WHEN 'i' THEN 'icu' WHEN 'b' THEN 'builtin' ELSE 'libc' END,
     coalesce(j ->> 'datlocale', j ->> 'daticulocale', ''), coalesce(j ->> 'daticurules', ''),
-    j ->> 'datcollversion'
+    {version}
 FROM pg_database d, to_jsonb(d) j WHERE datname = current_database()";
 
 struct DatabaseLocale {
@@ -33,9 +33,16 @@ struct DatabaseLocale {
 
 impl DatabaseLocale {
     async fn read(server: &Session) -> Result<Self, Stop> {
-        let row = server.fetch_one(LOCALE, &[]).await?;
+        let major = server.server_version().major;
+        // A clone inherits the recorded version, whatever its library is.
+        let version = match major {
+            ..15 => "NULL::text",
+            _ => "pg_database_collation_actual_version(d.oid)",
+        };
+        let select = LOCALE.replace("{version}", version);
+        let row = server.fetch_one(&select, &[]).await?;
         Ok(Self {
-            major: server.server_version().major,
+            major,
             name: row.get(0),
             encoding: row.get(1),
             collate: row.get(2),

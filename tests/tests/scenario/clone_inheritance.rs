@@ -33,7 +33,10 @@ mod long {
              ALTER DATABASE {name} OWNER TO app; SET ROLE app;
              CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1);
              CREATE SCHEMA side; CREATE TABLE side.notes AS SELECT 1 AS id;
-             CREATE TABLE side.empty (id int); CREATE TABLE side.later (id int)"
+             CREATE TABLE side.empty (id int); CREATE TABLE side.later (id int);
+             CREATE TABLE side.words (
+                 a text COLLATE \"de-x-icu\" PRIMARY KEY CHECK (a > 'a'),
+                 b text COLLATE \"sv-x-icu\" CHECK (b <> ''))"
         );
         bed.publisher().await.run(&application).await;
         let line = format!(
@@ -48,6 +51,18 @@ mod long {
         assert_has(&steps.stdout, &["setup --for-clone", "setup --from-clone"]);
         let script = file.with_extension("publisher.sql");
         run_psql(&bed.publisher_url, &script).await.expect(0);
+    }
+
+    /// The clone's undo also covers the publisher's script.
+    async fn tear_down_and_undo(file: &Path, url: &str, clone: &Session) {
+        run(file, &["teardown", "--yes"]).await.expect(0);
+        let undo = run(file, &["init", "--print-sql", "subscriber", "--undo"]).await;
+        let script = file.with_extension("undo.sql");
+        std::fs::write(&script, undo.expect(0).stdout).unwrap();
+        run_psql(url, &script).await.expect(0);
+        let is_plain = "SELECT NOT rolreplication AND NOT pg_has_role(oid, 'pg_read_all_data', \
+                        'USAGE') FROM pg_roles WHERE rolname = current_database()";
+        assert!(clone.holds(is_plain).await);
     }
 
     #[tokio::test]
@@ -80,6 +95,10 @@ mod long {
         clone.run("DROP SCHEMA walbraid_clone CASCADE").await;
         let absent_standby = "ALTER SYSTEM SET synchronous_standby_names = 'absent'";
         clone.run(absent_standby).await;
+        let other_library = "UPDATE pg_collation SET collversion = '0.1' WHERE collprovider = 'i'";
+        clone.run(other_library).await;
+        let index_file = "SELECT pg_relation_filenode('side.words_pkey')";
+        let inherited_file = clone.value(index_file).await;
         clone.run("SELECT pg_reload_conf()").await;
         let refusal = run(&file, &["setup", "--from-clone"]).await.expect(2);
         let repairs = [
@@ -89,6 +108,13 @@ mod long {
         ];
         assert_has(&refusal.stderr, &repairs);
         assert_has(&refusal.stderr, &["DISABLE", "signing key"]);
+        let collation = [
+            "REINDEX INDEX for side.words_pkey.",
+            "satisfy constraint words_a_check on side.words.",
+            "ALTER COLLATION \"de-x-icu\" REFRESH VERSION;",
+        ];
+        assert_has(&refusal.stderr, &collation);
+        assert!(!refusal.stderr.contains("sv-x-icu"), "{}", refusal.stderr);
         assert!(
             clone
                 .holds("SELECT to_regnamespace('walbraid') IS NULL")
@@ -99,6 +125,7 @@ mod long {
         let mistake = run_psql(&bed.publisher_url, &repair).await.expect(3);
         assert_has(&mistake.stderr, &["for another server"]);
         run_psql(url, &repair).await.expect(0);
+        assert_ne!(clone.value(index_file).await, inherited_file);
         run_psql(url, &script).await.expect(0);
         run(&file, &["setup", "--from-clone"]).await.expect(0);
         run_psql(url, &script).await.expect(0);
@@ -124,14 +151,6 @@ mod long {
         );
         consumer.terminate().await;
         producer.terminate().await;
-
-        // The clone's undo also covers the publisher's script.
-        run(&file, &["teardown", "--yes"]).await.expect(0);
-        let undo = run(&file, &["init", "--print-sql", "subscriber", "--undo"]).await;
-        std::fs::write(&repair, undo.expect(0).stdout).unwrap();
-        run_psql(url, &repair).await.expect(0);
-        let is_plain = "SELECT NOT rolreplication AND NOT pg_has_role(oid, 'pg_read_all_data', \
-                        'USAGE') FROM pg_roles WHERE rolname = current_database()";
-        assert!(clone.holds(is_plain).await);
+        tear_down_and_undo(&file, url, &clone).await;
     }
 }

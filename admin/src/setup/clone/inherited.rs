@@ -6,6 +6,7 @@
 //!
 //! A closed write gate stays closed. walbraid's sessions override it, and a cutover opens it.
 
+mod collations;
 mod leftovers;
 
 use tokio_postgres::Row;
@@ -15,6 +16,7 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 use walbraid_subscriber::store::clones;
 use walbraid_subscriber::store::streams::Stream;
 
+use self::collations::ChangedCollation;
 use self::leftovers::CloneLeftover;
 use crate::config::Config;
 use crate::operator::Operator;
@@ -130,6 +132,9 @@ pub(super) async fn refuse_leftovers(
         let role = server.get("role");
         found.push(CloneLeftover::Capture { role });
     }
+    // REINDEX would wait for the locks of a prepared transaction, so it comes last.
+    let collations = ChangedCollation::find_all(clone).await?;
+    found.extend(collations.into_iter().map(CloneLeftover::Collation));
     if found.is_empty() {
         return Ok(());
     }

@@ -3,6 +3,7 @@
 use walbraid_schemas::quote::{identifier, literal};
 use walbraid_schemas::{Stop, StopKind};
 
+use super::collations::ChangedCollation;
 use crate::publisher::inheritance;
 use crate::script::do_block;
 use crate::text::{count_of, printable};
@@ -46,6 +47,7 @@ pub(super) enum CloneLeftover {
     Capture {
         role: String,
     },
+    Collation(ChangedCollation),
 }
 
 impl CloneLeftover {
@@ -89,6 +91,7 @@ impl CloneLeftover {
                 "The DDL capture (schema \"walbraid_ddl\") holds the publisher's signing key, and \
                  role \"{role}\" may not remove it"
             ),
+            Self::Collation(collation) => collation.describe(),
         }
     }
 
@@ -111,6 +114,7 @@ impl CloneLeftover {
             ),
             Self::Schema => format!("{DROP_SCHEMA}\n{DROP_ORIGINS}"),
             Self::Capture { role } => inheritance::create_removal(role, None),
+            Self::Collation(collation) => collation.write_repair(),
         }
     }
 }
@@ -160,6 +164,7 @@ pub(super) fn describe_refusal(found: &[CloneLeftover], database: &str) -> Stop 
         let place = place.map_or(String::new(), |name| format!(" in database \"{name}\""));
         printable(&match one {
             CloneLeftover::Capture { .. } => format!("{}.", one.describe()),
+            CloneLeftover::Collation(_) => one.describe(),
             CloneLeftover::Schema => format!("{}. Run: {DROP_SCHEMA}", one.describe()),
             _ => format!("{}. Run{place}: {}", one.describe(), one.write_repair()),
         })
