@@ -77,26 +77,33 @@ pub struct TeardownArgs {
     /// Deletes transactions that have not been applied without asking for confirmation
     #[arg(long, short)]
     pub yes: bool,
-    /// Set if a reverse stream takes over. That stream needs the capture and what `init` has added,
-    /// so the capture stays, and the report does not suggest removing the rest.
     #[arg(skip)]
-    pub(crate) is_reversal: bool,
-    /// Set by `cutover --switch`, after which the publisher stays closed to writes.
-    #[arg(skip)]
-    pub(crate) is_switch: bool,
+    pub(crate) cause: TeardownCause,
+}
+
+/// The reason why a stream is removed.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(crate) enum TeardownCause {
+    #[default]
+    Command,
+    /// `cutover --switch`, after which the publisher stays closed to writes.
+    Switch,
+    /// A reverse stream takes over. That stream needs the capture and what `init` has added, so the
+    /// capture stays, and the report does not suggest removing the rest.
+    Reversal,
 }
 
 impl TeardownArgs {
     pub(crate) fn of_switch() -> Self {
         Self {
-            is_switch: true,
+            cause: TeardownCause::Switch,
             ..Self::default()
         }
     }
 
     pub(crate) fn of_reversal() -> Self {
         Self {
-            is_reversal: true,
+            cause: TeardownCause::Reversal,
             ..Self::default()
         }
     }

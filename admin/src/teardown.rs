@@ -12,6 +12,7 @@
 
 mod capture;
 mod clone;
+mod consumers;
 mod export;
 mod ownership;
 mod reopening;
@@ -25,17 +26,16 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::database::holder::{self, Holder};
-use walbraid_subscriber::store::schema;
 use walbraid_subscriber::store::streams::{self, Stream};
 
+use self::consumers::{refuse_consumed, refuse_consumed_elsewhere};
 use self::export::ExportTeardown;
 use self::report::TeardownReport;
 use self::shared::StreamSharing;
 use crate::config::Config;
 use crate::copies::copied;
 use crate::operator::Operator;
-use crate::options::TeardownArgs;
+use crate::options::{TeardownArgs, TeardownCause};
 use crate::pending_clone::AwaitedClone;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
@@ -67,7 +67,7 @@ pub async fn tear_down(
     let export = ExportTeardown::prepare(config, options, on_loss, report).await?;
     if !options.export_only && config.lone_export().is_none() {
         remove_from(config, options, on_loss, report).await?;
-        if !options.is_reversal && !options.is_switch {
+        if options.cause == TeardownCause::Command {
             Box::pin(reopening::reopen_databases(config, options, report)).await?;
         }
     }
@@ -97,10 +97,7 @@ pub async fn remove(
 async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bool)>), Stop> {
     let subscriber = session::subscriber(config, "walbraid teardown").await?;
     ownership::require(&subscriber, &config.stream).await?;
-    if schema::version(&subscriber).await?.is_none() {
-        return Ok((subscriber, None));
-    }
-    let found = streams::find_any(&subscriber, &config.stream).await?;
+    let found = streams::find_if_installed(&subscriber, &config.stream).await?;
     Ok((subscriber, found))
 }
 
@@ -129,6 +126,10 @@ async fn remove_from(
         };
         refuse_consumed(&subscriber, &stream).await?;
         if ready && !matches!(on_loss, OnLoss::Ignore) {
+            if !options.all_subscribers {
+                let refusal = refuse_consumed_elsewhere(config, options, &subscriber, &stream);
+                Box::pin(refusal).await?;
+            }
             let publisher = publisher.as_ref();
             let state =
                 StreamState::read_backlog(config, publisher, &subscriber, &stream, PATIENCE)
@@ -166,7 +167,7 @@ async fn remove_from(
         if streams::remove(&subscriber, &stream.name).await? {
             let what = format!("stream \"{}\" with its origins", stream.name);
             report.removed.push(what);
-            if !options.is_reversal {
+            if options.cause != TeardownCause::Reversal {
                 report.note_subscriber();
             }
         }
@@ -230,8 +231,9 @@ async fn remove_shared(
                     stream.slot
                 ));
             }
-            if !options.is_reversal {
-                capture::remove(publisher, options.is_switch, report).await?;
+            if options.cause != TeardownCause::Reversal {
+                let is_switch = options.cause == TeardownCause::Switch;
+                capture::remove(publisher, is_switch, report).await?;
             }
         }
         None => {
@@ -243,7 +245,7 @@ async fn remove_shared(
             report.kept.push(kept);
         }
     }
-    if !options.is_reversal {
+    if options.cause != TeardownCause::Reversal {
         report.note_publisher(config, publisher).await?;
     }
     let mut producer = config.producer.clone();
@@ -344,33 +346,4 @@ async fn refuse_other_publisher(config: &Config, stream: &Stream) -> Result<(), 
              permanently lost or was upgraded to another major version, run \"walbraid teardown \
              --without-slot\".",
         ))
-}
-
-async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
-    let waiting = holder::waiting_holders(subscriber, &stream.name).await?;
-    if let Some(Holder { lane, pid, .. }) = waiting.first() {
-        let message = format!(
-            "lane {lane} of stream \"{}\" has a consumer that waits for a repair",
-            stream.name
-        );
-        return Err(Stop::new(StopKind::LaneOwnedElsewhere, message)
-            .detail(format!("Process {pid} on the subscriber is its session."))
-            .hint(
-                "To keep the stream, fix the error that `walbraid status` shows. To remove it, \
-                 stop its consumers first.",
-            ));
-    }
-    let holders = holder::holders(subscriber, &stream.name).await?;
-    let Some(Holder { lane, pid, .. }) = holders.first() else {
-        return Ok(());
-    };
-    let message = format!(
-        "lane {lane} of stream \"{}\" is being consumed",
-        stream.name
-    );
-    Err(Stop::new(StopKind::LaneOwnedElsewhere, message)
-        .detail(format!(
-            "Process {pid} on the subscriber holds the lane's lock."
-        ))
-        .hint("Stop the consumers of the stream first."))
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaError;
+use rdkafka::groups::GroupMemberInfo;
 use rdkafka::{Message, Offset};
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::StopKind;
@@ -163,7 +164,47 @@ impl Roster {
             .await
     }
 
+    /// Whether a consumer group has a member that subscribes to the main topic. A group that is
+    /// rebalancing does not show its subscriptions, and counts as having one.
+    #[doc(hidden)]
+    pub async fn has_consumer(&self, group: &str) -> Result<bool, Error> {
+        let probe = Client::<Probe>::new(self.topics.config().set("group.id", group))?;
+        let group = group.to_owned();
+        probe
+            .call(&self.main, move |probe, topic| {
+                let is_reader = |member: &GroupMemberInfo| {
+                    names_topic(member.metadata().unwrap_or_default(), topic)
+                };
+                let list = probe.fetch_group_list(Some(&group), REQUEST_TIMEOUT)?;
+                Ok(list.groups().iter().any(|one| match one.state() {
+                    "Stable" => one.members().iter().any(is_reader),
+                    state => state.ends_with("Rebalance"),
+                }))
+            })
+            .await
+    }
+
     fn error(&self, error: &KafkaError) -> Error {
         classify_call(error, Some(&self.name))
+    }
+}
+
+/// A member's subscription has each topic's name after its length in two bytes.
+fn names_topic(subscription: &[u8], topic: &str) -> bool {
+    let name = [&(topic.len() as u16).to_be_bytes()[..], topic.as_bytes()].concat();
+    subscription.windows(name.len()).any(|part| part == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subscription_names_only_its_whole_topics() {
+        let subscription = b"\0\x03\0\0\0\x01\0\x06shop.b\0\0\0\0";
+        for (topic, is_named) in [("shop.b", true), ("shop", false), ("b", false)] {
+            assert_eq!(names_topic(subscription, topic), is_named, "{topic}");
+        }
+        assert!(!names_topic(&[], "shop"));
     }
 }

@@ -79,12 +79,26 @@ mod long {
         run(file, &["teardown"]).await.expect(0);
     }
 
+    /// A copy with the original's configuration cannot end the stream that the original consumes.
+    async fn spare_original(cluster: &ClusterBed, original: &Pipeline) {
+        let copy = cluster.server("third");
+        copy.clone_from("clone", CloneMethod::BaseBackup).await;
+        let url = format!("--set=subscriber.url={}", copy.url());
+        let teardown = ["teardown", "--yes", "--without-slot", &url];
+        let refusal = original.run(&teardown).await.expect(19).stderr;
+        assert_has(&refusal, &["copy of another subscriber", "holds no lane"]);
+        let resync = ["resync", "--all", "--yes", &url];
+        let report = original.run(&resync).await.expect(0).stdout;
+        assert!(!report.contains("created slot"), "{report}");
+    }
+
     #[tokio::test]
     async fn a_stream_waits_for_its_first_clone_and_a_second_one_joins_while_it_runs() {
         let cluster = ClusterBed::for_clone(18).await;
         let (bed, publisher) = (&cluster.bed, cluster.bed.publisher().await);
         publisher.run(TABLES).await;
         let mut config = replicating(bed);
+        config.set("kafka", "session.timeout.ms", 3000);
         let mut first = bed.not_set_up(&config);
         abandon_stream(bed, &first).await;
 
@@ -104,6 +118,9 @@ mod long {
         let again = first.run(&["setup", "--from-clone=0/1"]).await.expect(0);
         assert_has(&again.stdout, &["already set up", "ignoring --from-clone"]);
         first.start_consumer();
+        first.catch_up().await;
+        spare_original(&cluster, &first).await;
+        publisher.run("INSERT INTO events VALUES (4)").await;
         first.catch_up().await;
         bed.assert_equal().await;
         assert!(list_marked(&first).await.is_empty());
