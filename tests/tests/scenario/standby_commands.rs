@@ -49,6 +49,16 @@ mod long {
         assert_eq!(bed.publisher().await.value(RECORDED_SLOTS).await, "1");
     }
 
+    /// The primary has no slot of the stream, but the producer is connected to it.
+    async fn assert_clone_script_refuses_primary(pipeline: &Pipeline, bed: &Bed) {
+        let init = ["init", "--print-sql", "subscriber", "--clone"];
+        let script = pipeline.run(&init).await.expect(0).stdout;
+        let variables = [("URL", bed.publisher_url.as_str()), ("SQL", &script)];
+        let programs = Client::find("pg_dump").await;
+        let outcome = programs.shell(r#"psql -X -q "$URL" <<< "$SQL""#, &variables);
+        assert_has(&outcome.await.stderr, &["this server is the publisher"]);
+    }
+
     #[tokio::test]
     async fn a_slot_on_a_standby_is_checked_lost_recreated_and_reversed() {
         let rig = ClusterBed::with_subscriber(18).await;
@@ -77,6 +87,7 @@ mod long {
         assert_eq!(status["health"], "healthy", "{status}");
         assert_eq!(status["standby"]["has_slot"], true);
         assert_eq!(publisher.value(LOGICAL_SLOTS).await, "0");
+        assert_clone_script_refuses_primary(&pipeline, bed).await;
         pipeline.terminate().await;
 
         assert_capture_outlives_another_stream(&pipeline, bed).await;

@@ -6,7 +6,7 @@ use walbraid_subscriber::store::streams;
 use super::GrantScript;
 use super::roles::TEMP_FILE_LIMIT;
 use crate::config::Config;
-use crate::publisher::capture::INSTALLED_CAPTURE;
+use crate::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::publisher::inheritance;
 use crate::script::{attempt, do_block};
 
@@ -16,11 +16,17 @@ pub(super) const COMMIT_LOCALLY: &str = "SET synchronous_commit = local;\n";
 const ACTIVE_SLOTS: &str = "SELECT slot_name FROM pg_catalog.pg_replication_slots
     WHERE active AND database = pg_catalog.current_database()";
 
+const PRODUCER_SESSIONS: &str = "SELECT FROM pg_catalog.pg_stat_activity
+    WHERE datname = pg_catalog.current_database() AND application_name = 'walbraid produce'";
+
 impl GrantScript<'_> {
-    /// Catches the likely mistake of a URL that reaches the publisher.
+    /// Catches the likely mistake of a URL that reaches the publisher. A clone can inherit the slot
+    /// and the record of a standby's slot, so only a running producer tells the two apart.
     pub(super) fn refuse_publisher(&mut self, config: &Config) {
         self.sql += &do_block(&format!(
-            "IF {} IN ({ACTIVE_SLOTS}) THEN
+            "IF {0} IN ({ACTIVE_SLOTS})
+    OR {0} IN ({SLOTS_OF_DATABASE}) AND EXISTS ({PRODUCER_SESSIONS})
+THEN
     RAISE EXCEPTION 'this server is the publisher, because the stream''s slot is in use'
         USING HINT = 'Run this script on the clone.';
 END IF;",
