@@ -42,6 +42,7 @@ pub(crate) mod reversal;
 mod source;
 mod tracking;
 
+use tokio::sync::OnceCell;
 use uuid::Uuid;
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::hints::BEGIN_ANEW;
@@ -122,6 +123,7 @@ async fn set_up(
         publisher,
         subscriber: &subscriber,
         identity,
+        has_cloned_rows: OnceCell::new(),
     };
     let mut made = SetupProgress::new(operator);
     match options.from_clone {
@@ -189,6 +191,8 @@ struct SetupRun<'a> {
     publisher: &'a Session,
     subscriber: &'a Session,
     identity: SystemIdentity,
+    /// Whether the subscriber is a clone with published rows, once that has been examined.
+    has_cloned_rows: OnceCell<bool>,
 }
 
 impl SetupRun<'_> {

@@ -114,6 +114,9 @@ pub struct Inventory {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_streaming: bool,
+    /// Whether `setup` took it for a clone, which has lost the capture's memory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_of_clone: bool,
 }
 
 impl Inventory {

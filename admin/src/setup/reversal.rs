@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use tokio::sync::OnceCell;
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
@@ -89,6 +90,7 @@ pub(crate) async fn finish(
             publisher: &publisher,
             subscriber: &subscriber,
             identity: session::identify(config).await?,
+            has_cloned_rows: OnceCell::new(),
         };
         let mut made = SetupProgress::new(operator);
         Box::pin(setup.start_at(stream, start, &mut made)).await?;

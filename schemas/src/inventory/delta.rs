@@ -118,6 +118,7 @@ impl Inventory {
             database: self.database.clone(),
             bare_roots: self.bare_roots.clone(),
             is_streaming: self.is_streaming,
+            is_of_clone: self.is_of_clone,
         }
     }
 

@@ -62,17 +62,17 @@ impl Inventory {
         self.is_captured_until(next) && self.is_trail_unbroken(next, oid)
     }
 
-    /// Orders this inventory at the position of a clone. Its clock is 0, unlike a producer's.
+    /// Makes this the inventory of a clone, and orders it before any other at that position.
     #[doc(hidden)]
     pub fn date_as_clone(&mut self, timeline: u32, lsn: Lsn) {
-        self.taken = (timeline, lsn.0, 0);
+        (self.taken, self.is_of_clone) = ((timeline, lsn.0, 0), true);
     }
 
     /// A clone has lost the capture's memory. If its inventory still lacks the trails, this takes
     /// them from an `earlier` one and returns true.
     #[doc(hidden)]
     pub fn adopt_trails(&mut self, earlier: Self) -> bool {
-        let lacks_trails = self.taken.2 == 0 && self.capture != 0 && self.trails.is_empty();
+        let lacks_trails = self.is_of_clone && self.capture != 0 && self.trails.is_empty();
         if lacks_trails {
             (self.capture, self.trails) = (earlier.capture, earlier.trails);
         }
@@ -150,6 +150,7 @@ mod tests {
         let (earlier, later) = (inventory(1, Some((20, 10))), inventory(1, Some((30, 25))));
         let mut clone = inventory(1, None);
         clone.trails.clear();
+        assert!(!clone.adopt_trails(earlier.clone()));
         clone.date_as_clone(1, Lsn(40));
         assert!(clone.adopt_trails(earlier));
         assert!(!clone.is_table_captured_until(&later, 7));

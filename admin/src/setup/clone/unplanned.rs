@@ -60,6 +60,8 @@ impl SetupRun<'_> {
         if self.copy.is_some() || self.is_reversal {
             return Ok(false);
         }
-        pending_clone::has_cloned_rows(self.config, self.publisher, self.subscriber).await
+        let (config, publisher, subscriber) = (self.config, self.publisher, self.subscriber);
+        let examine = || pending_clone::has_cloned_rows(config, publisher, subscriber);
+        self.has_cloned_rows.get_or_try_init(examine).await.copied()
     }
 }
