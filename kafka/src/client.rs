@@ -6,6 +6,7 @@ mod native;
 mod probe;
 mod refresh;
 mod sasl;
+mod timeouts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ pub(crate) use native::{AdminError, create_topics, describe_topics};
 pub use native::{Handle, TopicDescription, cached_end_offset, flush, read_headers};
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
+#[doc(hidden)]
+pub use timeouts::{LARGE_BATCH_FACTOR, extend_timeout, is_request_timeout};
 
 /// Defaults that the user's properties override. The timeouts bound how long a broker that hangs
 /// with its connections open can stall a client; librdkafka's own are 60 s and 30 s.

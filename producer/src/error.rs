@@ -29,6 +29,8 @@ pub(crate) enum ProducerFailure {
     Transient(RetryCause, Stop),
     /// The walsender cannot send a logical message. The next claim reads that WAL without them.
     UnsendableMessage(Stop),
+    /// The link to Kafka cannot carry a large batch in time. The next claims write small ones.
+    SlowLink(Stop),
     /// The logical messages of a streamed transaction are uncertain. The next claim reads the
     /// existing WAL without streaming.
     UncertainMessages,
@@ -51,6 +53,7 @@ impl ProducerFailure {
             Self::Definite(stop) | Self::StreamLost(stop) => Some((stop, Remedy::RecreateStream)),
             Self::Transient(..)
             | Self::UnsendableMessage(_)
+            | Self::SlowLink(_)
             | Self::UncertainMessages
             | Self::Shutdown => None,
         }
@@ -69,6 +72,7 @@ impl From<ProducerFailure> for Stop {
         match failure {
             ProducerFailure::Transient(_, stop)
             | ProducerFailure::UnsendableMessage(stop)
+            | ProducerFailure::SlowLink(stop)
             | ProducerFailure::Definite(stop)
             | ProducerFailure::RefusedLogin(stop)
             | ProducerFailure::StreamLost(stop) => stop,

@@ -8,6 +8,8 @@
 //! claim starts at the slot's confirmed LSN, with a new connection, a new Kafka client and a new
 //! claim record. Recovery and startup therefore use the same code.
 
+mod session_log;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -31,14 +33,13 @@ use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::retry::{self, RetryLog};
 use crate::snapshot::TableCopier;
 use crate::source::ddl;
-use crate::source::facts;
 use crate::source::failover::monitor::watch_protection;
 use crate::source::message;
 use crate::source::publication;
 use crate::source::slot;
 use crate::source::slot_reader::CatchUpPolicy;
 use crate::source::standby;
-use crate::source::two_phase::{self, SettledClaim, TwoPhaseDecoding};
+use crate::source::two_phase::{SettledClaim, TwoPhaseDecoding};
 use crate::stream::run::{
     ClaimEnd, DdlState, LoopConfig, ReplicationLoop, ReplicationLoopStart, RoutingState,
     SeenTableNames,
@@ -81,6 +82,7 @@ pub fn run_with_options(
         settled: None,
         omits_messages: false,
         forbids_streaming: false,
+        has_slow_link: false,
         told_of_two_phase: false,
         told_of_commits: false,
         failover_request: Arc::default(),
@@ -138,6 +140,8 @@ struct Producer {
     omits_messages: bool,
     /// The next claim reads the existing WAL without streaming, to learn which messages committed.
     forbids_streaming: bool,
+    /// A large batch has timed out, so all later claims write small ones.
+    has_slow_link: bool,
     told_of_two_phase: bool,
     told_of_commits: bool,
     /// Has the protection against a failover assessed at once.
@@ -174,6 +178,10 @@ impl Producer {
                 }
                 Err(ProducerFailure::Transient(cause, stop)) => (cause, stop),
                 Err(ProducerFailure::UnsendableMessage(stop)) => (RetryCause::Publisher, stop),
+                Err(ProducerFailure::SlowLink(stop)) => {
+                    self.has_slow_link = true;
+                    (RetryCause::Kafka, stop)
+                }
             };
             self.metrics.retry(cause);
             self.metrics.set_state(ProducerState::Waiting);
@@ -197,7 +205,10 @@ impl Producer {
         {
             self.steps().leave_word(error).await;
         }
-        let preflight = preflight?;
+        let mut preflight = preflight?;
+        if self.has_slow_link {
+            preflight.topic.shrink_batches(&self.config.limits);
+        }
         self.has_logged_in = true;
         let mut claimed = None;
         let ended = self.hold_slot(&preflight, &mut claimed).await;
@@ -425,74 +436,6 @@ impl Producer {
             timeline: before.timeline,
             claim: before.claim.as_ref(),
             settled: settled.map(|settled| settled.confirmed),
-        }
-    }
-
-    fn log_temporary_options(&self, session: &WalsenderSession) {
-        if session.is_whole_for_now && !self.forbids_streaming {
-            tracing::info!(
-                event = "streaming_suspended",
-                "slot \"{}\" is far behind: streaming of large transactions is off up to {}",
-                self.config.publisher.slot,
-                session.timelines.wal_end
-            );
-        }
-        if self.omits_messages {
-            tracing::info!(
-                event = "messages_omitted",
-                "logical messages from {} to {} are left out; rows are not affected",
-                session.confirmed,
-                session.timelines.wal_end
-            );
-        }
-    }
-
-    /// Says that the publisher waits for us, if it does.
-    fn tell_of_commits(&mut self, session: &WalsenderSession) {
-        let application = self.config.publisher.connect.application_name();
-        if session.facts.awaits(application) && !std::mem::replace(&mut self.told_of_commits, true)
-        {
-            let [message, detail, hint] = facts::AWAITED;
-            tracing::warn!(
-                event = "commits_await_producer",
-                "{message}. {detail} {hint}"
-            );
-        }
-    }
-
-    fn tell_of_two_phase(&mut self, session: &WalsenderSession) {
-        let slot = &self.config.publisher.slot;
-        match session.decoding {
-            TwoPhaseDecoding::AtCommit if self.config.publisher.two_phase => {
-                if !std::mem::replace(&mut self.told_of_two_phase, true) {
-                    let (message, detail, hint) = two_phase::not_switched(slot);
-                    tracing::warn!(
-                        event = "two_phase_not_enabled",
-                        "{message}. {detail} {hint}"
-                    );
-                }
-            }
-            TwoPhaseDecoding::AtCommit => {}
-            TwoPhaseDecoding::NotYet => tracing::info!(
-                event = "two_phase_pending",
-                "slot \"{slot}\" will decode at PREPARE once it is confirmed up to {}",
-                session.timelines.wal_end
-            ),
-            TwoPhaseDecoding::Switching => tracing::info!(
-                event = "two_phase_enabled",
-                "slot \"{slot}\" decodes at PREPARE from {} on",
-                session.two_phase_lsn
-            ),
-            TwoPhaseDecoding::AtPrepare if self.config.publisher.two_phase => {}
-            TwoPhaseDecoding::AtPrepare => {
-                if !std::mem::replace(&mut self.told_of_two_phase, true) {
-                    tracing::warn!(
-                        event = "two_phase_setting_ignored",
-                        "slot \"{slot}\" decodes at PREPARE, though \"publisher.two_phase\" is \
-                         false; the setting is ignored"
-                    );
-                }
-            }
         }
     }
 

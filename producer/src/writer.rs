@@ -5,3 +5,4 @@ pub(crate) mod heartbeat;
 pub(crate) mod lane_writer;
 pub(crate) mod progress;
 mod schema_copies;
+mod slow_link;

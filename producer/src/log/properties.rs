@@ -301,6 +301,8 @@ pub(crate) fn reader(kafka: &Kafka) -> Result<ClientConfig, Stop> {
     }
     client::configure_reading(&mut config, &format!("walbraid-producer-{}", kafka.topic));
     client::limit_fetch(&mut config, FETCH_BYTES);
+    // Each read has its own time limit.
+    client::extend_timeout(&mut config);
     config
         .set("enable.partition.eof", "true")
         .set("allow.auto.create.topics", "false")

@@ -57,6 +57,8 @@ pub(crate) enum ClientReport {
         /// In librdkafka's words.
         reason: String,
     },
+    /// A request timed out. The client repeats it.
+    TimedOut,
 }
 
 /// A record ready for the log.
@@ -75,6 +77,7 @@ pub(crate) struct OutgoingRecord<'a> {
 pub(crate) struct KafkaWriter {
     flights: FlightSender<ReportForwarder>,
     lane: i32,
+    batch_bytes_max: usize,
     reports: mpsc::UnboundedReceiver<ClientReport>,
     closing: Arc<AtomicBool>,
 }
@@ -95,11 +98,16 @@ impl KafkaWriter {
             first_partition: lane,
         };
         let mut config = config.clone();
+        if !matches!(config.log_level, RDKafkaLogLevel::Debug) {
+            // Only librdkafka's log reports timeouts.
+            config.set_log_level(RDKafkaLogLevel::Warning);
+        }
         let flight = FlightConfig {
             topic: topic.to_owned(),
             interval: properties::take_linger(&mut config),
             batch_limit: properties::batch_limit(&config),
         };
+        let batch_bytes_max = (flight.batch_limit.bytes).saturating_sub(properties::FRAMING_BYTES);
         let producer: Arc<ThreadedProducer<ReportForwarder>> = client::create(&config, context)?;
         client::prompt_producer_id(&producer, topic);
         let refused = move |code: RDKafkaErrorCode| {
@@ -115,6 +123,7 @@ impl KafkaWriter {
         Ok(KafkaWriter {
             flights,
             lane,
+            batch_bytes_max,
             reports,
             closing,
         })
@@ -130,6 +139,11 @@ impl KafkaWriter {
     /// See [`FlightSender::take_link_delay`].
     pub(crate) fn take_link_delay(&self) -> Duration {
         self.flights.take_link_delay()
+    }
+
+    /// The size of the client's largest batch, before compression.
+    pub(crate) fn batch_bytes_max(&self) -> usize {
+        self.batch_bytes_max
     }
 
     /// The next report; waits for it. Loses nothing when dropped.
@@ -214,6 +228,9 @@ impl ReportForwarder {
 impl ClientContext for ReportForwarder {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         client::log_line(Verbosity::Quiet, level, facility, message);
+        if client::is_request_timeout(level, facility) {
+            self.pass(ClientReport::TimedOut);
+        }
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
@@ -327,7 +344,7 @@ mod tests {
                     let (code, _) = writer.behind_fatal(code, reason).await;
                     return (offsets.into_values().collect(), Some(code));
                 }
-                ClientReport::Trouble { .. } => {}
+                ClientReport::Trouble { .. } | ClientReport::TimedOut => {}
             }
         }
         (offsets.into_values().collect(), None)

@@ -196,6 +196,7 @@ async fn acknowledged(
             ClientReport::Trouble { code, reason } => {
                 bearable(code, &reason, &writer_config.topic)?;
             }
+            ClientReport::TimedOut => {}
         }
     }
 }

@@ -26,6 +26,7 @@ pub(crate) struct KafkaQuestion {
     due: Instant,
     asked: Option<PendingAnswer>,
     gone: UnknownTopicCount,
+    answers: u32,
 }
 
 impl Default for KafkaQuestion {
@@ -34,6 +35,7 @@ impl Default for KafkaQuestion {
             due: Instant::now() + PAUSE,
             asked: None,
             gone: UnknownTopicCount::default(),
+            answers: 0,
         }
     }
 }
@@ -42,6 +44,11 @@ impl KafkaQuestion {
     /// Kafka acknowledges: nothing is to be asked for a while.
     pub(crate) fn put_off(&mut self) {
         *self = KafkaQuestion::default();
+    }
+
+    /// How often Kafka has answered since the question was last put off.
+    pub(crate) fn count_answers(&self) -> u32 {
+        self.answers
     }
 
     /// Returns when the topic is gone. Loses nothing when dropped.
@@ -58,6 +65,7 @@ impl KafkaQuestion {
             };
             let answer = asked.await;
             self.asked = None;
+            self.answers = self.answers.saturating_add(answer.is_ok().into());
             self.due = Instant::now() + PAUSE;
             self.gone.record(match answer.map_err(Stop::from) {
                 Ok(is_there) => !is_there,

@@ -127,6 +127,11 @@ impl Topic {
             _ => record_bytes_max,
         }
     }
+
+    /// Treats the topic as if its limit had been lowered to one record. Records keep their size.
+    pub(crate) fn shrink_batches(&mut self, limits: &Limits) {
+        self.max_message_bytes = Some(self.record_bytes_max(limits) + FRAMING_BYTES);
+    }
 }
 
 /// Whether a batch may be larger than the largest record.
@@ -465,6 +470,9 @@ mod tests {
                 topic.batch_bytes_max(&limits),
             );
             assert_eq!(sizes, expected, "{topic:?}");
+            topic.shrink_batches(&limits);
+            assert_eq!(topic.record_bytes_max(&limits), expected.0, "{topic:?}");
+            assert_eq!(topic.batch_bytes_max(&limits), expected.0, "{topic:?}");
         }
     }
 }

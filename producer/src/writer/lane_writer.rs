@@ -36,6 +36,7 @@ use crate::writer::confirm::Confirmer;
 use crate::writer::heartbeat::{self, HeartbeatSchedule};
 use crate::writer::progress::{DeliveryProgress, DeliveryStep, gone_back};
 use crate::writer::schema_copies::SchemaCopies;
+use crate::writer::slow_link::SlowLinkDetector;
 
 /// What a lane begins with, once the claim's place in the log is known.
 pub(crate) struct ClaimedLanesStart {
@@ -75,6 +76,7 @@ pub(crate) struct ClaimedLanes {
     heartbeats: HeartbeatSchedule,
     started: Instant,
     stall: StallDetector,
+    slow_link: SlowLinkDetector,
     buffer: Vec<u8>,
     /// Held of the message that parts are made of.
     beside_bytes: usize,
@@ -145,6 +147,7 @@ impl ClaimedLanes {
         ClaimedLanes {
             lanes: (0..).zip(lanes).map(lane).collect(),
             key: headers::key(&config.stream, config.identity.incarnation),
+            slow_link: SlowLinkDetector::new(record_bytes_max, writer.batch_bytes_max()),
             config,
             writer,
             reader,
@@ -362,6 +365,10 @@ impl ClaimedLanes {
                 }
                 Ok(())
             }
+            ClientReport::TimedOut => {
+                let answers = self.stall.question.count_answers();
+                self.slow_link.note_timeout(answers, self.pending_bytes)
+            }
         }
     }
 
@@ -533,6 +540,7 @@ impl ClaimedLanes {
         self.stall.waiting_since = Some(Instant::now());
         self.stall.question.put_off();
         self.stall.trouble = None;
+        self.slow_link.note_acknowledgement();
         if std::mem::take(&mut self.stall.warned) {
             tracing::info!(
                 event = "kafka_acknowledged",
