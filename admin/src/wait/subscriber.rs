@@ -289,10 +289,12 @@ impl<'a> SubscriberWait<'a> {
             detail.push(format!("The stream waits while {running}."));
         }
         let pending = PendingCopies::read(self.config, &subscriber, self.inventory.clone()).await;
-        if let Some(awaited) = pending.awaited
-            && state.has_reached(&self.target) == StreamAnswer::Yes
-        {
-            what = format!("finished {awaited}");
+        if state.has_reached(&self.target) == StreamAnswer::Yes {
+            // The last copy may have ended after the deadline.
+            what = match pending.awaited {
+                Some(awaited) => format!("finished {awaited}"),
+                None => "caught up".to_owned(),
+            };
         }
         detail.extend(pending.details);
         match self.check_producer_notice().await {

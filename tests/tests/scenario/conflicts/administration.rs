@@ -4,7 +4,7 @@
 
 mod long {
     use std::cell::{Cell, RefCell};
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     use futures_util::future::join_all;
     use rand::rngs::StdRng;
@@ -26,6 +26,11 @@ mod long {
 
     /// The limit for all tables on all nodes together.
     const MARKS_MAX: usize = 1;
+
+    /// A writer rests for so many times the duration of its transaction. At a fixed rate, the
+    /// streams of an overloaded machine would fall ever further behind, and a copy waits for them.
+    const REST_FACTOR: u32 = 10;
+    const REST_MAX: Duration = Duration::from_secs(3);
 
     #[derive(Clone, Copy, Debug)]
     enum Action {
@@ -77,8 +82,10 @@ mod long {
                 .map(|()| random_change(&mut random, &table))
                 .join("; ");
             let sql = format!("SET LOCAL lock_timeout = 100; {changes}");
+            let began = Instant::now();
             // A key change can collide, and a lock can time out.
             commits += u32::from(session.as_ref().unwrap().try_rows(&sql).await.is_ok());
+            moment((REST_FACTOR * began.elapsed()).min(REST_MAX)).await;
         }
         commits
     }
