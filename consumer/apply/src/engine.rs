@@ -116,6 +116,8 @@ pub struct Engine {
     /// For transactions up to this commit LSN all sessions were opened anew once, as the state of
     /// one was in doubt.
     distrusted_until: Lsn,
+    /// The first commit LSN of the guarded group that met a lock last.
+    locked_group: Option<Lsn>,
     /// For whose sake the lane was taken over last, as the store did not know it.
     doubt: Option<MissingPrepare>,
     /// What the log holds behind a COMMIT PREPARED whose transaction is awaited.
@@ -156,6 +158,7 @@ impl Engine {
             shape_read_for: None,
             distrusts_mappings: false,
             distrusted_until: Lsn(0),
+            locked_group: None,
             doubt: None,
             held: HeldBack::default(),
             retries: [0; Cause::ALL.len()],

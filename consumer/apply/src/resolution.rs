@@ -260,6 +260,8 @@ pub struct Handling {
     pub(crate) guards_lookups: bool,
     /// Whether any table of the stream compares commit times.
     pub(crate) guards_groups: bool,
+    /// A change that committed before this time marks the table.
+    pub(crate) joined_us: Option<i64>,
 }
 
 impl Handling {
@@ -283,6 +285,7 @@ impl Handling {
             guards_inserts: rules.compares_times(),
             guards_lookups: rules.reads_origins() || rules.sets(ConflictType::is_missing_row),
             guards_groups: rules.compares_times(),
+            joined_us: None,
         }
     }
 
@@ -294,6 +297,13 @@ impl Handling {
             guards_groups,
             ..self
         }
+    }
+
+    /// Sets when the stream joined a database that had applied another stream, in microseconds
+    /// since 1970. An older change marks the table, which needs version 6 of the schema.
+    #[must_use]
+    pub fn with_join_time(self, joined_us: Option<i64>) -> Self {
+        Self { joined_us, ..self }
     }
 
     /// Sets whether the table has an ON UPDATE rule.

@@ -38,6 +38,7 @@ use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::seek::Start;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::fan_out::waive_earlier_prepare;
 
@@ -175,6 +176,7 @@ struct Epoch<'a> {
     wake_at_ms: Option<u64>,
     pool: WorkerPool,
     peers: PeerConnection,
+    conflicts: ConflictInbox,
     events: mpsc::UnboundedReceiver<Event>,
     loss: SessionErrorSlot,
     flusher: JoinHandle<()>,
@@ -388,6 +390,8 @@ impl Epoch<'_> {
                 self.retained.retry.worked();
                 self.lane.held.release_interruptions();
             }
+            self.engine
+                .set_refuses_groups(self.conflicts.refuses_groups());
             self.watch_stop(&status);
             self.watch_tasks();
             self.watch_bundle(&status);

@@ -17,7 +17,7 @@
 //!    again first, once.
 //! 6. It is a stop.
 //!
-//! Before all these: a guarded group that has met a lock, or another stream, runs again one
+//! Before all these: a guarded group that has met a lock twice, or another stream, runs again one
 //! transaction at a time.
 //!
 //! That tables have changed may also be told ([`crate::protocol::event::Event::TablesChanged`])
@@ -71,7 +71,7 @@ impl Engine {
         };
         let read_again = fallen.must_read_again;
         match failure_verdict(failure) {
-            _ if self.splits_guarded_group(now_ms, &fallen, failure) => {
+            _ if self.repeats_guarded_group(now_ms, &fallen, failure) => {
                 self.read_again_if(read_again, actions);
             }
             Verdict::Desynchronized if self.is_first_doubt(&fallen.unit) => {
@@ -132,9 +132,9 @@ impl Engine {
         }
     }
 
-    /// Splits the head if it is a guarded group that must not run again as one. A group locks rows
-    /// in its own order and cannot wait for long, so a lock would fail it again and again.
-    fn splits_guarded_group(
+    /// Runs the head again at once if it is a guarded group that has met a lock or another stream.
+    /// A group cannot wait, so even a brief lock fails it. After a second one it is split.
+    fn repeats_guarded_group(
         &mut self,
         now_ms: u64,
         fallen: &FailedUnit,
@@ -153,7 +153,10 @@ impl Engine {
         };
         if fallen.is_head {
             self.count_retry(cause);
-            self.pending.split_head();
+            let first = fallen.unit.transactions.first().map(|one| one.commit_lsn);
+            if cause == Cause::Batch || std::mem::replace(&mut self.locked_group, first) == first {
+                self.pending.split_head();
+            }
         }
         fallen.is_head
     }

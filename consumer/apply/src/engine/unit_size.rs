@@ -21,8 +21,9 @@ const BURST_RECORDS: u32 = 100;
 const QUEUED_MAX: usize = 2_048;
 /// A distant subscriber gets this many times as much, because most of it is only on its way.
 const DISTANT_FACTOR: usize = 4;
-/// After the subscriber has refused a group, none is formed for this long.
-const UNGROUPED_MS: u64 = 60_000;
+/// After the subscriber has refused a group, none is formed for this long. The engine is told of
+/// another stream by then.
+const UNGROUPED_MS: u64 = 5_000;
 
 /// Tracks how fast records arrive.
 #[derive(Debug, Default)]
@@ -41,6 +42,8 @@ pub(super) struct ArrivalRate {
     is_distant: bool,
     /// Until then, each transaction is a unit of its own.
     ungrouped_until_ms: u64,
+    /// The subscriber would refuse every group.
+    refuses_groups: bool,
 }
 
 impl Engine {
@@ -53,6 +56,12 @@ impl Engine {
     #[doc(hidden)]
     pub fn set_distant(&mut self, is_distant: bool) {
         self.filling.is_distant = is_distant;
+    }
+
+    /// Tells the engine whether the subscriber would refuse groups, because of another stream.
+    #[doc(hidden)]
+    pub fn set_refuses_groups(&mut self, refuses_groups: bool) {
+        self.filling.refuses_groups = refuses_groups;
     }
 
     /// Forms no groups for a while.
@@ -78,7 +87,7 @@ impl Engine {
     pub(super) fn next_unit(&mut self, now_ms: u64) -> Option<GroupLimits> {
         self.filling.until_ms = None;
         let mut limits = self.config.group;
-        if now_ms < self.filling.ungrouped_until_ms {
+        if self.filling.refuses_groups || now_ms < self.filling.ungrouped_until_ms {
             limits.transactions_max = 1;
         }
         let workers = self.pending.scheduler.effective();

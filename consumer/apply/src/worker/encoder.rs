@@ -107,6 +107,9 @@ impl ChangeEncoder {
         out: &mut StatementOutput<'_, impl Sink>,
     ) -> Result<(), BuildError> {
         let mapped = table_of(change, targets);
+        if let Some(mapped) = mapped {
+            self.mark_if_older_than_stream(mapped, place, out);
+        }
         let fallback = mapped.and_then(|mapped| self.fallbacks.get(mapped.relation().oid));
         if self.fold(change, targets, fallback, place, out) {
             return Ok(());

@@ -3,8 +3,9 @@
 use walbraid_apply::engine::Config;
 use walbraid_apply::event::Event;
 use walbraid_apply::pace::Workers;
+use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
 
-use crate::lane::{Lane, part};
+use crate::lane::{Lane, config, mapped, part};
 
 /// The largest unit of a subscriber that commits at once.
 fn largest_unit(lag_us: i64, interval_ms: u64) -> usize {
@@ -67,4 +68,42 @@ fn a_distant_subscriber_has_more_work_on_its_way() {
         lane.runs.len()
     };
     assert!(count_queued(true) >= 2 * count_queued(false));
+}
+
+/// A lane that compares commit times. Its next unit is the first that can be a group.
+fn lagging_lane(refuses_groups: bool) -> Lane {
+    let (mut lane, target) = (Lane::new(config()), mapped());
+    lane.engine.set_refuses_groups(refuses_groups);
+    let (rules, uniqueness) = (Rules::default(), Uniqueness::Immediate);
+    let handling = Handling::new("shop", rules, Resolution::Skip, 0, uniqueness);
+    let table = target.as_ref().unwrap();
+    table.set_handling(handling.with_guarded_groups(true));
+    for _ in 0..6 {
+        lane.parts(0..1, 1, &target);
+    }
+    lane.commit();
+    lane.commit();
+    lane
+}
+
+#[test]
+fn a_guarded_group_is_split_after_two_locks_or_one_refusal() {
+    for (failures, size) in [
+        (&[][..], 4),
+        (&["55P03"], 4),
+        (&["55P03", "55P03"], 1),
+        (&["55P03", "40P01"], 1),
+        (&["WB013"], 1),
+    ] {
+        let mut lane = lagging_lane(false);
+        for sqlstate in failures {
+            lane.fail(sqlstate);
+        }
+        assert_eq!(lane.xids()[0].len(), size, "{failures:?}");
+    }
+}
+
+#[test]
+fn no_group_is_formed_that_the_subscriber_would_refuse() {
+    assert_eq!(lagging_lane(true).xids(), [vec![130], vec![140]]);
 }

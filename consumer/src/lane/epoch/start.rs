@@ -141,6 +141,8 @@ impl<'a> Epoch<'a> {
         };
         let mut engine = resume_engine(lane, retained, taken, &pool);
         engine.detect_conflicts();
+        let conflicts = flusher.maintenance.conflicts.inbox.clone();
+        engine.set_refuses_groups(conflicts.refuses_groups());
         let inputs = FlusherInputs {
             applied,
             row,
@@ -154,7 +156,7 @@ impl<'a> Epoch<'a> {
                 leader_id: owned.leader_id,
                 ledger: ledger.clone(),
                 has_peers: lane.bundle.has_peers(),
-                conflicts: flusher.maintenance.conflicts.inbox.clone(),
+                conflicts: conflicts.clone(),
             };
         }
         let start = position(lane, taken);
@@ -174,6 +176,7 @@ impl<'a> Epoch<'a> {
             wake_at_ms: None,
             pool,
             peers,
+            conflicts,
             events,
             loss,
             pause: flusher.maintenance.gate.pause.clone(),

@@ -6,6 +6,7 @@ use walbraid_reader::config::{Config, OnMissing, Options};
 use walbraid_reader::error::Failure;
 
 use crate::database::catalog::Session;
+use crate::store::tracking;
 
 /// Whether all unique indexes are immediate, and whether there is an ON UPDATE rule.
 /// pg_partition_tree would lock every partition, and a plain join would read all of pg_inherits.
@@ -39,8 +40,13 @@ pub async fn set_handling(
     };
     let rules = settings.rules_for(&relation.schema, &relation.name);
     let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
+    let joined_us = match rules.compares_times() {
+        true => tracking::read_join_time(session, &config.stream).await?,
+        false => None,
+    };
     let handling = Handling::new(&config.stream, rules, on_missing, skew_ms, uniqueness);
     let handling = handling
+        .with_join_time(joined_us)
         .with_shape_check(options.is_two_way())
         .with_guarded_groups(settings.any(Rules::compares_times));
     mapped.set_handling(handling.with_update_rule(obstacles.try_get(1)?));

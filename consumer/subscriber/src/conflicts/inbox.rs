@@ -1,4 +1,4 @@
-//! What the workers of an epoch hand to its side session. Every queue is bounded.
+//! The state that an epoch shares with its side session. Every queue is bounded.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,6 +25,7 @@ struct InboxQueues {
     /// Conflicts that failed an attempt. One is recorded only if its transaction stops the stream.
     unresolved: VecDeque<(Lsn, ConflictType, String)>,
     feedback: Vec<(Lsn, Message)>,
+    refuses_groups: bool,
 }
 
 /// A shared handle to the queues.
@@ -66,6 +67,15 @@ impl ConflictInbox {
             return Ok(());
         }
         records::insert(client, &missing, "skipped").await
+    }
+
+    /// Whether the stream compares commit times, and the side session last saw another stream.
+    pub fn refuses_groups(&self) -> bool {
+        self.lock().refuses_groups
+    }
+
+    pub(super) fn set_refuses_groups(&self, refuses_groups: bool) {
+        self.lock().refuses_groups = refuses_groups;
     }
 
     pub(super) fn take_missing(&self) -> String {

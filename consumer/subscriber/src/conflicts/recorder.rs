@@ -15,6 +15,7 @@ use super::records;
 use super::skip::SkipRequest;
 use super::tombstones::{self, TombstonePruner};
 use super::triggers::TriggerWatcher;
+use crate::store::streams;
 
 /// Ticks between two prunings of the conflict records.
 const PRUNE_TICKS: u32 = 10;
@@ -59,7 +60,7 @@ impl ConflictRecorder {
         for conflict in ConflictType::ALL {
             metrics.conflicts(*conflict);
         }
-        Ok(Self {
+        let mut recorder = Self {
             config: Arc::clone(config),
             options: Arc::clone(options),
             lane,
@@ -69,7 +70,19 @@ impl ConflictRecorder {
             ticks_until_prune: PRUNE_TICKS,
             has_warned: false,
             _pruner: pruner,
-        })
+        };
+        recorder.watch_other_streams(sql).await?;
+        Ok(recorder)
+    }
+
+    /// Spares the subscriber the groups that it would refuse with an error.
+    async fn watch_other_streams(&mut self, sql: &Sql) -> Result<(), Failure> {
+        if !self.options.conflicts.any(Rules::compares_times) {
+            return Ok(());
+        }
+        let is_alone = streams::is_last(sql, &self.config.stream).await;
+        let noted = is_alone.map(|is_alone| self.inbox.set_refuses_groups(!is_alone));
+        self.tolerate(noted.map_err(Failure::from))
     }
 
     /// Records the rows that committed units did not find.
@@ -88,6 +101,7 @@ impl ConflictRecorder {
             .step(sql, &self.config.stream, &self.inbox)
             .await;
         self.tolerate(exchanged)?;
+        self.watch_other_streams(sql).await?;
         self.ticks_until_prune = self.ticks_until_prune.saturating_sub(1);
         if self.lane != 0 || self.ticks_until_prune > 0 {
             return Ok(());

@@ -155,12 +155,7 @@ pub fn finish_unit_sql(
              INSERT INTO walbraid.out_of_sync_writer AS m
                  (stream, table_schema, table_name, cause, subject, reason, seen_lsn)
              SELECT DISTINCT {stream}, {schema}, {name}, coalesce(cause, 'update_missing'), '',
-                 CASE WHEN cause IS NULL
-                 THEN 'an UPDATE found no row on the subscriber and was skipped'
-                 WHEN cause = 'old_shape' THEN
-                 'the publisher wrote rows before it had a new column, so its values may differ'
-                 ELSE 'a replicated row may have undone a local delete that was not tracked'
-                 END,
+                 walbraid.describe_note(cause),
                  CASE WHEN cause IS NULL THEN $1 - 1 ELSE greatest($1, '{snapshot}') END
              FROM string_to_table(current_setting('walbraid.missed_updates', true), ',') entry,
                  nullif(split_part(trim(entry), ' ', 2), '') cause

@@ -5,6 +5,7 @@ pub mod versions;
 
 use std::time::SystemTime;
 
+use tokio_postgres::types::Type;
 use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
@@ -49,4 +50,13 @@ pub async fn read_topology(sql: &Sql, stream: &str) -> Result<StreamTopology, Fa
         has_slot: found.try_get(1)?,
         has_peers: found.try_get(2)?,
     })
+}
+
+/// When the stream was set up, in microseconds since 1970. `None` unless the database had by then
+/// applied another stream that tracks deletes.
+pub(crate) async fn read_join_time(sql: &Sql, stream: &str) -> Result<Option<i64>, Failure> {
+    let select = "SELECT (extract(epoch FROM joined_at) * 1000000)::int8 FROM walbraid.streams
+                  WHERE stream = $1 AND joined_at IS NOT NULL";
+    let rows = sql.query_typed(select, &[(&stream, Type::TEXT)]).await?;
+    Ok(rows.first().map(|row| row.try_get(0)).transpose()?)
 }

@@ -73,11 +73,13 @@ pub(super) async fn was_grouped(session: &Session, writer: usize) -> bool {
 }
 
 mod long {
-    use rand::SeedableRng;
     use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
     use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::wait::{PATIENCE, until};
 
     use super::{NEW_KEYS, TRAIL, is_shared, was_grouped, write_backlogs, write_transactions};
     use crate::conflicts::joining::JoiningNode;
@@ -92,7 +94,9 @@ mod long {
     }
 
     async fn seeded_pair() -> (Mesh, StdRng) {
-        let seed = u64::from(rand::random::<u32>());
+        let seed = std::env::var("WALBRAID_SEED").ok();
+        let seed = seed.and_then(|seed| seed.parse().ok());
+        let seed = seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
         eprintln!("seed {seed}");
         let schema = format!("{TABLE}; {TRAIL}; INSERT INTO t SELECT generate_series(0, 300), 0");
         let mut mesh = Mesh::new(Stack::shared().await, 2, &schema, |config| {
@@ -113,26 +117,81 @@ mod long {
         }
     }
 
+    /// Also requires that the nodes have applied more groups since `saved` was last updated.
+    async fn assert_groups_converge(mesh: &mut Mesh, saved: &mut u32) {
+        assert_converges(mesh).await;
+        let before = std::mem::take(saved);
+        for node in [A, B] {
+            let count = "SELECT count(*) - count(DISTINCT xmin::text) FROM trail";
+            let commits: u32 = mesh.node(node).await.value(count).await.parse().unwrap();
+            *saved += commits;
+        }
+        assert!(*saved > before, "no transactions shared a commit");
+    }
+
     #[tokio::test]
     async fn groups_converge_with_key_changes_truncations_and_a_copy() {
         let (mut mesh, mut random) = seeded_pair().await;
-        let (a, b) = (mesh.node(A).await, mesh.node(B).await);
+        let (a, b, mut saved_commits) = (mesh.node(A).await, mesh.node(B).await, 0);
         write_backlogs(&mut mesh, &mut random, 200, "NULL").await;
-        assert_converges(&mut mesh).await;
+        assert_groups_converge(&mut mesh, &mut saved_commits).await;
         assert!(was_folded(&a, B).await && was_folded(&b, A).await);
         write_backlogs(&mut mesh, &mut random, 100, NEW_KEYS).await;
-        assert_converges(&mut mesh).await;
+        assert_groups_converge(&mut mesh, &mut saved_commits).await;
 
         let truncate = format!("{NEW_KEYS}; IF n = 80 THEN TRUNCATE t; END IF");
         write_backlogs(&mut mesh, &mut random, 100, &truncate).await;
-        assert_converges(&mut mesh).await;
+        assert_groups_converge(&mut mesh, &mut saved_commits).await;
 
         write_backlogs(&mut mesh, &mut random, 60, NEW_KEYS).await;
         let resync = ["resync", "t", "--yes"];
         mesh.stream(A, B).run(&resync).await.expect(0);
         write_backlogs(&mut mesh, &mut random, 60, "NULL").await;
-        assert_converges(&mut mesh).await;
+        assert_groups_converge(&mut mesh, &mut saved_commits).await;
         mesh.until_pruned(A).await;
+        mesh.finish().await;
+    }
+
+    /// B still groups while only A reads the topic of C. When B joins that topic, the row of C is
+    /// newer than the row of A, but can be older than its group.
+    #[tokio::test]
+    async fn a_node_that_joins_with_older_rows_is_refused_or_marked() {
+        let (mut mesh, mut random) = seeded_pair().await;
+        let node = JoiningNode::create(&mut mesh, &format!("{TABLE}; {TRAIL}")).await;
+        let (a, b, c) = (mesh.node(A).await, mesh.node(B).await, mesh.node(C).await);
+        node.set_up(&mut mesh, |pair, _| pair == (C, A)).await;
+        let consumer = mesh.stream(A, B).consumer.take().unwrap();
+        consumer.terminate().await;
+        let change = "INSERT INTO t SELECT 1000, 1 WHERE n = 100";
+        write_transactions(&a, A, 100, change).await;
+        c.run("INSERT INTO t VALUES (1000, 3)").await;
+        let change = format!(
+            "UPDATE t SET v = n WHERE id = {}",
+            random.random_range(0..300)
+        );
+        write_transactions(&a, A, 100, &change).await;
+        mesh.drain().await;
+        assert!(was_grouped(&b, A).await);
+        assert_eq!(a.value("SELECT v FROM t WHERE id = 1000").await, "3");
+
+        let (bed, config) = node.config(&mesh, (A, C));
+        let refusal = bed.not_set_up(&config).run(&["setup"]).await.stops(2);
+        assert!(refusal.contains("already has rows"), "{refusal}");
+
+        let (first, _) = node.config(&mesh, (C, A));
+        let (bed, mut config) = node.config(&mesh, (C, B));
+        config
+            .text("publisher", "slot", &first.name)
+            .text("kafka", "topic", &first.topic.name);
+        let shared = bed.set_up(&config).await;
+        mesh.streams.insert((C, B), shared);
+        let consumer = mesh.start(C, B).consumer();
+        consumer.expect_in_log(event("table_out_of_sync"));
+        c.run("INSERT INTO trail VALUES (0, 2)").await;
+        mesh.drain().await;
+        let marks = "(SELECT table_name, cause FROM walbraid.out_of_sync)";
+        assert_eq!(rows(&b, marks).await, "(t,joined)");
+        assert_eq!(rows(&a, marks).await, "");
         mesh.finish().await;
     }
 
@@ -277,6 +336,28 @@ mod long {
         start_behind(&bed, &mut pipeline).await;
         pipeline.catch_up().await;
         assert!(was_grouped(&observer, B).await);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_group_barely_waits_and_yields_to_a_session_that_waits_for_it() {
+        let bed = Bed::new().await;
+        let mut pipeline = stopped_stream(&bed).await;
+        let (group, application) = (bed.subscriber().await, bed.subscriber().await);
+        let (begin, review) = (
+            "BEGIN; SELECT walbraid.begin_group(now(), 1000); UPDATE t SET v = 1 WHERE id = 1",
+            "SELECT walbraid.yield_to_waiters()",
+        );
+        group.run("SET deadlock_timeout = 2").await;
+        group.run(begin).await;
+        assert_eq!(group.value("SHOW lock_timeout").await, "1ms");
+        group.run(review).await;
+        let yielded = until("the group yields", PATIENCE, async || {
+            group.try_rows(review).await.err()
+        });
+        tokio::join!(application.run("UPDATE t SET v = 2 WHERE id = 1"), yielded);
+        group.run("ROLLBACK").await;
+        assert_eq!(group.value("SELECT v FROM t WHERE id = 1").await, "2");
         pipeline.terminate().await;
     }
 }

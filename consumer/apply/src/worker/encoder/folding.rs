@@ -125,7 +125,7 @@ impl ChangeEncoder {
             guarded,
         } in runs
         {
-            self.review_lock_timeout(out);
+            self.review_waiters(out);
             if let Some(statement) =
                 guarded.and_then(|verb| self.guards.fold_statement(&mapped, verb))
             {

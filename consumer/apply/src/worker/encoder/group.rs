@@ -7,16 +7,16 @@ use super::ChangeEncoder;
 use crate::change::failure::Place;
 use crate::change::fold::TransactionSource;
 use crate::sql::statement::Statement;
-use crate::sql::statement::guarded::group::{await_commits, begin_group, limit_waits};
+use crate::sql::statement::guarded::group::{await_commits, begin_group, yield_to_waiters};
 use crate::transaction::unit::Unit;
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
-/// The lock timeout is reviewed after so many changes that were not folded.
+/// A group looks for waiting sessions after so many changes that were not folded.
 const REVIEW_CHANGES: u32 = 64;
 
 static AWAIT_COMMITS: LazyLock<Statement> = LazyLock::new(await_commits);
-static LIMIT_WAITS: LazyLock<Statement> = LazyLock::new(limit_waits);
+static YIELD_TO_WAITERS: LazyLock<Statement> = LazyLock::new(yield_to_waiters);
 
 /// An encoder's state for guarded groups.
 #[derive(Debug, Default)]
@@ -60,14 +60,14 @@ impl ChangeEncoder {
         if self.group.is_active() {
             self.group.unreviewed_changes += 1;
             if self.group.unreviewed_changes >= REVIEW_CHANGES {
-                self.review_lock_timeout(out);
+                self.review_waiters(out);
             }
         }
     }
 
-    pub(super) fn review_lock_timeout(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+    pub(super) fn review_waiters(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         self.group.unreviewed_changes = 0;
-        self.call_in_group(&LIMIT_WAITS, out);
+        self.call_in_group(&YIELD_TO_WAITERS, out);
     }
 
     /// Lets the next statement see every local row that is older than the group.

@@ -14,6 +14,7 @@ use crate::change::json;
 use crate::change::key_effect::KeyEffect;
 use crate::mapping::{Mapped, Target, target};
 use crate::resolution::{FEEDBACK_PREFIX, Handling};
+use crate::sql::missed_update::note_joined;
 use crate::sql::statement::guarded::group::{can_guard_folds, guarded_fold};
 use crate::sql::statement::guarded::{
     ChangeVerb, GuardedShape, TableShape, check_inserts, guarded, guarded_truncate, store_skipped,
@@ -34,6 +35,7 @@ const CAUTIOUS_UNITS: u32 = 1_000;
 const ROW_CHECK_UNITS: u32 = 10_000;
 
 static STORE_SKIPPED: LazyLock<Statement> = LazyLock::new(store_skipped);
+static NOTE_JOINED: LazyLock<Statement> = LazyLock::new(note_joined);
 
 /// An encoder's state for guarded statements.
 #[derive(Debug, Default)]
@@ -143,6 +145,26 @@ impl Guards {
 }
 
 impl ChangeEncoder {
+    /// Marks the table if the change at `place` is older than its stream's setup.
+    pub(super) fn mark_if_older_than_stream(
+        &mut self,
+        mapped: &Mapped,
+        place: Place,
+        out: &mut StatementOutput<'_, impl Sink>,
+    ) {
+        let joined_us = mapped.handling().and_then(|handling| handling.joined_us);
+        let is_older = joined_us.is_some_and(|joined_us| self.guards.source(place).2 < joined_us);
+        if !is_older || mapped.is_parking() {
+            return;
+        }
+        self.builder.forget_parameters();
+        self.builder.bind_text(&mapped.relation().oid.to_string());
+        let prepared = self.cache.prepare(&NOTE_JOINED, out);
+        out.expecting(ExpectedReply::Control)
+            .change(prepared, self.builder.parameters(), place);
+        self.builder.forget_parameters();
+    }
+
     /// Writes the change unless a plain statement is enough, and returns whether it did.
     pub(super) fn write_guarded(
         &mut self,
@@ -276,6 +298,9 @@ impl ChangeEncoder {
     ) -> bool {
         let tables: Option<Vec<_>> = tables.iter().map(|table| target(targets, *table)).collect();
         let tables = tables.unwrap_or_default();
+        for mapped in &tables {
+            self.mark_if_older_than_stream(mapped, place, out);
+        }
         for sql in tables.iter().filter_map(|mapped| mapped.truncate_guard()) {
             self.finish(out);
             let guard = Statement::new(StatementText::new(sql), Expect::Anything);

@@ -28,9 +28,9 @@ pub(crate) fn await_commits() -> Statement {
     call_with_source("SELECT walbraid.await_commits($3)".to_owned())
 }
 
-/// Shortens the lock timeout of a group that has grown old. It ignores its parameters.
-pub(crate) fn limit_waits() -> Statement {
-    call_with_source("SELECT walbraid.limit_group_waits()".to_owned())
+/// Fails a group for which another session has waited long. It ignores its parameters.
+pub(crate) fn yield_to_waiters() -> Statement {
+    call_with_source("SELECT walbraid.yield_to_waiters()".to_owned())
 }
 
 fn call_with_source(sql: String) -> Statement {

@@ -4,19 +4,24 @@
 -- another origin, so that is harmless while the stream is the only one into the database.
 
 -- PostgreSQL looks for a deadlock once, after deadlock_timeout, and cancels the session that looks.
--- A group therefore gives up much sooner. It all but stops waiting before any session that waits
--- for one of its rows can have waited that long.
-CREATE FUNCTION walbraid.limit_group_waits() RETURNS void LANGUAGE plpgsql AS $$
+-- It finds a cycle through a group only while the group waits too. A group therefore has the
+-- shortest lock timeout. NOWAIT cannot replace that, because an INSERT has no such option.
+--
+-- A group also calls this function between its statements, and ends before a session that waits for
+-- it looks.
+CREATE FUNCTION walbraid.yield_to_waiters() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    patience interval := current_setting('deadlock_timeout');
-    allowed interval := least(
-        '50 ms', patience / 20, nullif(current_setting('lock_timeout')::interval, '0'));
+    long_ago timestamptz := clock_timestamp() - current_setting('deadlock_timeout')::interval / 2;
 BEGIN
-    IF clock_timestamp() - now() > patience / 2 THEN
-        allowed := '0';
+    IF now() < long_ago THEN
+        PERFORM FROM pg_locks
+        WHERE CASE WHEN waitstart < long_ago
+            THEN pg_backend_pid() = ANY (pg_blocking_pids(pid)) END;
+        IF FOUND THEN
+            RAISE lock_not_available USING MESSAGE =
+                'walbraid retries these transactions, because another session waits for them';
+        END IF;
     END IF;
-    PERFORM set_config(
-        'lock_timeout', greatest(1, extract(epoch FROM allowed) * 1000)::integer::text, true);
 END
 $$;
 
@@ -29,7 +34,7 @@ BEGIN
     PERFORM walbraid.await_clock(latest, skew_ms);
     IF pg_try_advisory_xact_lock_shared(2002873442, 1937205620) THEN
         IF (SELECT count(stream) FROM walbraid.streams) = 1 THEN
-            PERFORM walbraid.limit_group_waits();
+            PERFORM set_config('lock_timeout', '1', true);
             RETURN;
         END IF;
     END IF;
@@ -50,4 +55,49 @@ BEGIN
                 AND time_bound >= remote_time AND origin IS DISTINCT FROM applying)
         OR EXISTS (SELECT FROM walbraid.expiry_times WHERE expired_through >= remote_time);
 END
+$$;
+
+-- A stream can carry changes from before it was set up, for example if it joins an existing topic.
+-- They cannot compete with what the database has applied alone: those rows have the times of their
+-- groups, and those deletes have no tombstones. Such a change marks its table.
+CREATE FUNCTION walbraid.read_join_time() RETURNS timestamptz LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM FROM walbraid.lanes JOIN walbraid.tracking_writer USING (stream) WHERE epoch > 0;
+    RETURN CASE WHEN FOUND THEN clock_timestamp() END;
+END
+$$;
+ALTER TABLE walbraid.streams ADD COLUMN joined_at timestamptz;
+ALTER TABLE walbraid.streams ALTER COLUMN joined_at SET DEFAULT walbraid.read_join_time();
+COMMENT ON COLUMN walbraid.streams.joined_at IS
+    'when setup announced the stream; null unless another one that tracks deletes had run by then';
+
+CREATE OR REPLACE FUNCTION walbraid.mark_at_commit() RETURNS trigger LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    INSERT INTO walbraid.out_of_sync_writer AS m
+        (stream, table_schema, table_name, cause, subject, reason, seen_lsn)
+    SELECT l.stream, walbraid.stored_name(n.nspname), walbraid.stored_name(c.relname),
+        coalesce(noted[2], 'update_missing'), '', walbraid.describe_note(noted[2]), NEW.end_lsn
+    FROM walbraid.lanes l,
+        string_to_table(current_setting('walbraid.missed_updates'), ',') entry,
+        string_to_array(trim(entry), ' ') noted,
+        pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE l.id = NEW.lane_id AND c.oid = noted[1]::oid
+    ORDER BY c.oid, noted
+    ON CONFLICT (stream, table_schema, table_name, cause, subject)
+    DO UPDATE SET repairing = false, seen_lsn = greatest(m.seen_lsn, excluded.seen_lsn);
+    RETURN NEW;
+END
+$$;
+
+-- The reason of the mark for a cause in walbraid.missed_updates.
+CREATE FUNCTION walbraid.describe_note(cause text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE coalesce(cause, 'update_missing')
+        WHEN 'update_missing' THEN 'an UPDATE found no row on the subscriber and was skipped'
+        WHEN 'old_shape'
+        THEN 'the publisher wrote rows before it had a new column, so its values may differ'
+        WHEN 'joined' THEN 'it received changes from before this stream was set up, which cannot '
+            'be compared with those that another stream had already applied'
+        ELSE 'a replicated row may have undone a local delete that was not tracked' END
 $$;
