@@ -41,6 +41,7 @@ pub struct Proxy {
     address: SocketAddr,
     weather: watch::Sender<Weather>,
     carried_bytes: Arc<AtomicU64>,
+    bytes_per_second: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
 
@@ -60,17 +61,20 @@ impl Proxy {
         let address = listener.local_addr().unwrap();
         let (weather, seen) = watch::channel(Weather::Passing(Duration::ZERO));
         let carried_bytes = Arc::new(AtomicU64::new(0));
+        let bytes_per_second = Arc::new(AtomicU64::new(0));
         let link = Link {
             target: target.to_owned(),
             advertised_port: is_kafka.then(|| address.port()),
             weather: seen,
             carried_bytes: Arc::clone(&carried_bytes),
+            bytes_per_second: Arc::clone(&bytes_per_second),
         };
         let task = tokio::spawn(link.serve(listener));
         Self {
             address,
             weather,
             carried_bytes,
+            bytes_per_second,
             task,
         }
     }
@@ -93,6 +97,12 @@ impl Proxy {
     /// Bytes pass, each chunk `delay` later than it came.
     pub fn pass(&self, delay: Duration) {
         self.weather.send_replace(Weather::Passing(delay));
+    }
+
+    /// Limits the rate of each connection, in each direction.
+    pub fn limit_rate(&self, bytes_per_second: u64) {
+        self.bytes_per_second
+            .store(bytes_per_second, Ordering::Relaxed);
     }
 
     /// Bytes are held back until `pass`; nobody is told.
@@ -118,6 +128,8 @@ struct Link {
     advertised_port: Option<u16>,
     weather: watch::Receiver<Weather>,
     carried_bytes: Arc<AtomicU64>,
+    /// Zero for no limit.
+    bytes_per_second: Arc<AtomicU64>,
 }
 
 impl Link {
@@ -220,6 +232,10 @@ impl Link {
             }
             let length = bytes.len() as u64;
             self.carried_bytes.fetch_add(length, Ordering::Relaxed);
+            let rate = self.bytes_per_second.load(Ordering::Relaxed);
+            if let Some(us) = (length * 1_000_000).checked_div(rate) {
+                sleep(Duration::from_micros(us)).await;
+            }
         }
     }
 }

@@ -5,10 +5,11 @@ mod long {
     use std::time::Duration;
 
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
     use walbraid_tests::process::{Process, peak_resident_bytes};
     use walbraid_tests::proxy::Proxy;
     use walbraid_tests::stack::Stack;
-    use walbraid_tests::trouble::CARRYING;
+    use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LOG};
     use walbraid_tests::wait::{PATIENCE, until};
     use walbraid_tests::workspace::walbraid;
 
@@ -17,6 +18,9 @@ mod long {
         INSERT INTO t (v)
         SELECT (SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 20000))
         FROM generate_series(1, 14)";
+
+    const DIGEST: &str =
+        "SELECT coalesce(md5(string_agg(id || md5(v), '' ORDER BY id)), '') FROM t";
 
     /// The size of the largest batch in the broker's first segment file.
     fn find_largest_batch(bed: &Bed) -> usize {
@@ -77,16 +81,49 @@ mod long {
             &["consume"],
         ));
         let subscriber = bed.subscriber().await;
-        let digest = "SELECT coalesce(md5(string_agg(id || md5(v), '' ORDER BY id)), '') FROM t";
-        let expected = publisher.value(digest).await;
+        let expected = publisher.value(DIGEST).await;
         until("all rows have arrived", PATIENCE, async || {
-            (subscriber.value(digest).await == expected).then_some(())
+            (subscriber.value(DIGEST).await == expected).then_some(())
         })
         .await;
         for pid in [pipeline.producer().pid(), pipeline.consumer().pid()] {
             let bytes = peak_resident_bytes(pid).unwrap();
             assert!(bytes < 200_000 * 1024, "a process used {bytes} bytes");
         }
+        pipeline.terminate().await;
+    }
+
+    /// The link carries a record within the request timeout, but not a large batch.
+    #[tokio::test]
+    async fn both_processes_get_past_large_batches_on_a_slow_link() {
+        let bed = Bed::new().await.unwatched("one transaction is replicated");
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
+            .await;
+        let mut config = bed.config();
+        let mut pipeline = bed.set_up(&config).await;
+        let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
+        proxy.limit_rate(1_200_000);
+        config
+            .text("kafka", "bootstrap.servers", &proxy.address())
+            .set("kafka", "socket.timeout.ms", 1_200);
+        bed.write(&config, "walbraid");
+        pipeline.start_producer();
+        pipeline.producer().expect(&[CARRYING, ACKNOWLEDGEMENT]);
+        pipeline.start_consumer();
+        pipeline.consumer().expect(&[LOG, GROUP]);
+        let publisher = bed.publisher().await;
+        publisher.run(INSERT_NOISE).await;
+
+        let shrunk = event("retry_started").with("limited to 900000 bytes");
+        pipeline.producer().wait_for_log(shrunk).await;
+        // The proxy has delivered the batch that timed out, so the consumer must fetch it.
+        let extended = event("fetch_timeout_extended");
+        pipeline.consumer().wait_for_log(extended).await;
+        let (subscriber, expected) = (bed.subscriber().await, publisher.value(DIGEST).await);
+        until("all rows have arrived", PATIENCE, async || {
+            (subscriber.value(DIGEST).await == expected).then_some(())
+        })
+        .await;
         pipeline.terminate().await;
     }
 

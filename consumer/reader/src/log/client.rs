@@ -98,6 +98,13 @@ impl Clients {
         self.sized_reader(lanes, bytes)
     }
 
+    /// Like [`Self::merged_reader`], for a link that is too slow for a large batch.
+    pub(crate) fn slow_link_reader(&self, lanes: usize) -> ClientConfig {
+        let mut config = self.merged_reader(lanes);
+        client::extend_timeout(&mut config);
+        config
+    }
+
     fn sized_reader(&self, lanes: usize, fetch_bytes: usize) -> ClientConfig {
         let mut config = self.reader();
         client::limit_fetch(&mut config, fetch_bytes);
@@ -146,6 +153,7 @@ impl Clients {
 pub struct ReaderContext {
     refused: Mutex<Option<Error>>,
     told_of_foreign: AtomicBool,
+    has_timed_out: AtomicBool,
     /// Whether a refused login is a temporary failure.
     retries_login: bool,
 }
@@ -163,6 +171,11 @@ impl ReaderContext {
     /// Whether the client was refused, and nobody has been told.
     pub(crate) fn is_refused(&self) -> bool {
         self.refusal().is_some()
+    }
+
+    /// Whether a request has timed out since the last call.
+    pub(crate) fn take_timeout(&self) -> bool {
+        self.has_timed_out.swap(false, Ordering::Relaxed)
     }
 
     /// What an error comes to that a call or a poll ended with.
@@ -195,6 +208,9 @@ impl ReaderContext {
 impl ClientContext for ReaderContext {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         client::log_line(Verbosity::Warnings, level, facility, message);
+        if client::is_request_timeout(level, facility) {
+            self.has_timed_out.store(true, Ordering::Relaxed);
+        }
     }
 
     fn error(&self, error: KafkaError, reason: &str) {

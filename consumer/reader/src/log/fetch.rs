@@ -54,8 +54,11 @@ const BATCHES_MAX: usize = 4;
 /// How long one poll waits, and so how soon the thread hears that it is to stop.
 const POLL_MS: u64 = 100;
 
-/// How long a look at one record waits for it.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a look searches among records that say nothing.
+const LOOK_TIME: Duration = Duration::from_secs(5);
+
+/// How long a look waits for a record, which may be in a large batch on a slow link.
+const LOOK_TIMEOUT: Duration = LOOK_TIME.saturating_mul(client::LARGE_BATCH_FACTOR);
 
 /// How long a request to Kafka is repeated, and the time limits of its first and longest attempts.
 ///
@@ -75,6 +78,7 @@ const ASK_AGAIN_MS: u64 = 1_000;
 const CLOSE_MS: u64 = 2_000;
 
 type ReaderClient = Arc<BaseConsumer<ReaderContext>>;
+type LookerClient = client::Client<BaseConsumer<ReaderContext>>;
 
 /// A client that reads one lane.
 pub struct Reader {
@@ -171,16 +175,10 @@ impl Reader {
             needs_merge: false,
         };
         source.assign(&self.consumer)?;
-        let switch = self.client_switch(1);
+        let switch = ClientSwitch::new(self, 1);
         Ok(Fetch::spawn(move |sender, stop| {
             run(source, switch, stop, sender);
         }))
-    }
-
-    fn client_switch(&self, lanes: usize) -> ClientSwitch {
-        let first_partition = (self.topic.clone(), self.partition);
-        let wide = self.clients.wide_reader(lanes);
-        ClientSwitch::new(Arc::clone(&self.consumer), wide, first_partition)
     }
 
     /// The log's first offset, and the one behind its last.
@@ -244,8 +242,9 @@ impl Reader {
 
     /// Finds where to start for a position.
     pub async fn seek(&self, position: Position, hint: Option<i64>) -> Result<Start, Failure> {
+        let looker = self.connect_looker()?;
         let (beginning, end) = self.ends_of(&position).await?;
-        self.with_looker(end, move |looker| {
+        self.with_looker(looker, end, move |looker| {
             let look = |offset| looker.look(position.incarnation, offset);
             locate::locate(&position, beginning..end, hint, look)
         })
@@ -258,22 +257,38 @@ impl Reader {
         if self.partitions().await? == 0 {
             return Ok(false);
         }
+        let looker = self.connect_looker()?;
         let (beginning, end) = self.ends().await?;
-        let first = self.with_looker(end, move |looker| looker.look(incarnation, beginning));
-        Ok(first.await?.is_some())
+        let look = move |looker: &RecordProbe| looker.look(incarnation, beginning);
+        Ok(self.with_looker(looker, end, look).await?.is_some())
+    }
+
+    /// Creates the client for looks, and connects it to the partition's leader in the background.
+    /// That takes five round trips or more, which the reader's own requests overlap.
+    fn connect_looker(&self) -> Result<LookerClient, Failure> {
+        let mut config = self.clients.looker();
+        client::extend_timeout(&mut config);
+        // Without it, a look at transaction markers would end only by its timeout.
+        config.set("enable.partition.eof", "true");
+        let looker = LookerClient::from(client::create(&config, ReaderContext::running())?);
+        let shared = LookerClient::from(Arc::clone(&looker));
+        let (topic, partition) = (self.topic.clone(), self.partition);
+        let limit = Duration::from_millis(PIECE_MAX_MS);
+        // The looks report any error.
+        tokio::task::spawn_blocking(move || drop(watermarks(&shared, &topic, partition, limit)));
+        Ok(looker)
     }
 
     async fn with_looker<T: Send + 'static>(
         &self,
+        consumer: LookerClient,
         end: i64,
         search: impl FnOnce(&RecordProbe) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        let consumer: Arc<BaseConsumer<_>> =
-            client::create(&self.clients.looker(), ReaderContext::running())?;
         let given_up = CancellationToken::new();
         let _guard = given_up.clone().drop_guard();
         let looker = RecordProbe {
-            consumer: consumer.into(),
+            consumer,
             topic: self.topic.clone(),
             partition: self.partition,
             end,
@@ -339,7 +354,7 @@ fn run<B: From<FetchedBatch>>(
     send_batches(&mut source, &mut switch, stop, sender);
     // An error only means that nothing is assigned.
     let _ = source.client().unassign();
-    // The switch closes the wide client, so it must hold the last reference.
+    // The switch closes its second client, so it must hold the last reference.
     drop(source);
 }
 
@@ -465,7 +480,7 @@ fn is_out_of_range(error: &KafkaError) -> bool {
 
 /// Looks at single records.
 struct RecordProbe {
-    consumer: client::Client<BaseConsumer<ReaderContext>>,
+    consumer: LookerClient,
     topic: String,
     partition: i32,
     end: i64,
@@ -482,13 +497,14 @@ impl RecordProbe {
     ) -> Result<Option<(i64, Envelope)>, Failure> {
         let mut reader = RangeReader::new(Arc::clone(&self.consumer), &self.topic, LOOK_TIMEOUT);
         reader.assign([(self.partition, offset..self.end)], false)?;
-        let started = Instant::now();
+        let mut started = None;
         let error = loop {
             match reader.next_blocking(&self.given_up) {
                 Ok(Some(message)) => {
                     let seen = filter::envelope_of(&message)
                         .filter(|record| locate::is_landmark(incarnation, record));
-                    if seen.is_some() || started.elapsed() > LOOK_TIMEOUT {
+                    let started = started.get_or_insert_with(Instant::now);
+                    if seen.is_some() || started.elapsed() > LOOK_TIME {
                         return Ok(seen.map(|record| (message.offset(), record)));
                     }
                 }

@@ -13,6 +13,9 @@ use walbraid_schemas::{Body, Envelope, Incarnation, Lsn};
 use crate::error::Failure;
 use crate::log::seek::{Search, Seen, Start, Wanted};
 
+/// So many records before the stream's first landmark are read instead of skipped by a search.
+const LEADING_RECORDS: i64 = 128;
+
 /// Whether a record is a link or a heartbeat of the stream.
 pub(crate) fn is_landmark(incarnation: Incarnation, record: &Envelope) -> bool {
     record.incarnation == incarnation && matches!(record.body, Body::Part(_) | Body::Heartbeat(_))
@@ -47,6 +50,13 @@ pub(crate) fn locate(
         }
     };
     let own = position.claim_offset;
+    // A reader that has taken nothing starts where the stream does, however long the topic is.
+    if own == NO_CLAIM
+        && !offsets.is_empty()
+        && look(offsets.start)?.is_some_and(|(first, _)| first - offsets.start <= LEADING_RECORDS)
+    {
+        return Ok(Search::back(own, offsets.start));
+    }
     if own < offsets.end {
         let start = search(own, Side::After)?;
         let is_early = |seen: Seen| seen.side == Side::AtOrBefore;

@@ -21,6 +21,7 @@ use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
 
+use super::switch::ClientSwitch;
 use super::{
     BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Fetch, PIECE_MS, POLL_MS, Reader, ReaderClient,
     RecordSource, run,
@@ -101,8 +102,9 @@ impl Reader {
         quiet_until: Lsn,
         hint: Option<i64>,
     ) -> Result<LaneStart, Failure> {
+        let looker = self.connect_looker()?;
         let (beginning, end) = self.ends_of(&position).await?;
-        let search = self.with_looker(end, move |looker| {
+        let search = self.with_looker(looker, end, move |looker| {
             let look = |offset| looker.look(position.incarnation, offset);
             let start = locate::locate(&position, beginning..end, hint, look)?;
             let rest = start.offset + SKIP_RECORDS_MIN..end;
@@ -158,7 +160,7 @@ impl Reader {
             stops: self.stops.clone(),
         };
         source.merge.assume_complete(rule.complete_lsn);
-        let switch = self.client_switch(starts.len());
+        let switch = ClientSwitch::new(self, starts.len());
         Fetch::spawn(move |sender, stop| match source.start(&starts) {
             Ok(()) => run(source, switch, stop, sender),
             Err(error) => drop(sender.blocking_send(FetchedBatch::Trouble(error.into()))),

@@ -4,6 +4,8 @@
 //! also decompresses a whole response at once, so the fetch size and the compression ratio decide
 //! its memory. A narrow fetch fits the memory limit at every ratio of lz4. A wide one is chosen
 //! only while round trips limit the rate, and the records compress little.
+//!
+//! A fetch returns at least one whole batch. If it times out, only a longer timeout can help.
 
 use std::time::{Duration, Instant};
 
@@ -26,17 +28,22 @@ const SAMPLE_BYTES: usize = 256 << 10;
 const WIDEN_RATIO_MAX: usize = 8;
 const WIDE_RATIO_MAX: usize = 16;
 
-/// The size of a client's fetches.
+/// How long the timeout stays extended. It delays the detection of a hung broker.
+const SLOW_LINK_PERIOD: Duration = Duration::from_secs(600);
+
+/// The size and the timeout of a client's fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FetchWidth {
+pub(super) enum FetchMode {
     Narrow,
     Wide,
+    /// Narrow, with a longer timeout.
+    SlowLink,
 }
 
 /// Observes one fetch thread.
 #[derive(Debug)]
 pub(super) struct FetchSizer {
-    width: FetchWidth,
+    mode: FetchMode,
     /// When the current period began, and its slow waits and bytes so far.
     since: Instant,
     waited: Duration,
@@ -50,7 +57,7 @@ pub(super) struct FetchSizer {
 impl FetchSizer {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            width: FetchWidth::Narrow,
+            mode: FetchMode::Narrow,
             since: now,
             waited: Duration::ZERO,
             read_bytes: 0,
@@ -60,9 +67,21 @@ impl FetchSizer {
         }
     }
 
-    /// The width that the next fetches should have.
-    pub(super) fn width(&self) -> FetchWidth {
-        self.width
+    /// The mode that the next fetches should have.
+    pub(super) fn mode(&self) -> FetchMode {
+        self.mode
+    }
+
+    /// Observes that a request has timed out.
+    pub(super) fn note_timeout(&mut self, now: Instant) {
+        self.change_mode(now, FetchMode::SlowLink);
+    }
+
+    /// Observes that records have arrived with the normal timeout.
+    pub(super) fn note_timely_fetch(&mut self, now: Instant) {
+        if self.mode == FetchMode::SlowLink {
+            self.change_mode(now, FetchMode::Narrow);
+        }
     }
 
     /// Observes a poll that returned `payloads`. `waited` is how long it took, if Kafka was known
@@ -76,21 +95,24 @@ impl FetchSizer {
         self.waited += waited.filter(|one| *one >= SLOW_WAIT).unwrap_or_default();
         for payload in payloads {
             self.read_bytes += payload.len();
-            if self.is_limited || self.width == FetchWidth::Wide {
+            if self.is_limited || self.mode == FetchMode::Wide {
                 self.add_to_sample(now, payload);
             }
         }
         let period = now.saturating_duration_since(self.since);
-        match self.width {
-            FetchWidth::Narrow if period >= WAIT_PERIOD => {
+        match self.mode {
+            FetchMode::Narrow if period >= WAIT_PERIOD => {
                 self.is_limited = self.waited >= period / 2 && self.read_bytes >= BUSY_BYTES;
                 self.start_period(now);
             }
-            FetchWidth::Wide if period >= IDLE_PERIOD && self.read_bytes < IDLE_BYTES => {
-                self.change_width(now, FetchWidth::Narrow);
+            FetchMode::Wide if period >= IDLE_PERIOD && self.read_bytes < IDLE_BYTES => {
+                self.change_mode(now, FetchMode::Narrow);
             }
-            FetchWidth::Wide if period >= IDLE_PERIOD => self.start_period(now),
-            FetchWidth::Narrow | FetchWidth::Wide => {}
+            FetchMode::Wide if period >= IDLE_PERIOD => self.start_period(now),
+            FetchMode::SlowLink if period >= SLOW_LINK_PERIOD => {
+                self.change_mode(now, FetchMode::Narrow);
+            }
+            FetchMode::Narrow | FetchMode::Wide | FetchMode::SlowLink => {}
         }
     }
 
@@ -104,19 +126,19 @@ impl FetchSizer {
         let compressed = lz4_flex::block::compress_into(&self.sample, &mut self.compressed);
         let ratio = self.sample.len().div_ceil(compressed.unwrap_or(0).max(1));
         self.sample.clear();
-        match self.width {
-            FetchWidth::Narrow if ratio <= WIDEN_RATIO_MAX => {
-                self.change_width(now, FetchWidth::Wide);
+        match self.mode {
+            FetchMode::Narrow if ratio <= WIDEN_RATIO_MAX => {
+                self.change_mode(now, FetchMode::Wide);
             }
-            FetchWidth::Wide if ratio > WIDE_RATIO_MAX => {
-                self.change_width(now, FetchWidth::Narrow);
+            FetchMode::Wide if ratio > WIDE_RATIO_MAX => {
+                self.change_mode(now, FetchMode::Narrow);
             }
-            FetchWidth::Narrow | FetchWidth::Wide => {}
+            FetchMode::Narrow | FetchMode::Wide | FetchMode::SlowLink => {}
         }
     }
 
-    fn change_width(&mut self, now: Instant, width: FetchWidth) {
-        (self.width, self.is_limited) = (width, false);
+    fn change_mode(&mut self, now: Instant, mode: FetchMode) {
+        (self.mode, self.is_limited) = (mode, false);
         self.start_period(now);
     }
 
@@ -138,9 +160,9 @@ mod tests {
         response
     }
 
-    /// The width after each phase: a number of polls, their duration, whether Kafka had a backlog,
+    /// The mode after each phase: a number of polls, their duration, whether Kafka had a backlog,
     /// and what each returned.
-    fn widths(phases: &[(u32, u64, bool, &[u8])]) -> Vec<FetchWidth> {
+    fn modes(phases: &[(u32, u64, bool, &[u8])]) -> Vec<FetchMode> {
         let mut now = Instant::now();
         let mut sizer = FetchSizer::new(now);
         let run = |&(polls, ms, is_behind, response): &(u32, u64, bool, &[u8])| {
@@ -149,7 +171,7 @@ mod tests {
                 now += took;
                 sizer.observe(now, is_behind.then_some(took), response.chunks(700));
             }
-            sizer.width()
+            sizer.mode()
         };
         phases.iter().map(run).collect()
     }
@@ -158,19 +180,19 @@ mod tests {
     fn fetches_widen_only_for_a_distant_backlog_that_compresses_little() {
         let (random, repetitive) = (random_response(), vec![7; SAMPLE_BYTES]);
         for (phase, expected) in [
-            ((5, 50, true, &random[..]), FetchWidth::Wide),
-            ((200, 2, true, &random[..]), FetchWidth::Narrow),
-            ((20, 50, false, &random[..]), FetchWidth::Narrow),
-            ((20, 50, true, &repetitive[..]), FetchWidth::Narrow),
-            ((20, 100, true, &[][..]), FetchWidth::Narrow),
+            ((5, 50, true, &random[..]), FetchMode::Wide),
+            ((200, 2, true, &random[..]), FetchMode::Narrow),
+            ((20, 50, false, &random[..]), FetchMode::Narrow),
+            ((20, 50, true, &repetitive[..]), FetchMode::Narrow),
+            ((20, 100, true, &[][..]), FetchMode::Narrow),
         ] {
-            assert_eq!(widths(&[phase]), [expected], "{:?}", (phase.0, phase.1));
+            assert_eq!(modes(&[phase]), [expected], "{:?}", (phase.0, phase.1));
         }
     }
 
     #[test]
     fn wide_fetches_end_at_repetitive_records_and_in_an_idle_stream() {
-        use FetchWidth::{Narrow, Wide};
+        use FetchMode::{Narrow, Wide};
         let (random, repetitive) = (random_response(), vec![7; 2 * SAMPLE_BYTES]);
         let phases = [
             (5, 50, true, &random[..]),
@@ -179,6 +201,24 @@ mod tests {
             (5, 50, true, &random[..]),
             (201, 100, false, &random[..100]),
         ];
-        assert_eq!(widths(&phases), [Wide, Wide, Narrow, Wide, Narrow]);
+        assert_eq!(modes(&phases), [Wide, Wide, Narrow, Wide, Narrow]);
+    }
+
+    #[test]
+    fn a_timeout_is_extended_until_a_fetch_is_timely_or_the_period_ends() {
+        let (start, response) = (Instant::now(), random_response());
+        for (seconds, is_timely, expected) in [
+            (30, false, FetchMode::SlowLink),
+            (30, true, FetchMode::Narrow),
+            (600, false, FetchMode::Narrow),
+        ] {
+            let (mut sizer, waited) = (FetchSizer::new(start), Duration::from_secs(seconds));
+            sizer.note_timeout(start);
+            sizer.observe(start + waited, Some(waited), response.chunks(700));
+            if is_timely {
+                sizer.note_timely_fetch(start + waited);
+            }
+            assert_eq!(sizer.mode(), expected, "{seconds} s");
+        }
     }
 }
