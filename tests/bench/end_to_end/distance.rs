@@ -1,6 +1,4 @@
-//! sysbench with a round trip of 50 ms on each link in turn, relative to no delay.
-//!
-//! The Kafka links are measured with a broker's default socket buffers too. That has no floor.
+//! sysbench with a round trip of 50 ms on one link at a time, relative to no delay.
 
 use std::fs;
 use std::process::Command;
@@ -13,46 +11,51 @@ use super::workload::Workload;
 use super::{MEMORY_LIMIT_MB, measure};
 use crate::summary::Verdict;
 
-/// How many times the usual backlog is drained. Starting a process takes dozens of round trips,
-/// which would otherwise hide the rate.
-const BACKLOG_FACTOR: u32 = 4;
-const WALSENDER_ONLY: &str = "producer.catch_up_bytes=0";
+const KAFKA_LINKS: [NetworkLink; 2] = [NetworkLink::ProducerKafka, NetworkLink::ConsumerKafka];
 const TUNED_BUFFERS: &str = "socket.receive.buffer.bytes=-1\nsocket.send.buffer.bytes=-1\n";
 
-/// Returns the result's lines, and whether every link reached the floor with a tuned broker.
-pub(super) async fn run(rounds: u32, percent: u32) -> (String, bool) {
-    let stack = std::env::var("WALBRAID_STACK_DIR").expect("a stack started by bin/stack");
-    let file = format!("{stack}/home/kafka.properties");
-    let original = fs::read_to_string(&file).unwrap();
-    let restart_broker = |properties: &str| {
-        fs::write(&file, properties).unwrap();
-        for action in ["stop", "start"] {
-            let mut command = Command::new(root().join("bin/stack"));
-            let status = command.args([action, "kafka", "--dir", &stack]).status();
-            assert!(status.unwrap().success(), "cannot {action} Kafka");
-        }
-    };
-    let (mut lines, mut passed) = (Vec::new(), true);
-    for (broker, is_tuned) in [("default", false), ("tuned", true)] {
+/// How many times the usual backlog is drained through a tuned broker. Starting a process takes
+/// dozens of round trips, which would otherwise hide the rate. A default broker is slow enough.
+const BACKLOG_FACTOR: u32 = 4;
+
+/// Two links that drain the same backlog, and the broker's socket buffers.
+#[derive(Clone, Copy)]
+pub(super) struct DistancePart {
+    links: [NetworkLink; 2],
+    /// A broker with the default buffers has no floor.
+    is_tuned: bool,
+}
+
+impl DistancePart {
+    pub(super) fn named(name: &str) -> Option<Self> {
+        let (links, is_tuned) = match name {
+            "distance" => (KAFKA_LINKS, true),
+            "distance_default" => (KAFKA_LINKS, false),
+            "distance_postgres" => ([NetworkLink::Publisher, NetworkLink::Subscriber], true),
+            _ => return None,
+        };
+        Some(Self { links, is_tuned })
+    }
+
+    /// Returns the result's lines, and whether both links reached the floor.
+    pub(super) async fn run(self, rounds: u32, percent: u32) -> (String, bool) {
+        let (broker, buffers, percent) = match self.is_tuned {
+            true => ("tuned", TUNED_BUFFERS, percent * BACKLOG_FACTOR),
+            false => ("default", "", percent),
+        };
         println!("== a {broker} broker");
-        let buffers = if is_tuned { TUNED_BUFFERS } else { "" };
-        restart_broker(&(add_listeners(&original) + buffers));
-        let systems = list_systems(is_tuned);
-        let series = measure(
-            Workload::Sysbench,
-            &systems,
-            rounds,
-            percent * BACKLOG_FACTOR,
-        )
-        .await;
+        let original = restart_broker(|properties| add_listeners(properties) + buffers);
+        let mut systems = vec![System::Proxied(None)];
+        systems.extend(self.links.map(|link| System::Proxied(Some(link))));
+        let series = measure(Workload::Sysbench, &systems, rounds, percent).await;
+        restart_broker(|_| original);
+
+        let (mut lines, mut passed) = (Vec::new(), true);
         for (system, far) in systems.iter().zip(&series).skip(1) {
             let name = format!("{system}, {broker} broker");
             let ratio = series[0].seconds().over(&far.seconds());
             let running = series[0].running_seconds().over(&far.running_seconds());
             println!("{name}: ratio {ratio}; after the first row {running}");
-            if matches!(system, System::Proxied(_, settings) if !settings.is_empty()) {
-                continue;
-            }
             let (ratio, megabytes) = (ratio.median(), far.peak_megabytes());
             let verdict = Verdict {
                 name: &name,
@@ -60,34 +63,29 @@ pub(super) async fn run(rounds: u32, percent: u32) -> (String, bool) {
                 floor: 0.85,
                 target: 0.95,
             };
-            let result = match is_tuned {
+            let result = match self.is_tuned {
                 true => verdict.to_string(),
                 false => format!("{name} {ratio:.2} (no floor)"),
             };
             lines.push(format!("{result}, peak memory {megabytes:.0} MB"));
-            passed &= (verdict.passed() || !is_tuned) && megabytes < MEMORY_LIMIT_MB;
+            passed &= (verdict.passed() || !self.is_tuned) && megabytes < MEMORY_LIMIT_MB;
         }
+        (lines.join("\n"), passed)
     }
-    restart_broker(&original);
-    (lines.join("\n"), passed)
 }
 
-/// The first system has no delay.
-fn list_systems(is_tuned: bool) -> Vec<System> {
-    let links: &[NetworkLink] = match is_tuned {
-        true => &NetworkLink::ALL,
-        false => &[NetworkLink::ProducerKafka, NetworkLink::ConsumerKafka],
-    };
-    let mut systems = vec![System::Proxied(None, String::new())];
-    let delay = |link: &NetworkLink| System::Proxied(Some(*link), String::new());
-    systems.extend(links.iter().map(delay));
-    if is_tuned {
-        // Catching up through SQL must beat the walsender on the producer's links.
-        for link in [NetworkLink::Publisher, NetworkLink::ProducerKafka] {
-            systems.push(System::Proxied(Some(link), WALSENDER_ONLY.to_owned()));
-        }
+/// Restarts the broker with edited properties, and returns the earlier ones.
+fn restart_broker(edit: impl FnOnce(&str) -> String) -> String {
+    let stack = std::env::var("WALBRAID_STACK_DIR").expect("a stack started by bin/stack");
+    let file = format!("{stack}/home/kafka.properties");
+    let earlier = fs::read_to_string(&file).unwrap();
+    fs::write(&file, edit(&earlier)).unwrap();
+    for action in ["stop", "start"] {
+        let mut command = Command::new(root().join("bin/stack"));
+        let status = command.args([action, "kafka", "--dir", &stack]).status();
+        assert!(status.unwrap().success(), "cannot {action} Kafka");
     }
-    systems
+    earlier
 }
 
 /// The broker's properties, with a listener for each path through the TUN device.

@@ -47,15 +47,6 @@ pub(super) enum NetworkLink {
     Subscriber,
 }
 
-impl NetworkLink {
-    pub(super) const ALL: [Self; 4] = [
-        Self::Publisher,
-        Self::ProducerKafka,
-        Self::ConsumerKafka,
-        Self::Subscriber,
-    ];
-}
-
 impl fmt::Display for NetworkLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
