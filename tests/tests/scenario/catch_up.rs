@@ -220,6 +220,38 @@ mod long {
     }
 
     #[tokio::test]
+    async fn every_drain_of_a_large_transaction_goes_through_sql_and_is_not_decoded_again() {
+        let bed = Bed::on(Stack::own(18, 18).await).await;
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
+            .await;
+        let mut config = bed.config();
+        config.set("producer", "catch_up_bytes", 6_000_000);
+        let mut pipeline = bed.set_up(&config).await;
+        let publisher = bed.publisher().await;
+        // This makes the slot's `catalog_xmin` old, as a busy server does.
+        let use_xids = "DO $$ BEGIN FOR n IN 1..6000 LOOP
+            PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$";
+        let insert = "WITH added AS (
+                INSERT INTO t (v) SELECT repeat('x', 400) FROM generate_series(1, 30000)
+                RETURNING id)
+            SELECT pg_current_wal_insert_lsn() FROM (SELECT count(*) FROM added) counted";
+        for drain in 1..=3 {
+            publisher.run(use_xids).await;
+            let last_row = publisher.value(insert).await;
+            pipeline.start_producer();
+            let producer = pipeline.producer.take().unwrap();
+            producer.wait_for_log(event("catch_up_ended")).await;
+            let is_passed = format!(
+                "SELECT restart_lsn > '{last_row}' FROM pg_replication_slots
+                 WHERE slot_name = '{}'",
+                bed.name
+            );
+            assert!(publisher.holds(&is_passed).await, "drain {drain}");
+            producer.terminate().await;
+        }
+    }
+
+    #[tokio::test]
     async fn random_histories_are_the_same_in_four_lanes() {
         compare_sources(Bed::new().await, 4, false, soak::count(3, 5)).await;
     }

@@ -183,7 +183,9 @@ impl SlotReservation {
 
     /// Lets later calls start at the current end of the WAL, if the role may ask for that.
     /// `restart_lsn` moves only to such a record, which the primary otherwise writes every 15
-    /// seconds. Only a batch that is planned after the record's flush includes it.
+    /// seconds. Only a batch that is planned after the record's flush includes it. Otherwise the
+    /// next reader decodes the whole backlog again, so a commit flushes the record at once.
+    /// `awaits_flush` also waits until the standbys have it.
     pub(crate) async fn log_restart_point(
         &self,
         publisher: &Publisher,
@@ -195,7 +197,11 @@ impl SlotReservation {
                 None => None,
             };
             let writer = primary.as_ref().unwrap_or(&self.sql);
-            let row = writer.query_typed_one(LOG_SNAPSHOT, &[]).await?;
+            let select = format!(
+                "{LOG_SNAPSHOT}, pg_current_xact_id() is null,
+                 set_config('synchronous_commit', 'local', true)"
+            );
+            let row = writer.query_typed_one(&select, &[]).await?;
             if let Some(primary) = primary {
                 primary.close().await?;
             }
