@@ -23,6 +23,7 @@ pub fn write_configuration(
     let build = || {
         let mut draft = draft_goals(options);
         draft.override_keys(settings)?;
+        choose_streaming(&mut draft);
         let config = draft.validate(SUBJECT)?;
         refuse_contradictions(options, &config)?;
         add_passwords(&mut draft, &config, request.is_clone);
@@ -92,6 +93,14 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
         draft.set_flag("export.whole_rows", true);
     }
     draft
+}
+
+/// Lets the publisher decode a large transaction while it is written. For an export, the producer
+/// would read each such transaction twice if it has a rollback to a savepoint.
+fn choose_streaming(draft: &mut ConfigDraft) {
+    if draft.get("publisher.streaming").is_none() && draft.get("export.topic_prefix").is_none() {
+        draft.set("publisher.streaming", "auto");
+    }
 }
 
 fn refuse_contradictions(options: &InitArgs, config: &Config) -> Result<(), Stop> {

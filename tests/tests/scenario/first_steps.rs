@@ -67,6 +67,34 @@ async fn each_script_of_init_prepares_its_server_and_can_be_repeated() {
 }
 
 #[tokio::test]
+async fn init_turns_streaming_on_unless_the_stream_has_an_export() {
+    for (options, expected) in [
+        ("", Some("auto")),
+        ("--goal=replica --owner=app", Some("auto")),
+        ("--goal=migration --owner=app", Some("auto")),
+        (
+            "--goal=replica --no-ddl --set=publisher.streaming=off",
+            Some("off"),
+        ),
+        ("--goal=export", None),
+        ("--goal=replica,export --owner=app", None),
+        (
+            "--goal=replica --no-ddl --set=export.topic_prefix=shop",
+            None,
+        ),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("shop.toml");
+        let init = Vec::from_iter(["init"].into_iter().chain(options.split_whitespace()));
+        run(&file, &init).await.expect(0);
+        let text = fs::read_to_string(&file).unwrap();
+        let written = (text.lines()).find_map(|line| line.strip_prefix("streaming = "));
+        let written = written.map(|value| value.trim_matches('"'));
+        assert_eq!(written, expected, "{options}");
+    }
+}
+
+#[tokio::test]
 async fn the_script_for_a_migration_names_a_missing_owner_and_a_grant_that_may_differ() {
     let bed = Bed::new().await;
     let directory = tempfile::tempdir().unwrap();

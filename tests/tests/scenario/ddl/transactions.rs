@@ -20,6 +20,7 @@ mod long {
     async fn a_streamed_transaction_keeps_only_the_ddl_that_was_not_rolled_back() {
         let bed = Bed::new().await;
         bed.both(TABLE).await;
+        bed.both("CREATE TABLE flushed (id int PRIMARY KEY)").await;
         let publisher = bed.publisher().await;
         let small = format!(
             "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
@@ -27,19 +28,35 @@ mod long {
         );
         publisher.run(&small).await;
         let mut config = replicating(&bed);
-        config.text("publisher", "streaming", "on");
+        config.text("publisher", "streaming", "auto");
         let mut pipeline = bed.pipeline_with(&config).await;
         pipeline.catch_up().await;
-        let script = format!(
+        let opening = format!(
             "BEGIN; {}
-             SAVEPOINT s; ALTER TABLE t ADD undone int; {}
-             ROLLBACK TO s; ALTER TABLE t ADD kept int DEFAULT 7; {}; COMMIT",
+             SAVEPOINT s; ALTER TABLE t ADD undone int; CREATE TABLE undone (id int); {}",
             insert(1, 20_000),
-            insert(100_000, 2_000),
-            insert(200_000, 5_000)
+            insert(100_000, 2_000)
         );
-        migrate(&publisher, &script).await;
+        migrate(&publisher, &opening).await;
+        // The producer receives the first savepoint's schema changes before their rollback.
+        let other = bed.publisher().await;
+        other.run("INSERT INTO flushed VALUES (1)").await;
+        pipeline.catch_up().await;
+        let closing = format!(
+            "ROLLBACK TO s; ALTER TABLE t ADD kept int DEFAULT 7; {}
+             SAVEPOINT u; ALTER TABLE t DROP kept; {}; ROLLBACK TO u; COMMIT",
+            insert(200_000, 5_000),
+            insert(300_000, 2_000)
+        );
+        migrate(&publisher, &closing).await;
         assert_same(&bed, &pipeline).await;
+        let was_streamed = format!(
+            "SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = '{}'",
+            bed.name
+        );
+        assert!(publisher.holds(&was_streamed).await);
+        let reread = event("streamed_transaction_reread");
+        assert_eq!(pipeline.producer().count_in_log(reread), 0);
         assert_eq!(
             pipeline
                 .consumer()
