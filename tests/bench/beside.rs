@@ -30,6 +30,7 @@ const ROWS: u64 = 5_000_000;
 const STEP_MS: u64 = 10;
 /// How much more than the quiet figure the 99th percentile may be.
 const CEILING: f64 = 3.0;
+const QUIET_SECONDS_MIN: u64 = 5;
 const LONGEST: Duration = Duration::from_secs(600);
 
 /// How fast the rows of the large transaction are written.
@@ -55,26 +56,50 @@ impl Pace {
         }
     }
 
-    fn rows_of_a_statement(self) -> u64 {
+    fn rows_of_a_statement(self, rows: u64) -> u64 {
         match self {
-            Self::Steady(rate) => (rate * STEP_MS / 1_000).clamp(1, ROWS),
-            Self::Flood => ROWS,
-        }
-    }
-
-    /// How long small transactions are measured: as long as the rows are written.
-    fn seconds(self) -> u64 {
-        match self {
-            Self::Steady(rate) => (ROWS / rate)
-                .saturating_sub(latency::WARM_UP_SECONDS)
-                .max(1),
-            Self::Flood => latency::SECONDS,
+            Self::Steady(rate) => (rate * STEP_MS / 1_000).clamp(1, rows),
+            Self::Flood => rows,
         }
     }
 }
 
-/// Runs `rounds` rounds; true when the ceiling was kept with the default settings.
-pub(crate) async fn run(rounds: u32, pace: Pace) -> bool {
+/// The size and the pace of the large transaction.
+#[derive(Clone, Copy)]
+struct LargeLoad {
+    pace: Pace,
+    rows: u64,
+    quiet_seconds: u64,
+}
+
+impl LargeLoad {
+    /// How long small transactions are measured: as long as the rows are written.
+    fn seconds(self) -> u64 {
+        match self.pace {
+            Pace::Steady(rate) => (self.rows / rate)
+                .saturating_sub(latency::WARM_UP_SECONDS)
+                .max(1),
+            Pace::Flood => self.quiet_seconds,
+        }
+    }
+}
+
+/// The p99 beside the large transaction, for each round.
+#[derive(Default)]
+struct TailLatencies {
+    milliseconds: Samples,
+    over_quiet: Samples,
+}
+
+/// Runs `rounds` rounds with `percent` of the rows. Returns whether the default settings kept the
+/// ceiling, and streaming did no worse than they.
+pub(crate) async fn run(rounds: u32, pace: Pace, percent: u32) -> bool {
+    let scale = |full: u64| full * u64::from(percent) / 100;
+    let load = LargeLoad {
+        pace,
+        rows: scale(ROWS).max(1),
+        quiet_seconds: scale(latency::SECONDS).max(QUIET_SECONDS_MIN),
+    };
     let bed = Bed::new().await;
     small::prepare(&bed).await;
     bed.both(
@@ -82,53 +107,71 @@ pub(crate) async fn run(rounds: u32, pace: Pace) -> bool {
     )
     .await;
     let mut written = 0;
-    let (mut whole, mut blocks, mut theirs) = Default::default();
+    let [mut whole, mut blocks, mut theirs] = <[TailLatencies; 3]>::default();
     for round in 0..rounds {
-        measure_ours(&bed, "off", pace, &mut written, &mut whole).await;
-        // They wait for so long that one round tells it.
+        let mut settings = [("off", &mut whole), ("auto", &mut blocks)];
+        settings.rotate_left(round as usize % 2);
+        for (streaming, tails) in settings {
+            measure_ours(&bed, streaming, load, &mut written, tails).await;
+        }
+        // Native is only a reference, so one round is enough.
         if round == 0 {
-            measure_ours(&bed, "on", pace, &mut written, &mut blocks).await;
             native::subscribe(&bed).await;
             native::enable(&bed).await;
-            measure(&bed, "native", pace, &mut written, &mut theirs).await;
+            measure(&bed, "native", load, &mut written, &mut theirs).await;
             native::unsubscribe(&bed).await;
         }
         bed.assert_equal().await;
     }
-    println!("p99 beside a large transaction over the quiet one: {whole}");
-    println!("  where it is sent in blocks: {blocks}");
-    println!("  native: {theirs}");
-    let ratio = whole.median();
-    println!("beside {ratio:.2}x (ceiling {CEILING:.2}x)");
-    ratio <= CEILING
+    println!("p99 beside a large transaction, and over the quiet p99:");
+    for (name, tails) in [
+        ("streaming = off, the default", &whole),
+        ("streaming = auto, which init writes", &blocks),
+        ("native", &theirs),
+    ] {
+        println!("  {name}: {} ms; {}", tails.milliseconds, tails.over_quiet);
+    }
+    let ratio = whole.over_quiet.median();
+    let streamed = blocks.milliseconds.over(&whole.milliseconds).median();
+    println!(
+        "beside {ratio:.2}x (ceiling {CEILING:.2}x), \
+         with streaming {streamed:.2} of that p99 (limit 1.00)"
+    );
+    ratio <= CEILING && streamed <= 1.0
 }
 
 async fn measure_ours(
     bed: &Bed,
     streaming: &str,
-    pace: Pace,
+    load: LargeLoad,
     written: &mut u64,
-    ratios: &mut Samples,
+    tails: &mut TailLatencies,
 ) {
     let mut config = bed.config();
     config.text("publisher", "streaming", streaming);
     let mut pipeline = bed.pipeline_with(&config).await;
     pipeline.catch_up().await;
     let name = format!("walbraid, streaming = {streaming}");
-    measure(bed, &name, pace, written, ratios).await;
+    measure(bed, &name, load, written, tails).await;
     pipeline.catch_up().await;
     pipeline.terminate().await;
     pipeline.run(&["teardown"]).await.expect(0);
 }
 
 /// Takes both figures of what carries the changes now, and leaves `bulk` empty on both sides.
-async fn measure(bed: &Bed, name: &str, pace: Pace, written: &mut u64, ratios: &mut Samples) {
-    let quiet = latency::measure(bed, written, latency::SECONDS).await;
+async fn measure(
+    bed: &Bed,
+    name: &str,
+    load: LargeLoad,
+    written: &mut u64,
+    tails: &mut TailLatencies,
+) {
+    let quiet = latency::measure(bed, written, load.quiet_seconds).await;
     let large = bed.publisher().await;
     large.run("BEGIN").await;
     let ((), beside) = tokio::join!(
-        write(&large, pace.rows_of_a_statement()),
-        latency::measure(bed, written, pace.seconds())
+        write(&large, load),
+        latency::measure(bed, written, load.seconds())
     );
     large.run("COMMIT").await;
     let committed = Instant::now();
@@ -145,7 +188,9 @@ async fn measure(bed: &Bed, name: &str, pace: Pace, written: &mut u64, ratios: &
         beside.quantile(0.99),
         committed.elapsed().as_secs_f64()
     );
-    ratios.push(beside.quantile(0.99) / quiet.quantile(0.99));
+    let tail_ms = beside.quantile(0.99);
+    tails.milliseconds.push(tail_ms);
+    tails.over_quiet.push(tail_ms / quiet.quantile(0.99));
     bed.publisher().await.run("TRUNCATE bulk").await;
     until("both are empty", LONGEST, async || {
         let is_empty = subscriber.holds("SELECT count(*) = 0 FROM bulk").await;
@@ -154,12 +199,13 @@ async fn measure(bed: &Bed, name: &str, pace: Pace, written: &mut u64, ratios: &
     .await;
 }
 
-/// Writes the rows of the large transaction, so many with one statement.
-async fn write(large: &Session, rows_at_once: u64) {
+/// Writes the rows of the large transaction.
+async fn write(large: &Session, load: LargeLoad) {
+    let rows_at_once = load.pace.rows_of_a_statement(load.rows);
     let mut steps = interval(Duration::from_millis(STEP_MS));
     // A disk that stood still must not be followed by a flood.
     steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for first in (1..=ROWS).step_by(rows_at_once as usize) {
+    for first in (1..=load.rows).step_by(rows_at_once as usize) {
         steps.tick().await;
         let last = first + rows_at_once - 1;
         large

@@ -14,6 +14,7 @@ mod workload;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::stack::{Server, Stack};
 
+use self::distance::DistancePart;
 use self::drain::{Replica, System};
 use self::report::Series;
 use self::workload::Workload;
@@ -22,20 +23,26 @@ use crate::summary::Samples;
 
 const MEMORY_LIMIT_MB: f64 = 200.0;
 const FIRST_ROW_LIMIT_S: f64 = 0.5;
+/// The lag after the COMMIT of a large INSERT, as a multiple of native's.
+const LAG_LIMIT: f64 = 1.3;
+const LAG_TARGET: f64 = 1.0;
+/// `init` writes this setting. Without the key, streaming is off.
+const STREAMING_OF_INIT: &str = "publisher.streaming=auto";
 
 /// Runs the comma-separated `parts`. Returns whether all reached their floors, or `None` if a name
 /// is unknown.
 pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> {
     let parts = match parts {
-        "standard" => "pgbench,sysbench,mix,insert,update,delete,lag",
+        "standard" => "pgbench,sysbench,mix,short,insert,update,delete,lag",
         "all" => {
-            "pgbench,sysbench,mix,insert,update,delete,lag,trigger,cold,last_update_wins,\
-             compression,tables,cpu,distance"
+            "pgbench,sysbench,mix,short,insert,update,delete,lag,trigger,cold,last_update_wins,\
+             compression,tables,cpu,distance,distance_default,distance_postgres"
         }
         parts => parts,
     };
     let is_known = |part| {
-        matches!(part, "compression" | "tables" | "cpu" | "distance" | "lag")
+        matches!(part, "compression" | "tables" | "cpu" | "lag")
+            || DistancePart::named(part).is_some()
             || Workload::named(part).is_some()
     };
     if !parts.split(',').all(is_known) {
@@ -49,15 +56,18 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
             }
             continue;
         }
+        if let Some(distance) = DistancePart::named(part) {
+            verdicts.push(distance.run(rounds, percent).await);
+            continue;
+        }
         verdicts.push(match Workload::named(part) {
             Some(workload) => against_native(workload, rounds, percent).await,
             None if part == "tables" => tables::run(percent).await,
             None if part == "cpu" => cpu(rounds, percent).await,
-            None if part == "distance" => distance::run(rounds, percent).await,
             None if part == "lag" => {
-                let insert = lag(Workload::Insert, rounds, percent).await;
-                let delete = lag(Workload::Delete, rounds, percent).await;
-                (format!("{insert}\n{delete}"), true)
+                let (insert, passed) = lag(Workload::Insert, rounds, percent).await;
+                let (delete, _) = lag(Workload::Delete, rounds, percent).await;
+                (format!("{insert}\n{delete}"), passed)
             }
             None => compression(rounds, percent).await,
         });
@@ -102,24 +112,41 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
     )
 }
 
-/// The lag after the COMMIT of one large statement on a running stream. It has no floor.
-async fn lag(workload: Workload, rounds: u32, percent: u32) -> String {
-    let systems = list_systems();
+/// The lag after the COMMIT of one large statement on a running stream. Only INSERT has a limit.
+async fn lag(workload: Workload, rounds: u32, percent: u32) -> (String, bool) {
+    let mut systems = list_systems();
+    systems[1] = System::Walbraid(STREAMING_OF_INIT.to_owned());
+    let title = format!("{}, lag after COMMIT", workload.name());
     let mut seconds = Vec::from_iter(systems.iter().map(|_| Samples::default()));
     for round in 0..rounds as usize {
+        let mut lags = vec![0.0; systems.len()];
         for index in (0..systems.len()).map(|turn| (round + turn) % systems.len()) {
             let source = Bed::new().await;
             workload.prepare(&source, percent).await;
             source.both(drain::MARKERS).await;
             let replica = Replica::new(&source, &systems[index], workload).await;
-            seconds[index].push(replica.measure_lag(workload, percent).await.as_secs_f64());
+            lags[index] = replica.measure_lag(workload, percent).await.as_secs_f64();
+            seconds[index].push(lags[index]);
+        }
+        for (system, lag) in systems.iter().zip(&lags) {
+            let (round, ratio) = (round + 1, lag / lags[0]);
+            println!("{title}, round {round}: {system} {lag:.2} s, {ratio:.2} times native's");
         }
     }
-    let lines = systems
-        .iter()
-        .zip(&seconds)
-        .map(|(system, lag)| format!("{}, lag after COMMIT, s: {system} {lag}", workload.name()));
-    Vec::from_iter(lines).join("\n")
+    for (system, lag) in systems.iter().zip(&seconds) {
+        let ratio = lag.over(&seconds[0]);
+        println!("{title}: {system} {lag} s; against native's {ratio}");
+    }
+    let ratio = seconds[1].over(&seconds[0]).median();
+    let line =
+        format!("{title} {ratio:.2} times native's with {STREAMING_OF_INIT}, which init writes");
+    if workload != Workload::Insert {
+        return (line, true);
+    }
+    (
+        format!("{line} (limit {LAG_LIMIT:.1}, target {LAG_TARGET:.1})"),
+        ratio <= LAG_LIMIT,
+    )
 }
 
 /// The CPU time of producer plus consumer for pgbench, relative to the baseline or else to

@@ -28,24 +28,16 @@ pub(super) enum System {
     Walbraid(String),
     /// Another build, with the default settings.
     Baseline(PathBuf),
-    /// With such overrides, and a proxy on every link. One of them may add a delay.
-    Proxied(Option<NetworkLink>, String),
+    /// With a proxy on every link. One of them may add a delay.
+    Proxied(Option<NetworkLink>),
 }
 
 impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Native => f.write_str("native"),
-            Self::Proxied(link, settings) => {
-                match link {
-                    None => f.write_str("no delay")?,
-                    Some(link) => write!(f, "50 ms from {link}")?,
-                }
-                if !settings.is_empty() {
-                    write!(f, " with {settings}")?;
-                }
-                Ok(())
-            }
+            Self::Proxied(None) => f.write_str("no delay"),
+            Self::Proxied(Some(link)) => write!(f, "50 ms from {link}"),
             Self::Baseline(_) => f.write_str("baseline"),
             Self::Walbraid(settings) if settings.is_empty() => f.write_str("walbraid"),
             Self::Walbraid(settings) => write!(f, "walbraid with {settings}"),
@@ -67,9 +59,8 @@ impl Replica {
         let bed = source.with_copied_subscriber().await;
         let (binary, settings) = match system {
             System::Baseline(binary) => (binary.clone(), ""),
-            System::Walbraid(settings) | System::Proxied(_, settings) => {
-                (walbraid().to_owned(), settings.as_str())
-            }
+            System::Walbraid(settings) => (walbraid().to_owned(), settings.as_str()),
+            System::Proxied(_) => (walbraid().to_owned(), ""),
             System::Native => {
                 native::subscribe(&bed).await;
                 return Self {
@@ -101,7 +92,7 @@ impl Replica {
         setup.expect_in_log(" WARN ");
         assert_eq!(setup.end().await, 0, "setup failed");
         let proxies = match system {
-            System::Proxied(delayed, _) => Some(LinkProxies::start(&bed, *delayed).await),
+            System::Proxied(delayed) => Some(LinkProxies::start(&bed, *delayed).await),
             _ => None,
         };
         Self {
