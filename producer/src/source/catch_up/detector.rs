@@ -10,7 +10,7 @@ use walbraid_decode::Message;
 use walbraid_schemas::Lsn;
 use walbraid_wire::replication::{ReplicationMessage, XLogData};
 
-use super::plan::{BacklogEstimate, WAL_PER_MESSAGE_MAX, WINDOW_BYTES_MAX};
+use super::plan::{BacklogEstimate, WAL_PER_MESSAGE_MAX, WINDOW_BYTES_MAX, size_small_batch};
 use crate::source::walsender::POSTGRES_EPOCH_US;
 
 /// A transaction that is sent this long after its commit is part of a backlog.
@@ -94,6 +94,8 @@ impl BacklogDetector {
             return;
         };
         let is_sampled = self.sample_messages > self.bytes_min / WAL_PER_MESSAGE_MAX;
+        // A Begin that an origin follows has no LSN.
+        let span = (!data.start.is_invalid()).then(|| commit_lsn.bytes_since(data.start));
         if self.sample_lsn.is_invalid() {
             (self.sample_lsn, self.sample_messages) = (commit_lsn, 0);
         } else if std::mem::take(&mut self.starts_behind) || is_sampled {
@@ -103,17 +105,20 @@ impl BacklogDetector {
             if wal_per_message <= WAL_PER_MESSAGE_MAX
                 && sent_us.saturating_sub(commit_time_us) >= LAG_MIN_US
             {
+                // A batch returns nothing until it ends. At the start of a claim the consumer has
+                // no work, so a small first batch lets it begin while the next one is decoded.
+                let small = size_small_batch(self.bytes_min);
+                let starts_small = !is_sampled && span.is_some_and(|span| span < small / 2);
                 self.proposal = Some(BacklogEstimate {
                     start_lsn: commit_lsn,
                     wal_per_message,
+                    batch_bytes: if starts_small { small } else { 0 },
                     ..BacklogEstimate::default()
                 });
             }
             (self.sample_lsn, self.sample_messages) = (commit_lsn, 0);
         }
-        // A Begin that an origin follows has no LSN.
-        let span = commit_lsn.bytes_since(data.start);
-        if !data.start.is_invalid() && (self.bytes_min..WINDOW_BYTES_MAX).contains(&span) {
+        if span.is_some_and(|span| (self.bytes_min..WINDOW_BYTES_MAX).contains(&span)) {
             self.transaction = Some(HeldTransaction {
                 first_lsn: data.start,
                 commit_lsn,
@@ -186,6 +191,22 @@ mod tests {
         }
         assert_eq!(passed, messages);
         count
+    }
+
+    #[test]
+    fn a_claim_starts_with_a_small_batch_unless_its_next_transaction_is_large() {
+        const START: u64 = 1 << 24;
+        let sizes = [100, 1 << 18].map(|span| {
+            let mut detector = BacklogDetector::new(1 << 20);
+            detector.starts_behind = true;
+            let first = transaction(START, 1, 0, START + 99, LAG_MIN_US);
+            let second = transaction(START + 200, 1, 0, START + 200 + span, LAG_MIN_US);
+            for message in first.into_iter().chain(second.into_iter().take(1)) {
+                detector.examine_message(message);
+            }
+            detector.proposal.map(|estimate| estimate.batch_bytes)
+        });
+        assert_eq!(sizes, [Some(1 << 18), Some(0)]);
     }
 
     #[test]

@@ -21,6 +21,12 @@ pub(crate) fn is_limited_by_kafka(kafka_delay: Duration, decoding_time: Duration
     kafka_delay > decoding_time * SAVING_PER_DECODING_TIME
 }
 
+/// The smallest batch between leaving the walsender and returning to it, if `bytes_min` is the
+/// smallest backlog for which the producer leaves it. One step of growth leads to `bytes_min`.
+pub(super) fn size_small_batch(bytes_min: u64) -> u64 {
+    bytes_min.div_ceil(GROWTH)
+}
+
 /// The WAL that a call can read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SlotWindow {
@@ -37,7 +43,7 @@ pub(crate) struct BacklogEstimate {
     pub needed_lsn: Lsn,
     /// 0 if it is not known.
     pub wal_per_message: u64,
-    /// The preferred size of the next batch.
+    /// The preferred size of the next batch; 0 if there is no preference.
     pub batch_bytes: u64,
 }
 
@@ -64,6 +70,15 @@ impl BacklogEstimate {
         let is_dense =
             (size + reread).saturating_mul(self.wal_per_message) <= size * WAL_PER_MESSAGE_MAX;
         (is_dense && size >= bytes_min.max(reread) && end_lsn > self.needed_lsn).then_some(end_lsn)
+    }
+
+    /// Like [`Self::plan_batch`], after the walsender has ended. The switch is paid for by then, so
+    /// a batch with a preferred size may be smaller than `bytes_min`.
+    pub(crate) fn plan_next_batch(self, window: SlotWindow, bytes_min: u64) -> Option<Lsn> {
+        match self.batch_bytes {
+            0 => self.plan_batch(window, bytes_min),
+            _ => self.plan_batch(window, size_small_batch(bytes_min)),
+        }
     }
 
     /// The estimate after a batch that had `messages` up to `end_lsn`, and whose complete
@@ -119,6 +134,30 @@ mod tests {
                 ..Default::default()
             };
             assert_eq!(plan(estimate, 0, end), expected, "{estimate:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_may_start_and_end_with_a_small_batch() {
+        // The start, the preferred size, the end of the WAL, and the end of the batch.
+        for (start, preferred, end, expected) in [
+            (0, 0, 500, Some(8)),
+            (0, 2, 500, Some(2)),
+            (0, 2, 9, Some(2)),
+            (2, 8, 9, Some(9)),
+            (2, 8, 3, None),
+        ] {
+            let estimate = BacklogEstimate {
+                start_lsn: Lsn(start * MB),
+                batch_bytes: preferred * MB,
+                ..Default::default()
+            };
+            let window = SlotWindow {
+                restart_lsn: Lsn(0),
+                end_lsn: Lsn(end * MB),
+            };
+            let planned = estimate.plan_next_batch(window, 8 * MB);
+            assert_eq!(planned.map(|lsn| lsn.0 / MB), expected, "{estimate:?}");
         }
     }
 

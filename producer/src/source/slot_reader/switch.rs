@@ -185,15 +185,19 @@ impl SlotReader {
         let Some(run) = &mut self.run else {
             return Ok(None);
         };
-        let mut session = None;
+        let (mut session, mut was_small) = (None, false);
         if let MessageSource::Batch(batch) = &mut self.source {
             match batch.outcome.take() {
                 Some(BatchOutcome::Refused(error)) => return Err(error),
                 Some(BatchOutcome::Complete(used)) => {
                     let size = batch.end_lsn.bytes_since(run.estimate.start_lsn);
-                    run.estimate =
-                        run.estimate
-                            .follow_batch(batch.end_lsn, batch.messages, position);
+                    let before = run.estimate;
+                    run.estimate = before.follow_batch(batch.end_lsn, batch.messages, position);
+                    was_small = size < self.policy.bytes_min;
+                    if was_small {
+                        // It can end within a large transaction's first block, and so look sparse.
+                        run.estimate.wal_per_message = before.wal_per_message;
+                    }
                     if run.batch_started.elapsed() >= SLOW_BATCH_TIME {
                         run.estimate.batch_bytes = run.estimate.batch_bytes.min(size);
                     }
@@ -209,7 +213,9 @@ impl SlotReader {
         }
         self.source = MessageSource::None;
         let window = run.reservation.advance_slot(position).await?;
+        // The round trips of a small batch say nothing about those of a full one.
         if let Some(used) = &session
+            && !was_small
             && is_limited_by_kafka(kafka_delay, used.decoding_time)
         {
             tracing::debug!(?kafka_delay, "the link to Kafka limits the rate");
@@ -220,7 +226,7 @@ impl SlotReader {
         if run.estimate.needed_lsn < position {
             run.estimate.start_lsn = position;
         }
-        let Some(end_lsn) = run.estimate.plan_batch(window, self.policy.bytes_min) else {
+        let Some(end_lsn) = run.estimate.plan_next_batch(window, self.policy.bytes_min) else {
             return Ok(None);
         };
         // The batch's end is confirmed even if no message lies there.
