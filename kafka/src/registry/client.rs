@@ -130,6 +130,19 @@ impl RegistryClient {
         Ok(id)
     }
 
+    /// Like [`Self::register`], in one request if the subject's compatibility level accepts the
+    /// schema. The level is set to NONE only after a refusal.
+    #[doc(hidden)]
+    pub async fn register_table(&self, subject: &str, schema: &str) -> Result<i32, Error> {
+        match self.post_version(subject, schema).await {
+            Ok(Registered { id }) => Ok(id),
+            Err(fault) if matches!(fault.status(), Some(409 | 422)) => {
+                self.register(subject, schema).await
+            }
+            Err(fault) => Err(fault.classify(RequestTarget::Subject(subject))),
+        }
+    }
+
     /// Registers a schema that other programs read, under the subject's own compatibility rule.
     ///
     /// The converter's errors do not say whether a retry can help, so a failed request is repeated

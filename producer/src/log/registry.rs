@@ -72,7 +72,7 @@ impl SchemaRegistry {
         let plain = table.to_avro_with_defaults();
         let fingerprint = fingerprint::of(&plain);
         let schema = facts.map_or(plain, |facts| table.to_avro_with_facts(facts));
-        let schema_id = self.client.register(&subject, &schema).await?;
+        let schema_id = self.client.register_table(&subject, &schema).await?;
         let is_same = |text: &str| match facts {
             Some(facts) => table.find_facts(text).as_ref() == Some(facts),
             None => Table::from_avro(text).as_ref() == Ok(table),
@@ -110,7 +110,7 @@ impl SchemaRegistry {
     async fn restore(&self) -> Result<bool, ProducerFailure> {
         let registered = self.registered().clone();
         for (subject, schema) in &registered {
-            self.client.register(subject, schema).await?;
+            self.client.register_table(subject, schema).await?;
         }
         self.envelope().await?;
         Ok(!self.is_wiped_after(WATCH_RECHECK).await)

@@ -213,3 +213,31 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     bed.assert_equal().await;
     pipeline.terminate().await;
 }
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tables_compatibility_is_set_only_when_the_registry_refuses_its_schema() {
+        let bed = Bed::new().await.watched();
+        bed.both("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+        let url = &bed.stack.addresses.registry_url;
+        let registry = Front::of(url).await;
+        // A refused attempt would log a warning, which fails the test.
+        registry.refuse("PUT", ".public.t", 403);
+        let mut config = bed.config();
+        config.text("registry", "url", &registry.url);
+        let mut pipeline = bed.pipeline_with(&config).await;
+        let publisher = bed.publisher().await;
+        publisher.run("INSERT INTO t VALUES (1, 1)").await;
+        pipeline.catch_up().await;
+
+        registry.pass();
+        set_compatibility(url, &format!("{}.public.t", bed.topic.name), "BACKWARD").await;
+        bed.both("ALTER TABLE t ALTER v TYPE text").await;
+        publisher.run("INSERT INTO t VALUES (2, 'two')").await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+}
