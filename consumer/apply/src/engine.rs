@@ -386,7 +386,7 @@ impl Engine {
         let transactions = unit.transactions.len();
         self.measure(
             now_ms,
-            unit.id,
+            &unit,
             UnitWork {
                 transactions,
                 changes,

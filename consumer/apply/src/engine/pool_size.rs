@@ -11,10 +11,11 @@
 //! subscriber is asked for that by the origin. A fixed number of workers is kept.
 
 use super::Engine;
+use crate::change::batch::Sharing;
 use crate::protocol::action::Action;
 use crate::schedule::pace::Workers;
 use crate::schedule::trial::UnitWork;
-use crate::transaction::unit::UnitId;
+use crate::transaction::unit::Unit;
 
 /// How long no further session is asked for after one was refused.
 const CONNECT_AGAIN_MS: u64 = 10_000;
@@ -83,10 +84,14 @@ impl WorkerPoolSize {
 impl Engine {
     /// Updates the wanted number of workers after a commit. Units that were formed for a single
     /// worker run alone even after others have joined, so they do not count against those.
-    pub(super) fn measure(&mut self, now_ms: u64, unit: UnitId, work: UnitWork) {
+    pub(super) fn measure(&mut self, now_ms: u64, unit: &Unit, work: UnitWork) {
         let behind = !self.window.is_empty();
-        if Some(unit) <= self.filling.last_serial || self.pace.workers() == 1 {
+        if Some(unit.id) <= self.filling.last_serial || self.pace.workers() == 1 {
             self.trial.serial(now_ms, work);
+            if unit.group_skew_ms().is_some() {
+                let can_fold = Sharing::of(unit, false).folds(unit);
+                self.trial.guarded_group(now_ms, work, can_fold);
+            }
         } else {
             let has_backlog = behind && self.pending.lanes.held_from().is_none();
             self.trial.parallel(now_ms, work, has_backlog);

@@ -19,6 +19,8 @@ const PAUSE_MAX_MS: u64 = 60_000;
 /// On a busy host, small units look slow. A cheap unit of this size outweighs them for a while.
 const LARGE_UNIT: usize = 256;
 const CHEAP_MS: u64 = 3_000;
+/// For how long large guarded groups must have been slow. The first ones also build their plans.
+const SLOW_GROUPS_US: u64 = 400_000;
 
 /// A committed unit.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +72,8 @@ pub(crate) struct ScalingProbe {
     pause_ms: u64,
     paused_until_ms: u64,
     cheap_until_ms: u64,
+    /// Busy time of the large guarded groups since the last cheap one.
+    slow_groups_us: u64,
 }
 
 impl ScalingProbe {
@@ -96,6 +100,20 @@ impl ScalingProbe {
         self.baseline_cheap_us = self.baseline_cheap_us * kept + work.cheap_us();
         self.baseline_us = self.baseline_us.min(BASELINE_US) + work.busy_us as f64;
         self.sample = None;
+    }
+
+    /// Follows [`Self::serial`] for a guarded group. A small one checks each change for conflicts,
+    /// so it is slow without waiting. Several workers would keep the groups too small to fold.
+    pub(crate) fn guarded_group(&mut self, now_ms: u64, work: UnitWork, can_fold: bool) {
+        let busy_us = work.busy_us as f64;
+        if can_fold || busy_us >= BASELINE_US {
+            self.slow_groups_us = match is_slow(busy_us, work.cheap_us()) {
+                true => self.slow_groups_us + work.busy_us,
+                false => 0,
+            };
+        }
+        let is_cheap = self.slow_groups_us < SLOW_GROUPS_US;
+        self.cheap_until_ms = if is_cheap { now_ms + CHEAP_MS } else { 0 };
     }
 
     /// Records a commit of one of several workers. Throughput means nothing without a backlog.
@@ -162,6 +180,29 @@ mod tests {
     fn several_workers_stay_only_if_they_are_faster() {
         assert!(parallel_share(1) > 0.99);
         assert!((0.01..0.03).contains(&parallel_share(4)));
+    }
+
+    #[test]
+    fn guarded_groups_open_a_trial_only_if_large_ones_stay_slow() {
+        for (transactions, transaction_us, groups, is_open) in [
+            (20, 700, 100, false),
+            (256, 700, 2, false),
+            (256, 700, 3, true),
+            (256, 70, 100, false),
+            (20, 10_000, 2, true),
+        ] {
+            let mut trial = ScalingProbe::default();
+            let work = UnitWork {
+                transactions,
+                changes: 4 * transactions,
+                busy_us: transaction_us * transactions as u64,
+            };
+            for _ in 0..groups {
+                trial.serial(0, work);
+                trial.guarded_group(0, work, work.changes >= 1_000);
+            }
+            assert_eq!(trial.is_open(0), is_open, "{groups} of {work:?}");
+        }
     }
 
     #[test]
