@@ -69,7 +69,10 @@ impl BacklogEstimate {
         let end_lsn = Lsn(self.start_lsn.0 + size);
         let is_dense =
             (size + reread).saturating_mul(self.wal_per_message) <= size * WAL_PER_MESSAGE_MAX;
-        (is_dense && size >= bytes_min.max(reread) && end_lsn > self.needed_lsn).then_some(end_lsn)
+        // The last batch pays for reading again only once. It may therefore follow an
+        // earlier backlog of its own size, which a starting walsender would read again too.
+        let size_min = bytes_min.max(if size == backlog { reread / 2 } else { reread });
+        (is_dense && size >= size_min && end_lsn > self.needed_lsn).then_some(end_lsn)
     }
 
     /// Like [`Self::plan_batch`], after the walsender has ended. The switch is paid for by then, so
@@ -122,7 +125,9 @@ mod tests {
             (0, 12, 100, Some(12)),
             (0, 500, 0, Some(8)),
             (0, 500, 3000, None),
-            (100, 190, 100, None),
+            (100, 140, 100, None),
+            (100, 190, 100, Some(190)),
+            (100, 190, 1500, None),
             (100, 5000, 100, Some(300)),
             (100, 5000, 1500, None),
             (500, 5000, 100, Some(1024)),
