@@ -10,18 +10,20 @@
 use walbraid_schemas::quote;
 
 /// One megabyte holds about 7,500 subtransactions of one small row.
-const REREAD_XIDS_MAX: u32 = 5_000;
+const REREAD_XIDS_PER_MB: u32 = 5_000;
 /// The WAL of so many subtransactions. The age also counts a backlog, which can be streamed.
-const REREAD_BYTES_MAX: u32 = 512 << 10;
+const REREAD_BYTES_PER_MB: u32 = 512 << 10;
 
-/// The statement that makes a streaming session send blocks of `block_mb`, or else restores the
-/// server's default. It respects a value that is set for the server, the database or the role.
+/// The statement that makes a streaming session send blocks of `block_mb`, or as much more as the
+/// WAL before the start position needs, up to the server's default. It respects a value that is set
+/// for the server, the database or the role. It ends with its WHERE clause.
 pub(crate) fn write_block_size(slot: &str, block_mb: u32) -> String {
     format!(
-        "SELECT pg_catalog.set_config(name, CASE
-                    WHEN pg_catalog.age(catalog_xmin) <= {REREAD_XIDS_MAX}
-                      OR confirmed_flush_lsn - restart_lsn <= {REREAD_BYTES_MAX} THEN '{block_mb}MB'
-                    ELSE reset_val END, false)
+        "SELECT pg_catalog.set_config(name, LEAST(reset_val::integer, 1024 * GREATEST({block_mb},
+                    pg_catalog.ceil(LEAST(
+                        pg_catalog.age(catalog_xmin)::numeric / {REREAD_XIDS_PER_MB},
+                        (confirmed_flush_lsn - restart_lsn) / {REREAD_BYTES_PER_MB}
+                    ))))::integer::pg_catalog.text, false)
            FROM pg_catalog.pg_settings, pg_catalog.pg_replication_slots
           WHERE name = 'logical_decoding_work_mem' AND source IN ('default', 'session')
             AND slot_name = {}",

@@ -35,11 +35,14 @@ impl WalsenderConnection {
         feedback: FeedbackSender,
     ) -> Result<Self, Error> {
         let mut settings = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);
-        // Before PostgreSQL 16, a streamed change can lack its origin, so fewer are better.
-        let wants_blocks = options.streaming != Streaming::Off && facts.major() >= 16;
+        let wants_blocks = options.streaming != Streaming::Off;
         if wants_blocks && facts.decoding_memory_is_default && backlog_bytes <= LAG_BYTES {
             settings += "; ";
             settings += &write_block_size(&options.slot, BLOCK_MB);
+            // Before PostgreSQL 16, a streamed change can lack its origin, so fewer are better.
+            if facts.major() < 16 {
+                settings += " AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_origin)";
+            }
         }
         connection.simple_query(&settings).await?;
         let pid = connection.backend_pid();

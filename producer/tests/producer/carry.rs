@@ -170,6 +170,10 @@ async fn savepoints_are_streamed_in_small_blocks_and_never_spill_early() {
             let alter = format!("ALTER DATABASE {name} SET logical_decoding_work_mem = '{memory}'");
             publisher.run(&alter).await;
         }
+        // On a busy server, the slot's `catalog_xmin` is never young.
+        let use_xids = "DO $$ BEGIN FOR n IN 1..6000 LOOP
+            PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$";
+        publisher.run(use_xids).await;
         let producer = place.run();
         publisher.run(savepoints).await;
         let slot = &place.config.publisher.slot;
