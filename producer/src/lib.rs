@@ -48,11 +48,12 @@ pub use snapshot::describe_tables;
 #[doc(hidden)]
 pub use source::ddl::audit::read_catalog_version;
 pub use source::ddl::{
-    CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, REPLICA_IDENTITIES, SLOTS_OF_DATABASE,
-    WHOLE_ROW_TABLES, capture_script, capture_status, record_standby_slot,
+    CaptureStatus, DROP_CAPTURE_TRIGGERS, PRODUCER_APPLICATION_NAME, REMOVE_CAPTURE,
+    REPLICA_IDENTITIES, SLOTS_OF_DATABASE, WHOLE_ROW_TABLES, capture_script, capture_status,
+    record_standby_slot,
 };
 #[doc(hidden)]
 pub use source::failover::protection::{FailoverProtection, FailoverState};
 pub use source::failover::{enable_failover, failover_findings};
-pub use source::inventory::take_inventory;
+pub use source::inventory::{take_inventory, take_inventory_or_stop};
 pub use source::sequences::{PublishedSequence, published_sequences};

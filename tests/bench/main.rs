@@ -56,7 +56,7 @@ async fn main() -> ExitCode {
                 eprintln!("a number of rows a second, or \"flood\", is expected");
                 return ExitCode::from(2);
             };
-            beside::run(number(1).unwrap_or(1), pace).await
+            beside::run(number(1).unwrap_or(1), pace, number(3).unwrap_or(100)).await
         }
         Some("bulk") => {
             let streamed = arguments.last().is_some_and(|last| last == "streamed");

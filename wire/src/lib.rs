@@ -25,7 +25,7 @@ mod sql;
 
 pub use error::Error;
 pub use error::classify::{FREE_A_WALSENDER, ServerRole};
-pub use error::remedy::no_pooler;
+pub use error::remedy::{STANDBY_SERVER, no_pooler};
 pub use error::server_error::{ServerError, Severity};
 pub use error::server_version::ServerVersion;
 pub use error::sqlstate::SqlState;
@@ -44,4 +44,6 @@ pub use session::copy_out::CopyOut;
 #[doc(hidden)]
 pub use session::replica_mode::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 pub use session::startup::{Replication, Startup};
+#[doc(hidden)]
+pub use sql::listing::{LISTING_MAX_ATTEMPTS, fetch_listing};
 pub use sql::{Sql, sql};
