@@ -348,8 +348,8 @@ mod long {
             "BEGIN; SELECT walbraid.begin_group(now(), 1000); UPDATE t SET v = 1 WHERE id = 1",
             "SELECT walbraid.yield_to_waiters()",
         );
-        group.run("SET deadlock_timeout = 2").await;
         group.run(begin).await;
+        group.run("SET deadlock_timeout = 2").await;
         assert_eq!(group.value("SHOW lock_timeout").await, "1ms");
         group.run(review).await;
         let yielded = until("the group yields", PATIENCE, async || {
