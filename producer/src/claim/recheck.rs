@@ -23,7 +23,7 @@ pub(crate) async fn take<T>(
     then: Option<&Topic>,
     ended: Result<T, ProducerFailure>,
 ) -> Result<T, ProducerFailure> {
-    let Err(ProducerFailure::Definite(stop)) = ended else {
+    let Err(ProducerFailure::Definite(mut stop)) = ended else {
         return ended;
     };
     let passes = match (stop.kind, then) {
@@ -31,7 +31,17 @@ pub(crate) async fn take<T>(
             retry::pause(shutdown, RECHECK_DELAY).await?;
             is_there(config).await
         }
-        (StopKind::RecordTooLarge, Some(then)) => takes_less(config, then).await,
+        (StopKind::RecordTooLarge, Some(then)) => {
+            let is_lowered = takes_less(config, then).await;
+            if is_lowered {
+                stop.message = format!(
+                    "a batch exceeds the max.message.bytes or segment.bytes of topic \"{}\", so \
+                     the next ones will follow the current settings",
+                    config.kafka.topic
+                );
+            }
+            is_lowered
+        }
         (StopKind::Publication, Some(_))
             if publication::misses_one(&config.publisher.publications, &stop) =>
         {

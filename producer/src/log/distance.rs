@@ -138,10 +138,9 @@ fn judge_batches(
     found: &Topic,
     limits: &Limits,
 ) -> Option<Finding> {
-    let bytes = found.batch_bytes_max(limits);
-    let is_limited = found.max_message_bytes.is_some()
-        && topic::may_batch_more(found.partitions, limits)
-        && bytes < BATCH_BYTES_MAX;
+    let bytes = found.max_message_bytes?;
+    let is_limited = topic::may_batch_more(found.partitions, limits)
+        && found.batch_bytes_max(limits) < BATCH_BYTES_MAX;
     let message = format!(
         "Kafka is {} ms away, and topic \"{name}\" limits batches to {bytes} bytes",
         round_trip.as_millis()
