@@ -14,7 +14,7 @@ use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::fetch::Reader;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_subscriber::conflicts::{ConflictRecorder, requested_skips};
+use walbraid_subscriber::conflicts::{ConflictInbox, ConflictRecorder, requested_skips};
 use walbraid_subscriber::database::fence::Taken;
 use walbraid_subscriber::database::origin::LaneOrigins;
 use walbraid_subscriber::database::origin::privileges::OriginPrivileges;
@@ -151,13 +151,7 @@ impl<'a> Epoch<'a> {
             recorder,
         };
         if let Some(ddl) = retained.mapper.as_mut().and_then(|one| one.ddl.as_mut()) {
-            ddl.lanes = OwnedLanes {
-                ownerships: [&[taken.ownership][..], &owned.others].concat(),
-                leader_id: owned.leader_id,
-                ledger: ledger.clone(),
-                has_peers: lane.bundle.has_peers(),
-                conflicts: conflicts.clone(),
-            };
+            ddl.lanes = describe_lanes(lane, owned, conflicts.clone());
         }
         let start = position(lane, taken);
         let reader = LogReader::new(reader, start, ledger.clone(), retained.mapper.take());
@@ -188,6 +182,16 @@ impl<'a> Epoch<'a> {
             forget_relations: false,
             end: None,
         })
+    }
+}
+
+fn describe_lanes(lane: &LaneContext, owned: &OwnedBundle, conflicts: ConflictInbox) -> OwnedLanes {
+    OwnedLanes {
+        ownerships: [&[owned.taken.ownership][..], &owned.others].concat(),
+        leader_id: owned.leader_id,
+        ledger: owned.ledger.clone(),
+        has_peers: lane.bundle.has_peers(),
+        conflicts,
     }
 }
 
