@@ -33,6 +33,10 @@ const NOT_RUN: &[(RecipeName, &str)] = &[
     (("README.md", "walbraid init"), AS_TUTORIAL),
     (("docs/guides/export.md", "walbraid setup"), AS_TUTORIAL),
     (
+        ("docs/guides/fan-out.md", "DROP SCHEMA"),
+        "it prepares a restored copy, which has no application yet",
+    ),
+    (
         ("docs/guides/manual-migrations.md", "ALTER PUBLICATION"),
         "it is part of the reader's own migration, and locks no table",
     ),
