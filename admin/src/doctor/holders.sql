@@ -1,6 +1,8 @@
 -- Sessions, standbys and prepared transactions that hold back xmin or hold a lock.
 -- `identity` stays the same for as long as one transaction lasts.
 WITH locks AS MATERIALIZED (SELECT * FROM pg_locks),
+-- The report is ordered by age, so all rows need the same time.
+instant AS MATERIALIZED (SELECT clock_timestamp()),
 blockers AS (SELECT DISTINCT unnest(pg_blocking_pids(pid)) AS pid FROM locks WHERE NOT granted),
 owners AS (
     SELECT pid, virtualtransaction, array_agg(transactionid) AS xids,
@@ -26,7 +28,7 @@ SELECT concat_ws(' ', a.pid, CASE WHEN k.standby THEN a.backend_xmin::text
        nullif(a.application_name, '') AS application,
        a.backend_xid::text AS xid, age(a.backend_xid) AS xid_age,
        CASE WHEN NOT k.vacuum THEN greatest(age(a.backend_xid), age(a.backend_xmin)) END AS age,
-       extract(epoch FROM clock_timestamp() -
+       extract(epoch FROM (TABLE instant) -
            CASE WHEN k.standby AND current_setting('track_commit_timestamp')::bool
                 THEN pg_xact_commit_timestamp(a.backend_xmin) ELSE a.xact_start END
        )::float8 AS seconds,
@@ -47,7 +49,7 @@ WHERE a.pid <> pg_backend_pid() AND coalesce(a.leader_pid, a.pid) = a.pid
 UNION ALL
 SELECT 'prepared ' || p.transaction, 'prepared_transaction', NULL, p.gid, p.owner, p.database, NULL,
        p.transaction::text, age(p.transaction), age(p.transaction),
-       extract(epoch FROM clock_timestamp() - p.prepared)::float8, NULL,
+       extract(epoch FROM (TABLE instant) - p.prepared)::float8, NULL,
        p.database = current_database(), coalesce(o.locks, '{}'), false, true
 FROM pg_prepared_xacts p
 LEFT JOIN owners o ON o.pid IS NULL AND p.transaction = ANY (o.xids)
