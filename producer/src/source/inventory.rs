@@ -9,6 +9,7 @@ mod output;
 mod probe;
 mod selection;
 mod survey;
+mod version;
 mod watcher;
 
 pub(crate) use output::OutgoingInventory;

@@ -9,7 +9,7 @@ use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName, Ta
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
-use crate::source::connect::{self, ServerInstance};
+use crate::source::connect;
 use crate::source::ddl;
 
 /// The command that wrote a catalog row. Later commands compare greater.
@@ -347,47 +347,4 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
         Ok((table.oid, table))
     };
     sql.query(&query, &[]).await?.iter().map(table).collect()
-}
-
-/// The rows that the server's statistics count as written to the catalogs of [`version`]. `None` on
-/// PostgreSQL 14, where reading one counter loads those of all tables.
-pub(super) async fn count_writes(sql: &Sql) -> Result<Option<i64>, Error> {
-    if sql.server_version().major < 15 {
-        return Ok(None);
-    }
-    let query = "
-        select sum(pg_stat_get_tuples_inserted(c) + pg_stat_get_tuples_updated(c)
-                   + pg_stat_get_tuples_deleted(c))::int8
-          from unnest('{pg_class, pg_attribute, pg_namespace, pg_constraint, pg_enum,
-                        pg_event_trigger, pg_inherits, pg_publication, pg_publication_rel,
-                        pg_publication_namespace}'::regclass[]) c";
-    Ok(sql.query_one(query, &[]).await?.try_get(0)?)
-}
-
-/// A value that changes whenever the snapshot would. `None` if this is not `server`.
-pub(super) async fn version(sql: &Sql, server: ServerInstance) -> Result<Option<String>, Error> {
-    let mut catalogs = vec![
-        "pg_class where relkind in ('r', 'p') and relpersistence <> 't'",
-        // Renaming or dropping a column does not update the table's row.
-        "pg_attribute where attrelid >= 16384 and attnum > 0 and attrelid in (
-            select oid from pg_class where relkind in ('r', 'c') and relpersistence = 'p')",
-        "pg_namespace",
-        "pg_constraint where contype = 'p'",
-        "pg_enum",
-        "pg_event_trigger",
-        "pg_inherits",
-        "pg_publication",
-        "pg_publication_rel",
-    ];
-    if sql.server_version().major >= 15 {
-        catalogs.push("pg_publication_namespace");
-    }
-    let sum = |from| format!("(select sum(hashtextextended(xmin::text, 0)) from {from})");
-    let sums: Vec<String> = catalogs.into_iter().map(sum).collect();
-    let query = format!(
-        "select row({})::text where pg_postmaster_start_time() = $1",
-        sums.join(", ")
-    );
-    let row = sql.query_opt(&query, &[&server.started_at]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
 }

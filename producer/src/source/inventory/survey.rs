@@ -24,18 +24,23 @@ const STANDBY_WAIT: Duration = Duration::from_secs(2);
 
 /// The tables that the stream publishes now.
 pub async fn take_inventory(settings: &Publisher) -> Result<Inventory, Error> {
-    let sql = open(settings).await?;
-    let standby_xmin = read_standby_xmin(settings).await?;
-    let survey = take(&sql, settings, standby_xmin, None).await?;
-    sql.close().await?;
-    Ok(survey.inventory)
+    take_once(settings, |_, error| error).await
 }
 
 /// Like [`take_inventory`], for a command. The stop names the server that failed.
 #[doc(hidden)]
 pub async fn take_inventory_or_stop(settings: &Publisher) -> Result<Inventory, Stop> {
-    let of_publisher = |error: Error| error.to_stop("publisher", ServerRole::Administered);
-    let of_standby = |error: Error| error.to_stop(STANDBY_SERVER, ServerRole::Administered);
+    let describe = |server: &str, error: Error| error.to_stop(server, ServerRole::Administered);
+    take_once(settings, describe).await
+}
+
+/// Takes an inventory on a new session. `describe` gets an error and its server's name.
+async fn take_once<E>(
+    settings: &Publisher,
+    describe: fn(&str, Error) -> E,
+) -> Result<Inventory, E> {
+    let of_publisher = |error| describe("publisher", error);
+    let of_standby = |error| describe(STANDBY_SERVER, error);
     let sql = open(settings).await.map_err(of_publisher)?;
     let standby_xmin = read_standby_xmin(settings).await.map_err(of_standby)?;
     let survey = take(&sql, settings, standby_xmin, None).await;

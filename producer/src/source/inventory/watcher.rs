@@ -13,9 +13,10 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{Inventory, TableName};
-use walbraid_wire::{Error, Sql};
+use walbraid_wire::Error;
 
 use super::output::{InventoryPlanner, OutgoingInventory};
+use super::version::VersionReader;
 use super::{catalog, survey};
 use crate::config::Publisher;
 use crate::source::connect::ServerInstance;
@@ -122,7 +123,7 @@ struct InventoryPoller {
     settings: Publisher,
     server: ServerInstance,
     replicates_ddl: bool,
-    session: Option<Sql>,
+    session: Option<VersionReader>,
     /// The catalog version of `latest`.
     version: Option<String>,
     latest: Option<Arc<Inventory>>,
@@ -171,8 +172,8 @@ impl InventoryPoller {
                 } else {
                     self.send(&output).await;
                 }
-            } else if let Some(sql) = self.session.take() {
-                let _ = tokio::time::timeout(PAUSE_MIN, sql.close()).await;
+            } else if let Some(reader) = self.session.take() {
+                let _ = tokio::time::timeout(PAUSE_MIN, reader.sql.close()).await;
             }
             let pause = (PAUSE_PER_TABLE * self.table_count).clamp(PAUSE_MIN, PAUSE_MAX);
             let requested = tokio::time::timeout(pause, self.request.notified());
@@ -195,30 +196,33 @@ impl InventoryPoller {
                 self.relations.insert((oid, name));
             }
         }
-        let sql = match self.session.take() {
-            Some(sql) => sql,
-            None => survey::open(&self.settings).await?,
+        let mut reader = match self.session.take() {
+            Some(reader) => reader,
+            None => VersionReader::prepare(survey::open(&self.settings).await?).await?,
         };
         // Statistics arrive late, or not at all, so they only put the scan off.
-        let write_count = catalog::count_writes(&sql).await?;
+        let write_count = reader.count_writes().await?;
         let scan_pause = (SCAN_PAUSE_PER_TABLE * self.table_count).min(LIMIT);
         if self.version.is_some()
             && self.relations.is_empty()
             && write_count == self.write_count
             && self.scanned_at.elapsed() < scan_pause
         {
-            self.session = Some(sql);
+            self.session = Some(reader);
             return Ok(());
         }
         (self.write_count, self.scanned_at) = (write_count, Instant::now());
-        let version = catalog::version(&sql, self.server).await?;
+        let version = reader.read_version(self.server).await?;
         if version.is_none() {
             return Err(Error::Closed { source: None });
         }
         if version != self.version || !self.relations.is_empty() {
             let standby_xmin = catalog::read_standby_xmin(&self.settings).await?;
             let previous = self.latest.as_deref();
-            let mut survey = survey::take(&sql, &self.settings, standby_xmin, previous).await?;
+            let survey = survey::take(&reader.sql, &self.settings, standby_xmin, previous);
+            let mut survey = survey.await?;
+            // The old plan may not suit the catalog's new size.
+            reader = VersionReader::prepare(reader.sql).await?;
             self.table_count = survey.table_count;
             if !survey
                 .inventory
@@ -238,7 +242,7 @@ impl InventoryPoller {
                 (self.version, self.postponements) = (version, 0);
             }
         }
-        self.session = Some(sql);
+        self.session = Some(reader);
         Ok(())
     }
 
