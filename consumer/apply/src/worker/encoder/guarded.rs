@@ -1,6 +1,6 @@
 //! Writes the changes that need conflict detection, and those of a skipped transaction.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
 use walbraid_schemas::envelope::Change;
@@ -45,6 +45,8 @@ pub(in crate::worker) struct Guards {
     folds: HashMap<(u64, ChangeVerb), Arc<Statement>>,
     /// One for each transaction of the unit.
     pub(super) sources: Vec<TransactionSource>,
+    /// The OIDs of the tables that the unit has marked as `joined`.
+    joined_tables: HashSet<u32>,
     /// Up to this commit LSN, every change that can violate a unique index is guarded.
     pub(in crate::worker) examine_until: Lsn,
     examines: bool,
@@ -65,6 +67,7 @@ pub(in crate::worker) struct Guards {
 impl Guards {
     pub(in crate::worker) fn begin(&mut self, unit: &Unit) {
         let transactions = unit.transactions.iter();
+        self.joined_tables.clear();
         self.sources.clear();
         self.sources
             .extend(transactions.map(|one| (one.xid, one.commit_lsn, one.commit_time_us)));
@@ -154,11 +157,12 @@ impl ChangeEncoder {
     ) {
         let joined_us = mapped.handling().and_then(|handling| handling.joined_us);
         let is_older = joined_us.is_some_and(|joined_us| self.guards.source(place).2 < joined_us);
-        if !is_older || mapped.is_parking() {
+        let oid = mapped.relation().oid;
+        if !is_older || mapped.is_parking() || !self.guards.joined_tables.insert(oid) {
             return;
         }
         self.builder.forget_parameters();
-        self.builder.bind_text(&mapped.relation().oid.to_string());
+        self.builder.bind_text(&oid.to_string());
         let prepared = self.cache.prepare(&NOTE_JOINED, out);
         out.expecting(ExpectedReply::Control)
             .change(prepared, self.builder.parameters(), place);
