@@ -298,15 +298,20 @@ async fn promptly<T>(
     if !is_configured {
         return Ok(None);
     }
-    let late = |_| {
-        describe_silence(server).hint(format!(
-            "Check \"{server}.url\", or remove it if this host is not meant to reach the {server}."
-        ))
-    };
-    tokio::time::timeout(refusal::PATIENCE, query)
-        .await
-        .map_err(late)?
-        .map(Some)
+    let hint = format!(
+        "Check \"{server}.url\", or remove it if this host is not meant to reach the {server}."
+    );
+    limit_query(server, &hint, query).await.map(Some)
+}
+
+/// Fails with `hint` if the server takes more than a few seconds.
+async fn limit_query<T>(
+    server: &str,
+    hint: &str,
+    query: impl Future<Output = Result<T, Stop>>,
+) -> Result<T, Stop> {
+    let answer = tokio::time::timeout(refusal::PATIENCE, query).await;
+    answer.map_err(|_| describe_silence(server).hint(hint))?
 }
 
 fn describe_silence(server: &str) -> Stop {

@@ -18,8 +18,7 @@ pub(super) async fn ask_promptly<T>(
     query: impl Future<Output = Result<T, Stop>>,
 ) -> Result<T, Stop> {
     let hint = "Check the standby and \"publisher.standby_url\".";
-    let answer = tokio::time::timeout(PATIENCE, query).await;
-    answer.map_err(|_| super::describe_silence(STANDBY_SERVER).hint(hint))?
+    super::limit_query(STANDBY_SERVER, hint, query).await
 }
 
 /// The standby that serves the copies, and perhaps the slot.

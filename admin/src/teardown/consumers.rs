@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use walbraid_reader::log::client::SESSION_TIMEOUT_MS;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::holder::{self, Holder};
 use walbraid_subscriber::store::streams::Stream;
@@ -14,13 +14,12 @@ use super::{TopicOwnership, whose_log};
 use crate::config::Config;
 use crate::options::TeardownArgs;
 use crate::session::Session;
+use crate::stream_state::poll_within;
 use crate::subscriber::fan_out;
 
-/// The consumer's default for `session.timeout.ms`.
-const SESSION_TIMEOUT_MS: u64 = 10_000;
 /// The time that the brokers get to remove a member whose session has expired.
 const EXPIRY_MARGIN_MS: u64 = 3_000;
-const GROUP_POLL_MS: u64 = 500;
+const GROUP_POLL: Duration = Duration::from_millis(500);
 
 /// Fails if a consumer of the configured group runs without holding a lane in this database. Kafka
 /// lists a crashed consumer until its session expires, so this waits that long. A user who may not
@@ -37,16 +36,15 @@ pub(super) async fn refuse_consumed_elsewhere(
     let timeout = config.consumer.kafka.properties.get("session.timeout.ms");
     let timeout_ms = timeout.and_then(|value| value.parse::<u32>().ok());
     let timeout_ms = timeout_ms.map_or(SESSION_TIMEOUT_MS, u64::from);
-    let deadline = Instant::now() + Duration::from_millis(timeout_ms + EXPIRY_MARGIN_MS);
-    loop {
+    let timeout = Duration::from_millis(timeout_ms + EXPIRY_MARGIN_MS);
+    let emptied = poll_within(timeout, GROUP_POLL, async || {
         if !roster.has_consumer(&group).await.unwrap_or(false) {
-            return Ok(());
+            return Ok(Some(()));
         }
-        refuse_consumed(subscriber, stream).await?;
-        if Instant::now() >= deadline {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(GROUP_POLL_MS)).await;
+        refuse_consumed(subscriber, stream).await.map(|()| None)
+    });
+    if emptied.await?.is_some() {
+        return Ok(());
     }
     // Such a teardown removes nothing of the stream that has taken the topic over.
     if options.without_slot

@@ -301,6 +301,7 @@ impl Handling {
 
     /// Sets when the stream joined a database that had applied another stream, in microseconds
     /// since 1970. An older change marks the table, which needs version 6 of the schema.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_join_time(self, joined_us: Option<i64>) -> Self {
         Self { joined_us, ..self }

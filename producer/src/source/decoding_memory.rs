@@ -16,8 +16,13 @@ const REREAD_BYTES_PER_MB: u32 = 512 << 10;
 
 /// The statement that makes a streaming session send blocks of `block_mb`, or as much more as the
 /// WAL before the start position needs, up to the server's default. It respects a value that is set
-/// for the server, the database or the role. It ends with its WHERE clause.
-pub(crate) fn write_block_size(slot: &str, block_mb: u32) -> String {
+/// for the server, the database or the role. With `needs_no_origins`, it does nothing on a server
+/// that has a replication origin.
+pub(crate) fn write_block_size(slot: &str, block_mb: u32, needs_no_origins: bool) -> String {
+    let condition = match needs_no_origins {
+        true => " AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_origin)",
+        false => "",
+    };
     format!(
         "SELECT pg_catalog.set_config(name, LEAST(reset_val::integer, 1024 * GREATEST({block_mb},
                     pg_catalog.ceil(LEAST(
@@ -26,7 +31,7 @@ pub(crate) fn write_block_size(slot: &str, block_mb: u32) -> String {
                     ))))::integer::pg_catalog.text, false)
            FROM pg_catalog.pg_settings, pg_catalog.pg_replication_slots
           WHERE name = 'logical_decoding_work_mem' AND source IN ('default', 'session')
-            AND slot_name = {}",
+            AND slot_name = {}{condition}",
         quote::literal(slot)
     )
 }

@@ -38,11 +38,8 @@ impl WalsenderConnection {
         let wants_blocks = options.streaming != Streaming::Off;
         if wants_blocks && facts.decoding_memory_is_default && backlog_bytes <= LAG_BYTES {
             settings += "; ";
-            settings += &write_block_size(&options.slot, BLOCK_MB);
             // Before PostgreSQL 16, a streamed change can lack its origin, so fewer are better.
-            if facts.major() < 16 {
-                settings += " AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_origin)";
-            }
+            settings += &write_block_size(&options.slot, BLOCK_MB, facts.major() < 16);
         }
         connection.simple_query(&settings).await?;
         let pid = connection.backend_pid();

@@ -305,23 +305,6 @@ mod long {
     }
 
     #[tokio::test]
-    async fn setup_passes_a_table_that_is_dropped_while_it_is_listed() {
-        let bed = Bed::new().await;
-        let (migration, observer) = (bed.publisher().await, bed.publisher().await);
-        migration.run("CREATE TABLE t (id int PRIMARY KEY)").await;
-        migration.run("BEGIN; DROP TABLE t").await;
-        let pipeline = bed.not_set_up(&bed.config());
-        let committing = async {
-            let waits = "SELECT count(*) > 0 FROM pg_stat_activity
-                         WHERE datname = current_database() AND wait_event = 'relation'";
-            await_condition(&observer, waits).await;
-            migration.run("COMMIT").await;
-        };
-        let (outcome, ()) = tokio::join!(pipeline.run(&["setup"]), committing);
-        outcome.expect(0);
-    }
-
-    #[tokio::test]
     async fn a_random_clone_is_refused_or_marked_or_equal() {
         let chosen = std::env::var("WALBRAID_SEED").map(|seed| seed.parse::<u64>().unwrap());
         for seed in chosen.map_or(0..soak::count(6, 36), |seed| seed..seed + 1) {

@@ -38,6 +38,10 @@ const FETCH_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How many times larger a wide fetch is.
 const WIDE_FACTOR: usize = 4;
 
+/// The default for a member's `session.timeout.ms`.
+#[doc(hidden)]
+pub const SESSION_TIMEOUT_MS: u64 = 10_000;
+
 /// What both clients are built from.
 #[derive(Clone, Debug)]
 pub struct Clients {
@@ -54,7 +58,7 @@ impl Clients {
     pub fn member(&self, instance_id: Option<&str>) -> ClientConfig {
         let mut config = ClientConfig::new();
         config
-            .set("session.timeout.ms", "10000")
+            .set("session.timeout.ms", SESSION_TIMEOUT_MS.to_string())
             // A standby learns from a heartbeat response that a lane is free.
             .set("heartbeat.interval.ms", "300");
         config.set("partition.assignment.strategy", "cooperative-sticky");

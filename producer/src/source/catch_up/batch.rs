@@ -186,7 +186,7 @@ async fn read_chunks(
          to stdout (format binary)"
     );
     if session.is_streaming {
-        let block_size = write_block_size(&options.slot, BLOCK_MB);
+        let block_size = write_block_size(&options.slot, BLOCK_MB, false);
         session.connection.simple_query(&block_size).await?;
     }
     let started = Instant::now();
