@@ -36,6 +36,8 @@ pub mod recent;
 pub mod registry;
 pub mod row;
 pub mod schema_copy;
+#[doc(hidden)]
+pub mod schema_map;
 pub mod sequences;
 pub mod snapshot;
 pub mod snapshot_settings;

@@ -205,6 +205,7 @@ const KEYS: &[ConfigKey] = &[
         "ms",
     ),
     key("subscriber.url", Text, Required, ""),
+    key("subscriber.schemas", List, Optional, ""),
     key(
         "snapshot.mode",
         Choice(&["never", "initial", "as_needed"]),

@@ -12,6 +12,7 @@ mod export;
 mod registry;
 mod replication;
 mod routing;
+mod schema_map;
 mod snapshot;
 mod standby;
 
@@ -118,6 +119,7 @@ pub(crate) fn validate(
     let mut consumer_options = check.consumer_options();
     consumer_options.snapshot = snapshot::settings(&mut check);
     replication::read_modes(&mut check, &mut consumer_options);
+    consumer_options.schema_map = schema_map::read_map(&mut check, &consumer_options);
     let keyless_tables = replication::read_keyless_tables(&mut check);
     let listen = check.listen();
     let cutover = cutover::read_section(&mut check);

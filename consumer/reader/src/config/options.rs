@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::SnapshotSettings;
+use walbraid_schemas::schema_map::SchemaMap;
 
 use super::conflicts::Conflicts;
 use super::lanes::LaneOrder;
@@ -47,6 +48,9 @@ pub struct Options {
     pub waits_on_error: bool,
     /// How long after its commit a transaction is applied. Not for two-way replication.
     pub delay: Duration,
+    /// The subscriber's names for the publisher's schemas. The other settings use those names.
+    #[doc(hidden)]
+    pub schema_map: SchemaMap,
 }
 
 impl Options {

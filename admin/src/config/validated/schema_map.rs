@@ -1,0 +1,33 @@
+//! Validates `subscriber.schemas`.
+
+use walbraid_reader::config::Options;
+use walbraid_schemas::schema_map::SchemaMap;
+
+use super::{Config, ConfigValidator};
+
+const KEY: &str = "subscriber.schemas";
+
+impl Config {
+    /// The subscriber's names for the publisher's schemas.
+    #[doc(hidden)]
+    pub fn schema_map(&self) -> &SchemaMap {
+        &self.consumer_options.schema_map
+    }
+}
+
+pub(super) fn read_map(check: &mut ConfigValidator, options: &Options) -> SchemaMap {
+    let map = SchemaMap::parse(&check.list(KEY)).unwrap_or_else(|error| {
+        let message = format!("key \"{KEY}\": {error}");
+        check.refuse(Some(KEY), message, Some(error.hint()));
+        SchemaMap::default()
+    });
+    if !map.is_empty() && options.may_be_two_way() {
+        let message = format!(
+            "\"{KEY}\" cannot be used with \"publisher.origin\" = \"none\" or \
+             \"conflicts.feedback_slots\""
+        );
+        let hint = "In two-way replication, both servers must use the same schema names.";
+        check.refuse(Some(KEY), message, Some(hint));
+    }
+    map
+}
