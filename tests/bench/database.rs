@@ -30,7 +30,7 @@ pub(crate) async fn execute(command: &mut Command) {
 
 /// The name, row count and sum of 64-bit row hashes of every table.
 pub(crate) async fn checksums(session: &Session) -> Vec<String> {
-    let tables = "SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1";
+    let tables = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema() ORDER BY 1";
     let mut checksums = Vec::new();
     for table in session.rows(tables).await.into_iter().flatten().flatten() {
         let query = format!(

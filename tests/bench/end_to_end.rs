@@ -26,6 +26,8 @@ const FIRST_ROW_LIMIT_S: f64 = 0.5;
 /// The lag after the COMMIT of a large INSERT, as a multiple of native's.
 const LAG_LIMIT: f64 = 1.3;
 const LAG_TARGET: f64 = 1.0;
+/// Rounds with equal settings differ by about a tenth.
+const SCHEMA_MAP_FLOOR: f64 = 0.9;
 /// `init` writes this setting. Without the key, streaming is off.
 const STREAMING_OF_INIT: &str = "publisher.streaming=auto";
 
@@ -36,13 +38,15 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
         "standard" => "pgbench,sysbench,mix,short,insert,update,delete,lag",
         "all" => {
             "pgbench,sysbench,mix,short,insert,update,delete,lag,trigger,cold,last_update_wins,\
-             compression,tables,cpu,distance,distance_default,distance_postgres"
+             compression,schema_map,tables,cpu,distance,distance_default,distance_postgres"
         }
         parts => parts,
     };
     let is_known = |part| {
-        matches!(part, "compression" | "tables" | "cpu" | "lag")
-            || DistancePart::named(part).is_some()
+        matches!(
+            part,
+            "compression" | "schema_map" | "tables" | "cpu" | "lag"
+        ) || DistancePart::named(part).is_some()
             || Workload::named(part).is_some()
     };
     if !parts.split(',').all(is_known) {
@@ -63,6 +67,7 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
         verdicts.push(match Workload::named(part) {
             Some(workload) => against_native(workload, rounds, percent).await,
             None if part == "tables" => tables::run(percent).await,
+            None if part == "schema_map" => schema_map(rounds, percent).await,
             None if part == "cpu" => cpu(rounds, percent).await,
             None if part == "lag" => {
                 let (insert, passed) = lag(Workload::Insert, rounds, percent).await;
@@ -183,6 +188,19 @@ async fn compression(rounds: u32, percent: u32) -> (String, bool) {
     (
         format!("compression {share:.2} of the uncompressed topic bytes (limit 0.33)"),
         share <= 1.0 / 3.0,
+    )
+}
+
+/// The rate of pgbench into a mapped schema, relative to the rate without a map.
+async fn schema_map(rounds: u32, percent: u32) -> (String, bool) {
+    let systems = [System::Walbraid(String::new()), System::Mapped];
+    let series = measure(Workload::Pgbench, &systems, rounds, percent).await;
+    let ratio = series[0].seconds().over(&series[1].seconds());
+    println!("ratio {ratio}\n");
+    let ratio = ratio.median();
+    (
+        format!("schema_map {ratio:.2}x the rate without a map (floor {SCHEMA_MAP_FLOOR:.2}x)"),
+        ratio >= SCHEMA_MAP_FLOOR,
     )
 }
 

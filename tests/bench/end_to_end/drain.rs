@@ -19,6 +19,12 @@ use crate::native;
 
 /// Row 1 is written before the backlog, and row 2 after it. Each drain ends with a row of its own.
 pub(super) const MARKERS: &str = "CREATE TABLE marker (id int PRIMARY KEY)";
+/// The search path lets the benchmark's own queries find the tables.
+const RENAME_SCHEMA: &str = "
+    ALTER SCHEMA public RENAME TO mapped;
+    DO $$ BEGIN
+        EXECUTE format('ALTER DATABASE %I SET search_path = mapped', current_database());
+    END $$";
 const DEADLINE: Duration = Duration::from_secs(1200);
 
 /// The replication system under test.
@@ -30,6 +36,8 @@ pub(super) enum System {
     Baseline(PathBuf),
     /// With a proxy on every link. One of them may add a delay.
     Proxied(Option<NetworkLink>),
+    /// With schema `public` mapped to another name.
+    Mapped,
 }
 
 impl fmt::Display for System {
@@ -39,6 +47,7 @@ impl fmt::Display for System {
             Self::Proxied(None) => f.write_str("no delay"),
             Self::Proxied(Some(link)) => write!(f, "50 ms from {link}"),
             Self::Baseline(_) => f.write_str("baseline"),
+            Self::Mapped => f.write_str("walbraid with a schema map"),
             Self::Walbraid(settings) if settings.is_empty() => f.write_str("walbraid"),
             Self::Walbraid(settings) => write!(f, "walbraid with {settings}"),
         }
@@ -61,6 +70,10 @@ impl Replica {
             System::Baseline(binary) => (binary.clone(), ""),
             System::Walbraid(settings) => (walbraid().to_owned(), settings.as_str()),
             System::Proxied(_) => (walbraid().to_owned(), ""),
+            System::Mapped => {
+                bed.subscriber().await.run(RENAME_SCHEMA).await;
+                (walbraid().to_owned(), "subscriber.schemas=public=mapped")
+            }
             System::Native => {
                 native::subscribe(&bed).await;
                 return Self {
