@@ -249,7 +249,6 @@ mod long {
     #[tokio::test]
     async fn commands_survive_a_table_that_is_dropped_while_they_list_it() {
         let bed = Bed::new().await;
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let (publisher, pipeline) = (bed.publisher().await, bed.not_set_up(&bed.config()));
         let commands: [&[&str]; 3] = [&["setup"], &["check"], &["schema", "diff"]];
         for command in commands {
@@ -264,6 +263,9 @@ mod long {
             };
             let (outcome, ()) = tokio::join!(pipeline.run(command), commit);
             outcome.expect(0);
+            // `setup` met the only published table. The later commands meet one of two.
+            bed.both("CREATE TABLE IF NOT EXISTS t (id int PRIMARY KEY)")
+                .await;
         }
     }
 }

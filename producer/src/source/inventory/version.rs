@@ -46,14 +46,14 @@ impl VersionReader {
         Ok(self.sql.query_one(statement, &[]).await?.try_get(0)?)
     }
 
-    /// A value that changes whenever a catalog snapshot would. `None` if this is not `server`.
-    pub(super) async fn read_version(
-        &self,
-        server: ServerInstance,
-    ) -> Result<Option<String>, Error> {
+    /// A value that changes whenever a catalog snapshot would. A session that has reached another
+    /// server than `server` counts as closed.
+    pub(super) async fn read_version(&self, server: ServerInstance) -> Result<String, Error> {
         let row = self.sql.query_one(&self.version, &[]).await?;
-        let is_server = server.started_at == row.try_get::<_, SystemTime>(1)?;
-        Ok(is_server.then(|| row.try_get(0)).transpose()?)
+        if server.started_at != row.try_get::<_, SystemTime>(1)? {
+            return Err(Error::Closed { source: None });
+        }
+        Ok(row.try_get(0)?)
     }
 }
 

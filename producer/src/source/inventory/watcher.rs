@@ -212,10 +212,7 @@ impl InventoryPoller {
             return Ok(());
         }
         (self.write_count, self.scanned_at) = (write_count, Instant::now());
-        let version = reader.read_version(self.server).await?;
-        if version.is_none() {
-            return Err(Error::Closed { source: None });
-        }
+        let version = Some(reader.read_version(self.server).await?);
         if version != self.version || !self.relations.is_empty() {
             let standby_xmin = catalog::read_standby_xmin(&self.settings).await?;
             let previous = self.latest.as_deref();
