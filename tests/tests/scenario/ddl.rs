@@ -5,7 +5,7 @@ mod copies;
 mod index_builds;
 mod mappings;
 mod publications;
-mod random;
+pub(crate) mod random;
 mod renames;
 mod rows;
 mod transactions;

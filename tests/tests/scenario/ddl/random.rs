@@ -2,7 +2,7 @@
 //!
 //! `WALBRAID_SEED=n` chooses the commands, and `WALBRAID_DDL_COMMANDS=n` their number.
 
-mod long {
+pub(crate) mod long {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::time::Duration;
 
@@ -82,7 +82,8 @@ mod long {
         }
     }
 
-    async fn check(bed: &Bed, config: &Config, seed: u64) {
+    /// Starts a pipeline, runs the commands, and waits until they have arrived.
+    pub(crate) async fn play_random_ddl(bed: &Bed, config: &Config, seed: u64) -> Pipeline {
         let setting = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
         let seed = setting("WALBRAID_SEED").unwrap_or(seed);
         eprintln!("seed {seed}");
@@ -103,6 +104,11 @@ mod long {
         );
         // On a busy machine, the backlog takes longer than a test usually waits.
         pipeline.run(&["wait", "--timeout", "900"]).await.expect(0);
+        pipeline
+    }
+
+    async fn check(bed: &Bed, config: &Config, seed: u64) {
+        let mut pipeline = play_random_ddl(bed, config, seed).await;
         assert_same(bed, &pipeline).await;
         pipeline.terminate().await;
     }
