@@ -98,6 +98,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "guides/promotion": "recipes/restore delay",
         "guides/schema-changes": "recipes/by_hand",
         "guides/sequences": "recipes/node",
+        "guides/several-databases": "schema_map/guide",
         "guides/sinks": "tutorials/sinks",
         "guides/switch": "tutorials/switch",
         "guides/two-way": "recipes/node",
@@ -121,6 +122,7 @@ TABLE: dict[str, tuple[str, ...]] = {
        for name in ("FlinkSql.java", "clickhouse.py", "flink-pom.xml", "flink.py")},
     **dict.fromkeys(("tests/src/pooler", "tests/src/receipts", "tests/stack/pgbouncer.py"),
                     _scenarios("tutorials/switch")),
+    "tests/stack/django_history.py": _scenarios("schema_map/migrations"),
     "tests/src/site": _faults("site"),
     "tests/interop": _scenarios("log"),
     **dict.fromkeys((

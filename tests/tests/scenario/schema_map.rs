@@ -4,6 +4,9 @@
 //! publisher after `ALTER SCHEMA … RENAME`, and the subscriber's other schemas are unchanged.
 
 mod dump;
+mod guide;
+mod migrations;
+mod names;
 
 use std::collections::BTreeSet;
 

@@ -46,6 +46,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Guides", "guides", "promotion"),
     page!("Guides", "guides", "partitions"),
     page!("Guides", "guides", "fan-out"),
+    page!("Guides", "guides", "several-databases"),
     page!("Guides", "guides", "conflicts"),
     page!("Guides", "guides", "two-way"),
     page!("Guides", "guides", "export"),
