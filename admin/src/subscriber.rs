@@ -15,6 +15,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::origin::privileges::OriginPrivileges;
 use walbraid_subscriber::inspect::server;
 use walbraid_subscriber::store::schema;
+use walbraid_subscriber::store::schema::state_role::STATE_ROLE_PREFIX;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::config::Config;
@@ -78,14 +79,18 @@ pub(crate) async fn refuse_foreign_schema(session: &Session) -> Result<(), Stop>
     };
     let (role, owner): (&str, &str) = (row.get(0), row.get(1));
     let message = format!("subscriber: permission denied for schema walbraid to role {role}");
+    let hint = match owner.trim_start_matches('"').starts_with(STATE_ROLE_PREFIX) {
+        true => format!("As the subscriber's administrator, run: GRANT {owner} TO {role};"),
+        false => format!(
+            "Use role {owner} in \"subscriber.url\". Or run only setup as that role, with --set \
+             subscriber.url=URL, and then give {role} the grants that `walbraid check` lists."
+        ),
+    };
     Err(Stop::new(StopKind::MissingRight, message)
         .detail(format!(
             "Role {owner} owns it, and all streams into this database share it."
         ))
-        .hint(format!(
-            "Use role {owner} in \"subscriber.url\". Or run only setup as that role, with --set \
-             subscriber.url=URL, and then give {role} the grants that `walbraid check` lists."
-        )))
+        .hint(hint))
 }
 
 /// Fails if setup could not make on the subscriber what it makes there, whoever consumes.

@@ -33,10 +33,10 @@ use self::export::ExportTeardown;
 use self::report::TeardownReport;
 use self::shared::StreamSharing;
 use crate::config::Config;
-use crate::copies::copied;
 use crate::operator::Operator;
 use crate::options::{TeardownArgs, TeardownCause};
 use crate::pending_clone::AwaitedClone;
+use crate::published;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::stream_state::StreamState;
@@ -202,6 +202,7 @@ async fn warn_of_missing_keys(subscriber: &Session, stream: &Stream) -> Result<(
 async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Stop> {
     let publisher = session::primary(config, "walbraid teardown").await?;
     refuse_other_publisher(config, stream).await?;
+    refuse_other_database(&publisher, stream).await?;
     publisher.refuse_held_slot(&stream.slot).await?;
     Ok(publisher)
 }
@@ -257,7 +258,10 @@ async fn remove_shared(
     let whose = whose_log(&producer.kafka, stream).await?;
     if subjects_are_ours(whose, made, ready) {
         let mut tables = match publisher {
-            Some(publisher) => copied::published(config, publisher).await?,
+            Some(publisher) => {
+                let names = published::list_names(config, publisher).await?;
+                names.into_publisher_names()
+            }
             None => Vec::new(),
         };
         tables.push((SHARED.0.to_owned(), SHARED.1.to_owned()));
@@ -327,6 +331,32 @@ fn warn_of_slot(stream: &Stream) {
          is inactive, remove it there with pg_drop_replication_slot",
         stream.slot
     );
+}
+
+/// A configuration for another database of the publisher may have the same names by default.
+async fn refuse_other_database(publisher: &Session, stream: &Stream) -> Result<(), Stop> {
+    let slot = publisher.inspect_slot(&stream.slot).await?;
+    let Some(database) = slot.and_then(|slot| slot.database) else {
+        return Ok(());
+    };
+    let is_other = "SELECT WHERE pg_catalog.current_database() <> $1::text";
+    if publisher
+        .fetch_optional(is_other, &[&database])
+        .await?
+        .is_none()
+    {
+        return Ok(());
+    }
+    let message = format!("stream \"{}\" belongs to another database", stream.name);
+    Err(Stop::new(StopKind::SlotForeign, message)
+        .detail(format!(
+            "Its slot \"{}\" is in database \"{database}\" of the publisher. Nothing was removed.",
+            stream.slot
+        ))
+        .hint(
+            "To remove that stream, set publisher.url to that database. If the slot is not its \
+             own, add --without-slot. A second stream needs another name, slot and topic.",
+        ))
 }
 
 /// A slot of that name on another server is not the one setup made.

@@ -8,7 +8,7 @@ use walbraid_wire::Environment;
 
 use super::key::{self, SECTIONS};
 use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
-use super::{Config, ServerSides, TARGET_VARIABLES, validated};
+use super::{Config, ServerSides, TARGET_VARIABLES, validated, value};
 
 const REVERSE_SUFFIX: &str = "_reverse";
 
@@ -48,6 +48,14 @@ impl ConfigDraft {
 
     pub(crate) fn get(&self, key: &str) -> Option<String> {
         self.0.get(key).map(|setting| setting.raw.spelled())
+    }
+
+    pub(crate) fn get_list(&self, key: &str) -> Vec<String> {
+        match self.0.get(key).map(|setting| &setting.raw) {
+            Some(RawValue::List(items)) => items.clone(),
+            Some(raw) => value::split_items(key, &raw.spelled()),
+            None => Vec::new(),
+        }
     }
 
     pub(crate) fn set(&mut self, key: &str, text: impl Into<String>) {

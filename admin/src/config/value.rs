@@ -19,6 +19,16 @@ pub(crate) enum ConfigValue {
     Integer(i64),
 }
 
+/// The items of a list that is given as one text. In the schema map, a quoted name may have commas.
+pub(super) fn split_items(key: &str, text: &str) -> Vec<String> {
+    let (has_quotes, mut is_quoted) = (key == "subscriber.schemas", false);
+    let items = text.split(|character: char| {
+        is_quoted ^= has_quotes && character == '"';
+        character == ',' && !is_quoted
+    });
+    items.map(|item| item.trim().to_owned()).collect()
+}
+
 impl ConfigValue {
     /// Reads what was typed, or says what is wrong with it.
     pub(crate) fn read(key: &ConfigKey, raw: RawValue) -> Result<Self, String> {
@@ -28,10 +38,9 @@ impl ConfigValue {
                 Err(format!("key \"{name}\" is empty"))
             }
             (ConfigKeyKind::Text, RawValue::Text(text)) => Ok(Self::Text(text)),
-            (ConfigKeyKind::List, RawValue::Text(text)) => Self::items(
-                name,
-                text.split(',').map(|item| item.trim().to_owned()).collect(),
-            ),
+            (ConfigKeyKind::List, RawValue::Text(text)) => {
+                Self::items(name, split_items(name, &text))
+            }
             (ConfigKeyKind::List, RawValue::List(items))
                 if items.is_empty() && name == "conflicts.feedback_slots" =>
             {

@@ -3,7 +3,7 @@
 use rand::distr::{Alphanumeric, SampleString};
 use walbraid_schemas::{Stop, StopKind};
 
-use super::request::SqlRequest;
+use super::request::{SCHEMA_MAP_KEY, SqlRequest};
 use crate::config::Config;
 use crate::config::draft::ConfigDraft;
 use crate::options::init::{EXAMPLE_SUBSCRIBER, InitArgs, StreamGoal};
@@ -26,6 +26,9 @@ pub fn write_configuration(
         choose_streaming(&mut draft);
         let config = draft.validate(SUBJECT)?;
         refuse_contradictions(options, &config)?;
+        if !config.schema_map().is_empty() {
+            draft.set_list(SCHEMA_MAP_KEY, &config.schema_map().to_entries());
+        }
         add_passwords(&mut draft, &config, request.is_clone);
         let config = draft.validate(SUBJECT)?;
         if request.is_reversible {

@@ -13,10 +13,13 @@
 mod clone;
 mod objects;
 mod roles;
+mod sharing;
 
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::literal;
+use walbraid_schemas::schema_map::SchemaMap;
 
+pub(super) use self::sharing::name_state_role;
 use super::request::SqlRequest;
 use super::script::connection;
 use super::script::summary::ScriptSummary;
@@ -41,6 +44,7 @@ pub fn statements(
     config: &Config,
     request: &SqlRequest,
 ) -> Result<String, Stop> {
+    let request = &request.name_schemas_on(server, config.schema_map());
     let script = GrantScript::build(server, config, request)?;
     let hash = connection(server, config).hash_password();
     // A clone has the publisher's role, with its password.
@@ -68,6 +72,7 @@ pub fn undo_statements(
     config: &Config,
     request: &SqlRequest,
 ) -> Result<String, Stop> {
+    let request = &request.name_schemas_on(server, config.schema_map());
     let script = GrantScript::build(server, config, request)?;
     let summary = ScriptSummary::new(server, config, request, &script.scopes.words);
     Ok(format!(
@@ -82,7 +87,9 @@ pub fn undo_statements(
 struct GrantScript<'a> {
     role: &'a str,
     database: &'a str,
+    /// Its schemas have the names of the script's server.
     request: &'a SqlRequest,
+    schema_map: &'a SchemaMap,
     /// The reverse stream, if the script prepares it.
     reverse: Option<Config>,
     sql: String,
@@ -99,6 +106,7 @@ impl<'a> GrantScript<'a> {
             role: connect.user(),
             database: connect.database(),
             request,
+            schema_map: config.schema_map(),
             reverse: reverse.transpose()?,
             sql: String::new(),
             later_sql: String::new(),
@@ -162,6 +170,9 @@ impl<'a> GrantScript<'a> {
         self.join_table_owners(true);
         self.restore_on_database("CONNECT");
         self.allow_monitoring();
+        self.share_state();
+        self.warn_of_shared_owners();
+        self.allow_extensions_in_sources();
         let Some(first_owner) = request.owners.first() else {
             self.allow_replica_mode();
             self.allow_origins();

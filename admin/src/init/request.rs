@@ -6,17 +6,35 @@ use std::ops::Not;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 
+use crate::config::draft::ConfigDraft;
+use crate::options::SqlServer;
 use crate::options::init::{InitArgs, StreamGoal};
 
 const DEFAULT_SCHEMA: &str = "public";
 const PREFIX: &str = "# For walbraid init --print-sql: ";
 
+/// The key of the schema map.
+pub const SCHEMA_MAP_KEY: &str = "subscriber.schemas";
+
+/// The schema map among `--set` options.
+pub fn read_schema_map(settings: &[String]) -> Result<SchemaMap, Stop> {
+    let mut draft = ConfigDraft::default();
+    // The invalid options are reported when the configuration is written.
+    let _ = draft.override_keys(settings);
+    SchemaMap::parse(&draft.get_list(SCHEMA_MAP_KEY)).map_err(|error| {
+        let message = format!("key \"{SCHEMA_MAP_KEY}\": {error}");
+        Stop::new(StopKind::Usage, message).hint(error.hint())
+    })
+}
+
 /// The schemas, owners and publication that the SQL covers.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SqlRequest {
+    /// With the publisher's names.
     pub schemas: Vec<String>,
     /// The application's owners, in a migration.
     pub owners: Vec<String>,
@@ -47,7 +65,7 @@ pub struct SqlRequest {
 
 impl SqlRequest {
     /// Overrides the fields for which options are given.
-    pub fn apply_options(mut self, options: &InitArgs) -> Result<Self, Stop> {
+    pub fn apply_options(mut self, options: &InitArgs, map: &SchemaMap) -> Result<Self, Stop> {
         if !options.goals.is_empty() {
             self.has_goal = true;
             self.is_migration = options.goals.contains(&StreamGoal::Migration);
@@ -57,8 +75,12 @@ impl SqlRequest {
             self.schemas.clone_from(&options.schemas);
             self.is_whole = false;
         } else if self.schemas.is_empty() {
-            self.schemas.push(DEFAULT_SCHEMA.to_owned());
             self.is_whole = self.is_migration;
+            let keeps_name = map.to_subscriber(DEFAULT_SCHEMA) == Some(DEFAULT_SCHEMA);
+            if map.is_empty() || self.is_whole && keeps_name {
+                self.schemas.push(DEFAULT_SCHEMA.to_owned());
+            }
+            (self.schemas).extend(map.pairs().map(|(source, _)| source.to_owned()));
         }
         for (field, given) in [
             (&mut self.owners, &options.owners),
@@ -92,7 +114,51 @@ impl SqlRequest {
             let hint = "Pass --owner for each role that owns the application's tables.";
             return refuse("a migration needs --owner", hint);
         }
+        // The undo follows the script's record, whatever the configuration says now.
+        if !map.is_empty() && !options.undo {
+            self.refuse_unmappable(map)?;
+        }
         Ok(self)
+    }
+
+    fn refuse_unmappable(&self, map: &SchemaMap) -> Result<(), Stop> {
+        let refuse =
+            |message: &str, hint: &str| Err(Stop::new(StopKind::Usage, message).hint(hint));
+        if self.is_clone {
+            return refuse(
+                "--clone cannot be used with \"subscriber.schemas\"",
+                "A clone has the publisher's schema names. Omit --clone to copy the rows instead.",
+            );
+        }
+        if self.is_reversible {
+            return refuse(
+                "a migration with \"subscriber.schemas\" has no way back",
+                "A reverse stream cannot map schemas. Pass --goal migration --no-reverse.",
+            );
+        }
+        for schema in &self.schemas {
+            if let (Some(source), None) = (map.find_source(schema), map.find_target(schema)) {
+                return refuse(
+                    &format!(
+                        "schema \"{schema}\" is to be published, but \"subscriber.schemas\" maps \
+                         \"{source}\" to that name"
+                    ),
+                    "--schema takes the publisher's names. If the publisher has both schemas, map \
+                     them to different names.",
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// The request with the names that its schemas have on `server`.
+    pub(super) fn name_schemas_on(&self, server: SqlServer, map: &SchemaMap) -> Self {
+        let mut request = self.clone();
+        if let SqlServer::Subscriber = server {
+            let targets = self.schemas.iter().filter_map(|one| map.to_subscriber(one));
+            request.schemas = targets.map(str::to_owned).collect();
+        }
+        request
     }
 
     /// The comment, as one line.
@@ -113,5 +179,52 @@ impl SqlRequest {
             Stop::new(StopKind::Usage, message)
                 .hint("Correct the comment, or remove it and pass --schema and --owner.")
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+
+    /// The schemas of both servers' scripts, or the refusal.
+    fn list_schemas(entries: &str, arguments: &str) -> String {
+        let command = InitArgs::augment_args(Command::new("init")).no_binary_name(true);
+        let matches = command.get_matches_from(arguments.split_whitespace());
+        let options = InitArgs::from_arg_matches(&matches).unwrap();
+        let settings = ["other=1".to_owned(), format!("{SCHEMA_MAP_KEY}={entries}")];
+        let map = read_schema_map(&settings).unwrap();
+        match SqlRequest::default().apply_options(&options, &map) {
+            Ok(request) => [SqlServer::Publisher, SqlServer::Subscriber]
+                .map(|server| request.name_schemas_on(server, &map).schemas.join(" "))
+                .join(" -> "),
+            Err(stop) => stop.message,
+        }
+    }
+
+    #[test]
+    fn each_script_has_the_names_of_its_server_or_is_refused() {
+        let one_way = "--goal migration --owner app --no-reverse";
+        for (entries, arguments, expected) in [
+            ("public=billing", "", "public -> billing"),
+            ("a=b, b=a", "", "a b -> b a"),
+            (r#"a="x,y",b=c"#, "", "a b -> x,y c"),
+            ("a=b", "--schema a --schema c", "a c -> b c"),
+            ("a=b", one_way, "public a -> public b"),
+            ("a=public", one_way, "a -> public"),
+            ("public=b", one_way, "public -> b"),
+            ("a=b", "--schema b", r#"schema "b" is to be published"#),
+            ("a=b", "--clone", "--clone cannot be used"),
+            ("a=b", "--goal migration --owner app", "a migration with"),
+            ("a=b", "--clone --print-sql subscriber --undo", "a -> b"),
+        ] {
+            let found = list_schemas(entries, arguments);
+            let is_refusal = !expected.contains(" -> ") && found.starts_with(expected);
+            assert!(
+                found == expected || is_refusal,
+                "{entries} {arguments}: {found}"
+            );
+        }
     }
 }

@@ -25,6 +25,9 @@ use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 
 const HIDE_NOTICES: &str = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true);";
 
+/// An SQL literal for the regular expression that finds the record in a role's comment.
+const RECORD_PATTERN: &str = r"E'(?:^|\n)walbraid init: ([{][^\n]*[}])$'";
+
 /// Selects the statements of `undo/remove.sql` for each table.
 const TABLE_STATEMENTS: &str = "SELECT id, id::regclass::text, string_agg(statement, '; ')
 FROM jsonb_to_recordset(additions) AS a (step text, id oid, statement text)
@@ -77,6 +80,12 @@ impl ScriptScopes {
         self.local.push(words.join(" "));
         self.words
             .push(words.iter().map(|one| (*one).to_owned()).collect());
+    }
+
+    /// Adds scopes of the server and of the database that the summary describes in its own words.
+    pub(super) fn add_unlisted(&mut self, shared: &[&[&str]], local: &[&[&str]]) {
+        (self.shared).extend(shared.iter().map(|words| words.join(" ")));
+        (self.local).extend(local.iter().map(|words| words.join(" ")));
     }
 
     /// The first statement of the script. A new role gets the password that `hash` stands for.
@@ -165,7 +174,8 @@ END;",
         format!(
             "{PIN_SEARCH_PATH}\nDECLARE\n    role_name name := {};\n    \
              script_name text := current_database() || ' ' || {};\n    \
-             shared_scopes text[] := {};\n    local_scopes text[] := {};\n{}{}{body}{}",
+             shared_scopes text[] := {};\n    local_scopes text[] := {};\n    \
+             pattern text := {RECORD_PATTERN};\n{}{}{body}{}",
             literal(&self.role),
             literal(&self.script_name),
             text_array(&self.shared),
@@ -175,6 +185,19 @@ END;",
             include_str!("undo/store.sql").trim_end()
         )
     }
+}
+
+/// Selects the names of the roles for which a subscriber's script has run in this database. A
+/// record alone does not prove that, because any role with CREATEROLE could write one.
+pub(super) fn select_subscriber_roles() -> String {
+    format!(
+        "SELECT rolname FROM pg_database, aclexplode(datacl) JOIN pg_roles r ON r.oid = grantee
+    WHERE datname = current_database() AND privilege_type = 'CREATE' AND EXISTS (
+        SELECT FROM jsonb_object_keys(substring(
+            shobj_description(r.oid, 'pg_authid'), {RECORD_PATTERN})::jsonb -> 'scripts') script
+        WHERE starts_with(script, datname || ' {} '))",
+        SqlServer::Subscriber.name()
+    )
 }
 
 /// A statement that runs `statements` if the database has a capture, and no slot that may need it.

@@ -8,10 +8,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use walbraid_admin::config::{self, Config, ConfigViolations, ServerSides};
-use walbraid_admin::init::request::SqlRequest;
+use walbraid_admin::init::request::{SCHEMA_MAP_KEY, SqlRequest, read_schema_map};
 use walbraid_admin::init::{goal, grants, script};
 use walbraid_admin::options::SqlServer;
 use walbraid_admin::options::init::{InitArgs, StreamGoal};
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
@@ -41,12 +42,13 @@ fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
     let path = &shared.file();
     let mut request = SqlRequest::default();
     request.publication = options.publication.is_none().then(|| options.name_slot());
-    let request = request.apply_options(options)?;
+    let map = read_schema_map(&shared.settings)?;
+    let request = request.apply_options(options, &map)?;
     let has_goal = !options.goals.is_empty();
     let (config, text) = if has_goal {
         goal::write_configuration(options, &request, &shared.settings)?
     } else {
-        fill_template(options, &request, &shared.settings)?
+        fill_template(options, &request, &map, &shared.settings)?
     };
     let mut servers = vec![SqlServer::Publisher];
     servers.extend(options.has_subscriber().then_some(SqlServer::Subscriber));
@@ -92,13 +94,6 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, mut server: SqlServer) -> 
         };
         (recorded, path, server) = (read_request(&forward)?, forward, server.reverse());
     }
-    if recorded.is_none() && options.schemas.is_empty() && options.goals.is_empty() {
-        tracing::warn!(
-            event = "schemas_assumed",
-            hint = "Pass --schema for each replicated schema, and --owner for a migration.",
-            "the configuration was not written by init, so the SQL covers only schema \"public\""
-        );
-    }
     let needs = match server {
         SqlServer::Publisher => ServerSides::PUBLISHER,
         SqlServer::Subscriber => ServerSides::SUBSCRIBER,
@@ -107,11 +102,22 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, mut server: SqlServer) -> 
         let message = format!("configuration \"{}\" is not valid", invalid.file());
         refuse(&message, &invalid).hint("\"walbraid help configuration\" describes every key.")
     })?;
+    if recorded.is_none() && options.schemas.is_empty() && options.goals.is_empty() {
+        let covered = match config.schema_map().is_empty() {
+            true => "schema \"public\"",
+            false => "the mapped schemas",
+        };
+        tracing::warn!(
+            event = "schemas_assumed",
+            hint = "Pass --schema for each replicated schema, and --owner for a migration.",
+            "the configuration was not written by init, so the SQL covers only {covered}"
+        );
+    }
     let mut request = recorded.unwrap_or_default();
     if request.owners.is_empty() && !options.goals.is_empty() {
         (request.owners).clone_from(&config.consumer_options.trusted_roles);
     }
-    let mut request = request.apply_options(options)?;
+    let mut request = request.apply_options(options, config.schema_map())?;
     let publications = &config.producer.publisher.publications;
     request
         .publication
@@ -149,6 +155,7 @@ fn refuse(message: &str, invalid: &ConfigViolations) -> Stop {
 fn fill_template(
     options: &InitArgs,
     request: &SqlRequest,
+    map: &SchemaMap,
     settings: &[String],
 ) -> Result<(Config, String), Stop> {
     let slot = &options.name_slot();
@@ -172,6 +179,11 @@ fn fill_template(
         None if options.slot_on_standby => standby += "slot_on_standby = true\n",
         None => {}
     }
+    given.remove(SCHEMA_MAP_KEY);
+    let schemas = match map.is_empty() {
+        true => String::new(),
+        false => format!("schemas = {}\n", toml::Value::from(map.to_entries())),
+    };
     for key in given.keys() {
         tracing::warn!(
             event = "setting_not_written",
@@ -193,6 +205,7 @@ fn fill_template(
         topic = quoted(&format!("walbraid.{}", options.stream)),
         registry = quoted(&options.registry),
         subscriber = quoted(&options.subscriber),
+        schemas = schemas,
     );
     let environment = Environment::of_process();
     let parsed = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH);

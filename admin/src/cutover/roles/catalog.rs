@@ -18,6 +18,7 @@ SELECT rolname::text, quote_ident(rolname),
     rolinherit, rolcanlogin, oid < 16384,
     rolname = ANY ($1::text[])
         OR rolname IN ('walbraid_origins', 'rds_superuser', 'azure_pg_admin')
+        OR starts_with(rolname, 'walbraid_state_') AND NOT rolcanlogin
         OR coalesce(shobj_description(oid, 'pg_authid'), '') ~ '(^|\n)walbraid init: ',
     oid IN (SELECT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
             WHERE datname = current_database() AND objid >= 16384)

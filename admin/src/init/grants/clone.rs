@@ -17,8 +17,13 @@ pub(super) const COMMIT_LOCALLY: &str = "SET synchronous_commit = local;\n";
 const ACTIVE_SLOTS: &str = "SELECT slot_name FROM pg_catalog.pg_replication_slots
     WHERE active AND database = pg_catalog.current_database()";
 
-const SESSIONS_BY_NAME: &str = "SELECT FROM pg_catalog.pg_stat_activity
-    WHERE datname = pg_catalog.current_database() AND application_name =";
+fn select_sessions(application_name: &str) -> String {
+    format!(
+        "SELECT FROM pg_catalog.pg_stat_activity
+    WHERE datname = pg_catalog.current_database() AND application_name = {}",
+        literal(application_name)
+    )
+}
 
 impl GrantScript<'_> {
     /// Catches the likely mistake of a URL that reaches the publisher. A clone can inherit the slot
@@ -26,13 +31,13 @@ impl GrantScript<'_> {
     pub(super) fn refuse_publisher(&mut self, config: &Config) {
         self.sql += &do_block(&format!(
             "IF {0} IN ({ACTIVE_SLOTS})
-    OR {0} IN ({SLOTS_OF_DATABASE}) AND EXISTS ({SESSIONS_BY_NAME} {1})
+    OR {0} IN ({SLOTS_OF_DATABASE}) AND EXISTS ({1})
 THEN
     RAISE EXCEPTION 'this server is the publisher, because the stream''s slot is in use'
         USING HINT = 'Run this script on the clone.';
 END IF;",
             literal(&config.producer.publisher.slot),
-            literal(PRODUCER_APPLICATION_NAME)
+            select_sessions(PRODUCER_APPLICATION_NAME)
         ));
     }
 

@@ -5,6 +5,7 @@
 
 use crate::config::Config;
 use crate::copies::copy_targets::list;
+use crate::init::grants::name_state_role;
 use crate::init::request::SqlRequest;
 use crate::options::SqlServer;
 use crate::publisher::inheritance::CLONE_SCHEMA;
@@ -123,6 +124,24 @@ fn describe_scopes(scopes: &[Vec<String>]) -> Vec<String> {
     groups.iter().map(ScopeGroup::describe).collect()
 }
 
+/// The additions to a subscriber that may have other streams.
+fn describe_sharing(config: &Config) -> Vec<String> {
+    let role = name_state_role(config.consumer.subscriber.connect.database());
+    let sources = Vec::from_iter(config.schema_map().pairs().map(|(source, _)| source));
+    if sources.is_empty() {
+        return vec![format!(
+            "membership in {role}, if another stream has created that role"
+        )];
+    }
+    vec![
+        format!("role {role}, which owns schema walbraid, and which all streams' roles join"),
+        format!(
+            "USAGE on schema {}, only for its extensions",
+            list(&sources)
+        ),
+    ]
+}
+
 impl ScriptSummary {
     pub(in crate::init) fn new(
         server: SqlServer,
@@ -161,6 +180,9 @@ impl ScriptSummary {
                 "a function in {CLONE_SCHEMA}, with which setup --from-clone removes the \
                  inherited capture and publication"
             ));
+        }
+        if !is_publisher {
+            additions.extend(describe_sharing(config));
         }
         let mut lasting =
             vec!["your membership in the tables' owners, unless you are a superuser".to_owned()];

@@ -17,6 +17,10 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
         format('ALTER DEFAULT PRIVILEGES FOR ROLE %s IN SCHEMA %I ', defaclrole::regrole, nspname)
     FROM pg_default_acl JOIN pg_namespace n ON defaclnamespace IN (0, n.oid)
     WHERE defaclobjtype IN ('r', 'S')
+), state_role AS (
+    -- The remaining streams need it, also those whose scripts have not recorded that.
+    SELECT nspowner FROM pg_namespace
+    WHERE nspname = 'walbraid' AND starts_with(pg_get_userbyid(nspowner), 'walbraid_state_')
 ), entry (step, scope, id, statement, is_default, is_needed) AS (
     SELECT CASE WHEN kind IN ('TABLE', 'SEQUENCE') AND defaults IS NULL THEN 'table' ELSE 'A' END,
         concat_ws(' ', current_database(), kind, privilege_type, rolname, nspname), id,
@@ -31,6 +35,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
             HAVING count(*) > 0)),
         defaults IS NOT NULL, id IS NULL OR kind = 'SCHEMA' AND EXISTS (
             SELECT FROM pg_class WHERE (relnamespace, relowner) = (id, grantee))
+            OR kind = 'DATABASE' AND grantee IN (TABLE state_role)
     FROM object LEFT JOIN pg_namespace n ON n.oid = space, aclexplode(acl) a
     JOIN pg_roles r ON r.oid = grantee WHERE grantee <> owner
     -- A role that has become an owner in a schema needs its privileges on it. This entry records
@@ -74,7 +79,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
         NULL, format('REVOKE %s FROM %I', roleid::regrole, role_name), false, false
     FROM pg_auth_members WHERE pg_get_userbyid(member) = role_name
     UNION ALL SELECT CASE rolname WHEN role_name THEN 'C ' ELSE 'D ' END || rolname,
-        'ROLE ' || rolname, oid, format('DROP ROLE %I', rolname), false, false
+        'ROLE ' || rolname, oid, format('DROP ROLE %I', rolname), false, oid IN (TABLE state_role)
     FROM pg_roles
 ), hashed AS (
     -- An entry is recognized by its name or by its OID. Default privileges that existed before

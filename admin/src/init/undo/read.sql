@@ -1,4 +1,3 @@
-    pattern text := E'(?:^|\n)walbraid init: ([{][^\n]*[}])$';
     note text := (SELECT shobj_description(oid, 'pg_authid') FROM pg_roles WHERE rolname = role_name);
     -- {"scripts": {name: [scope]}, "before": [key]}. Scopes and keys are hashes.
     ledger jsonb := coalesce(substring(note, pattern), '{"scripts": {}, "before": []}');

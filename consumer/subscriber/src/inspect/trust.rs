@@ -10,6 +10,7 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::published::Published;
+use crate::store::schema::state_role::select_state_roles;
 use crate::store::schema::{self, UPGRADE_HINT, VERSION};
 
 /// Objects that a finding names.
@@ -108,11 +109,14 @@ async fn find_owners(
         .unzip();
     // The planner overestimates the recursion, and would compile it.
     client.batch_execute("SET jit = off").await?;
-    let trusted: &[String] = if is_subscriber {
-        &options.trusted_roles
-    } else {
-        &[]
-    };
+    let mut trusted = Vec::new();
+    if is_subscriber {
+        trusted.clone_from(&options.trusted_roles);
+        // The administrator has chosen to share schema `walbraid` among this role's members.
+        for row in client.query(&select_state_roles(), &[]).await? {
+            trusted.push(row.try_get(0)?);
+        }
+    }
     let rows = client
         .query(OWNERS, &[&schemas, &names, &is_subscriber, &trusted])
         .await?;
