@@ -17,6 +17,7 @@ mod needed_enums;
 mod row_mapper;
 mod row_worker;
 mod schema_change;
+mod schema_map;
 mod shared_tables;
 mod skipped_tables;
 mod steps;

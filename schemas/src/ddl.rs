@@ -19,6 +19,7 @@ pub use self::access::{
 };
 pub use self::coverage::{PublicationCoverage, PublicationMove};
 use crate::inventory::TableName;
+use crate::schema_map::OnPublisher;
 use crate::{Change, LinkKind, Part, Stop, StopKind};
 
 /// The prefix of the logical message.
@@ -318,6 +319,12 @@ impl SchemaChange {
             } if part.kind == LinkKind::Ddl && prefix == PREFIX => Some(Self::parse(content)),
             _ => None,
         }
+    }
+
+    /// Like [`Self::of`], for a reader that must translate the publisher's names.
+    #[doc(hidden)]
+    pub fn read(part: &Part, change: &Change) -> Option<Result<OnPublisher<Self>, Stop>> {
+        Some(Self::of(part, change)?.map(OnPublisher::new))
     }
 
     /// The document.

@@ -9,6 +9,7 @@ use walbraid_apply::transaction::unit::{Piece, Transaction};
 use walbraid_reader::config::is_skipped_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Change, StopKind, Table, quote};
 use walbraid_subscriber::conflicts::set_handling;
 use walbraid_subscriber::database::catalog::{self, Session};
@@ -18,6 +19,7 @@ use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
 use super::context::DdlContext;
 use super::copies::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
+use super::schema_map::translate_type_name;
 use crate::table_sync::gate::read_parked;
 use crate::table_sync::loader::mark_narrowed;
 
@@ -55,6 +57,11 @@ pub(super) struct RowBatch<'a> {
 }
 
 impl RowMapper {
+    /// Whether the transaction has had any rows so far.
+    pub(super) fn has_rows(&self) -> bool {
+        self.batches > 0
+    }
+
     pub(super) fn forget_mappings(&mut self) {
         self.mappings.clear();
     }
@@ -144,8 +151,12 @@ impl RowMapper {
                 return Ok(Ok(Arc::new(mapped)));
             }
         }
-        if batch.creates_tables && !is_skipped_work_table(options, &name.schema, &name.name) {
-            self.create_table(session, table, &name).await?;
+        let map = &options.schema_map;
+        if batch.creates_tables
+            && !is_skipped_work_table(options, &name.schema, &name.name)
+            && map.find_displaced(&name.schema).is_none()
+        {
+            self.create_table(session, map, table, &name).await?;
         }
         let relation = catalog::read(session, &table.schema, &table.name).await?;
         let types = Vec::from_iter(table.columns.iter().map(ValueType::published));
@@ -161,13 +172,14 @@ impl RowMapper {
     async fn create_table(
         &mut self,
         session: &Session,
+        map: &SchemaMap,
         table: &Table,
         name: &TableName,
     ) -> Result<(), Failure> {
         if find_table(session, name).await?.is_none() {
             let columns = table.columns.iter();
             let (types, modifiers): (Vec<_>, Vec<_>) = columns
-                .map(|one| (&one.type_name, one.type_modifier))
+                .map(|one| (translate_type_name(map, &one.type_name), one.type_modifier))
                 .unzip();
             let types = session.query(COLUMN_TYPES, &[&types, &modifiers]).await?;
             let mut columns = Vec::new();

@@ -18,6 +18,7 @@ use super::describe::{describe_subjects, find_table, has_rows, is_partition, quo
 use super::enum_labels::list_new_columns;
 use super::foreign_keys;
 use super::reports::DdlReport;
+use super::schema_map::StreamBoundary;
 use super::steps::attempt;
 use crate::table_sync::read_statement;
 
@@ -36,6 +37,7 @@ pub(super) struct ChangeApplier<'a> {
     pub(super) session: &'a Session,
     pub(super) context: &'a DdlContext,
     pub(super) change: &'a SchemaChange,
+    pub(super) boundary: &'a StreamBoundary,
     pub(super) commit_lsn: Lsn,
     pub(super) copies: &'a mut CopyLedger,
     pub(super) reports: &'a mut Vec<DdlReport>,
@@ -72,6 +74,7 @@ impl ChangeApplier<'_> {
             created = self.apply_objects(&planner).await?;
         }
         self.apply_access(&planner, access).await?;
+        self.report_former_names().await?;
         self.follow_labels().await?;
         self.copy_new_users().await?;
         for root in unknown {

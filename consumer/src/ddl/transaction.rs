@@ -9,6 +9,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
 use walbraid_schemas::envelope::{LinkKind, decode_change};
 use walbraid_schemas::fragments::FragmentList;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Change, Part, StopKind, Table};
 use walbraid_subscriber::prepared::store;
 use walbraid_subscriber::store::ddl_state::set_last_applied;
@@ -23,6 +24,7 @@ use super::reports::{DdlReport, follow_change};
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
+use super::schema_map::{StreamBoundary, create_public_target, take_extensions, translate_change};
 use super::skipped_tables::{admit_renamed, admit_returning, omit_skipped};
 use crate::table_sync::index_builds::read_pending_indexes;
 
@@ -40,6 +42,7 @@ pub(crate) struct DdlTransaction {
     session: DdlSession,
     attempt: DdlAttempt,
     copies: CopyLedger,
+    boundary: StreamBoundary,
     rows: RowMapper,
     reports: Vec<DdlReport>,
     /// The running commands that write rows before their description.
@@ -76,6 +79,7 @@ impl DdlTransaction {
         session.worker.begin(&session.sql, &attempt).await?;
         Ok(Self {
             copies: CopyLedger::read(&session.sql, &context.config.stream).await?,
+            boundary: StreamBoundary::read(&session.sql, context).await?,
             session,
             attempt,
             rows: RowMapper::default(),
@@ -101,7 +105,7 @@ impl DdlTransaction {
             .map_or(&part.changes[..], std::slice::from_ref);
         while !rest.is_empty() {
             let mut places = rest.iter().enumerate();
-            let next = places.find_map(|(at, one)| Some((at, SchemaChange::of(part, one)?)));
+            let next = places.find_map(|(at, one)| Some((at, SchemaChange::read(part, one)?)));
             let end = next.as_ref().map_or(rest.len(), |(at, _)| *at);
             if end > 0 && !self.open_commands.contains(&EarlyRows::Script) {
                 let batch = RowBatch {
@@ -123,7 +127,7 @@ impl DdlTransaction {
             }
             let Some((_, change)) = next else { break };
             let change = change.map_err(Failure::Definite)?;
-            self.apply_schema_change(context, change).await?;
+            self.apply_published(context, change).await?;
             rest = &rest[end + 1..];
         }
         Ok(())
@@ -142,21 +146,43 @@ impl DdlTransaction {
         })
     }
 
+    /// Applies a schema change as it is in the topic.
+    async fn apply_published(
+        &mut self,
+        context: &DdlContext,
+        change: OnPublisher<SchemaChange>,
+    ) -> Result<(), DdlFailure> {
+        self.rows.forget_mappings();
+        if let Some(command) = change.publisher_names().opens {
+            self.open_commands.push(command);
+            return Ok(());
+        }
+        if change.publisher_names().closes {
+            self.open_commands.pop();
+        }
+        let options = &context.options;
+        let (extensions, rest) = take_extensions(&self.session.sql, options, change).await?;
+        if let Some(extensions) = extensions {
+            self.apply_schema_change(context, extensions).await?;
+        }
+        let change = translate_change(&self.session.sql, &options.schema_map, rest).await?;
+        self.apply_schema_change(context, change).await?;
+        self.summary.1 += 1;
+        Ok(())
+    }
+
     async fn apply_schema_change(
         &mut self,
         context: &DdlContext,
         mut change: SchemaChange,
     ) -> Result<(), DdlFailure> {
-        self.rows.forget_mappings();
-        if let Some(command) = change.opens {
-            self.open_commands.push(command);
-            return Ok(());
-        }
-        if change.closes {
-            self.open_commands.pop();
-        }
         let sql = &self.session.sql;
         omit_skipped(&mut change, &context.options);
+        let is_first = self.summary.1 == 0 && !self.rows.has_rows();
+        (self.boundary)
+            .confine((sql, context), &mut self.copies, &mut change, is_first)
+            .await?;
+        create_public_target(sql, &context.options.schema_map, &change).await?;
         admit_renamed(sql, &mut change, &context.options).await?;
         admit_returning(sql, &mut change, context).await?;
         let mut pending = read_pending_indexes(sql, &context.config.stream).await?;
@@ -180,12 +206,11 @@ impl DdlTransaction {
                 self.copies.restart(target);
             }
         }
-        if self.summary.1 == 0 {
+        if self.summary.0.is_empty() {
             let subject = change.subjects.last().map(label_subject);
             let subject = subject.map(|label| format!(" ({label})"));
             self.summary.0 = format!("{}{}", change.tag, subject.unwrap_or_default());
         }
-        self.summary.1 += 1;
         replace_former_labels(sql, &mut change).await?;
         keep_newer_labels(sql, &mut change).await?;
         let earlier = self.reports.len();
@@ -193,6 +218,7 @@ impl DdlTransaction {
             session: &self.session.sql,
             context,
             change: &change,
+            boundary: &self.boundary,
             commit_lsn: self.attempt.transaction.commit_lsn,
             copies: &mut self.copies,
             reports: &mut self.reports,

@@ -25,7 +25,8 @@ WITH RECURSIVE code (class, id, name, version) AS NOT MATERIALIZED (
     WHERE c.oid >= 16384)";
 
 /// Everything that needs the versions in `$1` and decides who reads a row. PostgreSQL records no
-/// dependency of a routine whose body is text, so a word of that text counts as one.
+/// dependency of a routine whose body is text, so a word of that text counts as one, except in
+/// the schemas `$2`.
 const DEPENDENTS: &str = r"
 , affected (class, id) AS (
     SELECT class, id FROM code WHERE version = ANY ($1)
@@ -41,7 +42,8 @@ const DEPENDENTS: &str = r"
         WHERE (c.class, c.id) = (a.class, a.id) AND p.oid >= 16384
             AND lanname NOT IN ('c', 'internal')
             AND pronamespace NOT IN (
-                SELECT oid FROM pg_namespace WHERE nspname IN ('walbraid', 'walbraid_ddl'))
+                SELECT oid FROM pg_namespace
+                WHERE nspname IN ('walbraid', 'walbraid_ddl') OR nspname::text = ANY ($2))
             AND prosrc ~* ('(^|\W)' || regexp_replace(c.name, '\W', '.', 'g') || '(\W|$)')) next)
 SELECT id, kind, nspname::text, name::text, arguments, columns, policy::text, statement
 FROM affected, LATERAL (
@@ -96,7 +98,11 @@ impl ChangeApplier<'_> {
         if versions.is_empty() {
             return Ok(());
         }
-        for row in self.session.query(AFFECTED.as_str(), &[&versions]).await? {
+        let (session, outside) = (self.session, self.boundary.list_outside());
+        for row in session
+            .query(AFFECTED.as_str(), &[&versions, &outside])
+            .await?
+        {
             let mut subject = ChangeSubject::default();
             (subject.kind, subject.schema) = (row.try_get(1)?, row.try_get(2)?);
             (subject.name, subject.arguments) = (row.try_get(3)?, row.try_get(4)?);

@@ -31,6 +31,7 @@ use walbraid_schemas::chain::{Position, Verdict};
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part};
 use walbraid_schemas::notice::{FailedTransaction, LaneStop};
+use walbraid_schemas::schema_map::OnPublisher;
 
 use super::outlet::MapperOutlet;
 use super::{MapperOutput, RecordMapper};
@@ -243,9 +244,11 @@ impl RecordMapper {
         let changes = part
             .changes
             .iter()
-            .filter_map(|one| SchemaChange::of(part, one)?.ok());
-        for subject in changes.flat_map(|change| change.subjects) {
+            .filter_map(|one| SchemaChange::read(part, one)?.ok());
+        for subject in changes.flat_map(|change| change.into_publisher_names().subjects) {
             if let Some(target) = subject.target.clone().filter(|_| !subject.is_dropped()) {
+                let target =
+                    OnPublisher::new(target).rename(&self.catalog.rules.options.schema_map);
                 self.marks
                     .tracker
                     .mark_skipped(target, Some(part.commit_lsn));

@@ -1,0 +1,47 @@
+//! Reports code that the subscriber evaluates although it has a schema's former name.
+//!
+//! A routine's text keeps the publisher's names, as after a real rename. If the subscriber has
+//! objects under those names, the routine uses them without an error.
+
+use walbraid_reader::error::Failure;
+use walbraid_schemas::ddl::ChangeSubject;
+
+use crate::ddl::schema_change::ChangeApplier;
+
+const EVALUATED: &str = include_str!("former_names.sql");
+
+impl ChangeApplier<'_> {
+    /// Reports such routines, if the change has replaced them or has added a use of them.
+    pub(in crate::ddl) async fn report_former_names(&mut self) -> Result<(), Failure> {
+        let (map, change) = (&self.context.options.schema_map, self.change);
+        if map.is_empty() {
+            return Ok(());
+        }
+        let subjects = change.subjects.iter().filter(|one| changes_code(one));
+        let (schemas, names): (Vec<_>, Vec<_>) =
+            subjects.map(|one| (&one.schema, &one.name)).unzip();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let (sources, targets): (Vec<_>, Vec<_>) = map.pairs().unzip();
+        let rows = (self.session)
+            .query(EVALUATED, &[&sources, &targets, &schemas, &names])
+            .await?;
+        for row in rows {
+            let (routine, source): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
+            let object = format!("function {}", routine.replace('"', ""));
+            let reason = format!(
+                "its text still names schema {source}, so the generated columns, indexes, \
+                 constraints or policies that call it use other objects than on the publisher"
+            );
+            self.report(&object, &reason).is_compared = false;
+        }
+        Ok(())
+    }
+}
+
+/// Whether the subject is a replaced routine, or has an expression that calls one.
+fn changes_code(subject: &ChangeSubject) -> bool {
+    let is_replaced = subject.kind == "ROUTINE" && !subject.is_new && !subject.is_needed;
+    (subject.objects.iter()).any(|one| is_replaced || !one.calls.is_empty())
+}

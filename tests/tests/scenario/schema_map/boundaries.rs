@@ -1,0 +1,87 @@
+//! Replicated DDL stays inside the stream's schemas: shared extensions, access rules and renames.
+
+mod long {
+    use walbraid_tests::bed::Pipeline;
+
+    use crate::ddl::migrate;
+    use crate::schema_map::{MappedStream, SharedSubscriber};
+
+    const SUBSCRIBER_SHAPE: i32 = 26;
+
+    const DECOYS: &str = "
+        CREATE TABLE t (id int PRIMARY KEY); CREATE SEQUENCE s; CREATE TYPE mood AS ENUM ('decoy');
+        CREATE TABLE rates (rate int PRIMARY KEY); INSERT INTO rates VALUES (7)";
+
+    const BILLING: &str = "
+        CREATE EXTENSION citext; CREATE TABLE t (id int PRIMARY KEY, name citext)
+        INSERT INTO t VALUES (1, 'A')
+        CREATE TYPE mood AS ENUM ('a'); CREATE TABLE early AS SELECT 'a'::mood AS mood
+        CREATE SEQUENCE s; ALTER TABLE t ADD n bigint DEFAULT nextval('public.s'::text)
+        CREATE TABLE rates (rate int PRIMARY KEY); INSERT INTO rates VALUES (1)
+        CREATE FUNCTION rate() RETURNS int LANGUAGE sql AS 'SELECT max(rate) FROM public.rates'
+        ALTER TABLE t ADD CONSTRAINT has_rate CHECK (rate() > 0)
+        GRANT SELECT ON t TO pg_monitor; COMMENT ON SCHEMA public IS 'invoices'
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (name = 'a')
+        ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO pg_monitor
+        ALTER DEFAULT PRIVILEGES GRANT USAGE ON SEQUENCES TO pg_monitor
+        CREATE SCHEMA billing; CREATE SCHEMA orders; COMMENT ON SCHEMA orders IS 'not ours'
+        DROP SCHEMA billing, orders";
+
+    const ORDERS: &str = "
+        CREATE EXTENSION citext; CREATE TABLE t (id int PRIMARY KEY, name citext)
+        DROP SCHEMA public CASCADE; CREATE SCHEMA public
+        CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
+
+    async fn start(stream: &MappedStream) -> Pipeline {
+        stream.bed.pipeline_with(&stream.replicating()).await
+    }
+
+    #[tokio::test]
+    async fn a_stream_changes_nothing_that_it_shares_and_stops_at_a_renamed_schema() {
+        let shared = SharedSubscriber::new(DECOYS).await;
+        let billing = shared.add_stream(&[("public", "billing")]).await;
+        let orders = shared.add_stream(&[("public", "orders")]).await;
+        let (mut first, mut second) = (start(&billing).await, start(&orders).await);
+        let (publisher, other) = (billing.bed.publisher().await, orders.bed.publisher().await);
+        tokio::join!(migrate(&publisher, BILLING), migrate(&other, ORDERS));
+        tokio::join!(first.catch_up(), second.catch_up());
+
+        let subscriber = shared.bed.subscriber().await;
+        let select = "SELECT DISTINCT regexp_replace(object, ' of .*', '') COLLATE \"C\"
+                      FROM walbraid.ddl_reports ORDER BY 1";
+        let reported = subscriber.rows(select).await.concat();
+        let expected = [
+            "extension citext",
+            "function billing.rate()",
+            "future sequences",
+            "schema orders",
+            "the publisher's schema billing",
+        ];
+        assert_eq!(Vec::from_iter(reported.iter().flatten()), expected);
+        for condition in [
+            "obj_description('billing'::regnamespace, 'pg_namespace') = 'invoices'",
+            "obj_description('orders'::regnamespace, 'pg_namespace') IS NULL",
+            "ARRAY(SELECT defaclnamespace::regnamespace::text FROM pg_default_acl) = '{billing}'",
+        ] {
+            let select = format!("SELECT {condition}");
+            assert!(subscriber.holds(&select).await, "{condition}");
+        }
+        orders.assert_like_renamed(&[]).await;
+
+        let renames = "ALTER SCHEMA public RENAME TO former
+            INSERT INTO former.rates VALUES (2)
+            ALTER SCHEMA former RENAME TO public
+            INSERT INTO t VALUES (2, 'B')";
+        migrate(&publisher, renames).await;
+        let message = first.consumer().stops(SUBSCRIBER_SHAPE).await;
+        let remedy = r#"ALTER SCHEMA "billing" RENAME TO "former""#;
+        assert!(message.contains(remedy), "{message}");
+        subscriber.run(remedy).await;
+        first.start_consumer();
+        first.catch_up().await;
+        billing.assert_like_renamed_with_access(&[]).await;
+        shared.assert_decoys_unchanged().await;
+        first.terminate().await;
+        second.terminate().await;
+    }
+}
