@@ -63,8 +63,9 @@ pub struct InitArgs {
     #[arg(long, value_name = "NAME")]
     pub publication: Option<String>,
     /// A schema of the publisher with tables to replicate; may be repeated. Without it, the goal
-    /// "migration" covers the whole database. To give it another name on the subscriber, add
-    /// --set subscriber.schemas=SOURCE=TARGET [default: the mapped schemas, or else public]
+    /// "migration" covers the whole database. With --set subscriber.schemas=SOURCE=TARGET, which
+    /// gives a schema another name on the subscriber, the sources replace the default
+    /// [default: public]
     #[arg(long = "schema", value_name = "NAME")]
     pub schemas: Vec<String>,
     /// A role that owns the application's objects; selects the grants for a full migration, and
