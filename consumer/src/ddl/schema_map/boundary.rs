@@ -1,8 +1,8 @@
 //! Keeps a translated schema change inside the schemas that are the stream's.
 //!
-//! A schema is *closed* to the stream if it is another stream's target, or if it stands for a schema
-//! of the publisher whose name one of the stream's own targets has taken. A table there stops the
-//! stream, and any other object is reported.
+//! A schema is *closed* to the stream if it is another stream's target, or if it stands for a
+//! schema of the publisher whose name one of the stream's own targets has taken. A table there
+//! stops the stream, and any other object is reported.
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,8 @@ WITH RECURSIVE changed (space, name) AS MATERIALIZED (
     FROM pg_depend d, LATERAL (
         SELECT adrelid FROM pg_attrdef f JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
         WHERE (f.tableoid, f.oid) = (d.classid, d.objid) AND attgenerated <> ''
-        UNION ALL SELECT coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = d.objid), d.objid)
+        UNION ALL
+        SELECT coalesce((SELECT indrelid FROM pg_index WHERE indexrelid = d.objid), d.objid)
         WHERE d.classid = 'pg_class'::regclass
         UNION ALL SELECT greatest(conrelid, contypid) FROM pg_constraint
         WHERE (tableoid, oid) = (d.classid, d.objid)
@@ -41,14 +42,16 @@ WHERE (u.is_changed OR (p.pronamespace, p.proname) IN (TABLE changed))
             ~* ('(^|\W)' || regexp_replace(m.source, '\W', '.', 'g') || '(\W|$)')
     THEN EXISTS (
         SELECT FROM (
-            SELECT tableoid, oid, relnamespace, relname FROM pg_class WHERE relkind NOT IN ('i', 'I')
+            SELECT tableoid, oid, relnamespace, relname FROM pg_class
+            WHERE relkind NOT IN ('i', 'I')
             UNION ALL SELECT tableoid, oid, pronamespace, proname FROM pg_proc
             UNION ALL SELECT tableoid, oid, typnamespace, typname FROM pg_type
             WHERE typtype IN ('e', 'd', 'r')) o (class, id, space, name)
         JOIN pg_namespace n ON n.oid = o.space
         WHERE nspname::text IN (m.source, m.target) AND o.id <> p.oid
             AND CASE WHEN strpos(lower(p.prosrc), lower(o.name)) > 0
-                THEN p.prosrc ~* ('(^|\W)' || regexp_replace(o.name, '\W', '.', 'g') || '(\W|$)') END
+                THEN p.prosrc ~* ('(^|\W)' || regexp_replace(o.name, '\W', '.', 'g') || '(\W|$)')
+                END
             -- A member of an extension keeps its schema.
             AND NOT EXISTS (
                 SELECT FROM pg_depend WHERE (classid, objid) = (o.class, o.id) AND deptype = 'e'))
