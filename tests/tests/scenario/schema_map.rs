@@ -3,8 +3,11 @@
 //! This file has the fixture. A stream is right if its schemas equal those of a copy of its
 //! publisher after `ALTER SCHEMA … RENAME`, and the subscriber's other schemas are unchanged.
 
+mod boundaries;
+mod comparison;
 mod dump;
 mod guide;
+mod installation;
 mod migrations;
 mod names;
 
