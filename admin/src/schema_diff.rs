@@ -1,18 +1,24 @@
 //! Compares the schemas of both servers, for `schema`, `setup` and `cutover`.
+//!
+//! The publisher's description is translated where it is read, so all names are the subscriber's.
 
 mod executor;
 mod owners;
+mod public_schema;
 mod reader;
 mod refused;
 mod shared;
+mod sharing;
 pub(crate) mod survey;
+mod translation;
 mod uncompared;
 pub(crate) mod value_types;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::{Row, SimpleQueryMessage};
 use walbraid_catalog::{
     CatalogSchema, MigrationPlan, ObjectId, ObjectKind, OwnerSubstitutions, ReplicatedTable,
     SchemaDifference, SchemaScope, StepTiming, compare, find_respellings,
@@ -22,14 +28,19 @@ use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
 use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
+use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams;
 
 pub use self::executor::{CopyPolicy, StepExecutor};
 use self::owners::OwnerComparison;
 pub(crate) use self::owners::OwnerPolicy;
+use self::public_schema::PublicSchemaRules;
 pub(crate) use self::refused::RefusedObjects;
+use self::sharing::{CommonObjects, SchemaHolder, SubscriberSharing};
 pub use self::survey::DifferenceWatcher;
+use self::translation::QuoteRemover;
+pub use self::translation::UntranslatedObject;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
 use crate::copies::copy_targets::list;
@@ -84,6 +95,10 @@ pub struct SchemaComparer {
     pub publisher: Session,
     pub subscriber: Session,
     pub(crate) published: PublishedScope,
+    pub(crate) schema_map: SchemaMap,
+    sharing: SubscriberSharing,
+    /// Present with a schema map.
+    quotes: Option<Arc<QuoteRemover>>,
     /// Whether this is a reverse stream, whose subscriber is the application's first server.
     pub(crate) is_way_back: bool,
     /// The publisher's description as it was first read.
@@ -92,8 +107,8 @@ pub struct SchemaComparer {
     pub(crate) owner_policy: OwnerPolicy,
     /// The subscriber's tables that also hold another writer's rows.
     shared: BTreeSet<TableName>,
-    /// The tables and columns that were left out only because another stream has not reported its
-    /// tables. Each is a phrase with that reason, and its table.
+    /// The objects that were left out only because they may be another stream's. Each is a phrase
+    /// with the reason, and the object or its table.
     unattributed: BTreeSet<(String, ObjectId)>,
 }
 
@@ -102,6 +117,7 @@ struct ReductionRules {
     /// `None` if the role cannot read them.
     writers: Option<OtherWriters>,
     owners: OwnerComparison,
+    public_schema: PublicSchemaRules,
 }
 
 /// Both descriptions, reduced to what is compared.
@@ -109,16 +125,23 @@ pub struct SchemaComparison {
     pub source: CatalogSchema,
     pub target: CatalogSchema,
     pub(crate) owners: OwnerSubstitutions,
+    common: CommonObjects,
+    quotes: Option<Arc<QuoteRemover>>,
 }
 
 impl SchemaComparison {
     pub fn differences(&self) -> Vec<SchemaDifference> {
-        compare(&self.source, &self.target)
+        let mut differences = compare(&self.source, &self.target);
+        if let Some(quotes) = &self.quotes {
+            differences.iter_mut().for_each(|one| quotes.simplify(one));
+        }
+        differences
     }
 
     /// Once no statement is left to run, the plan names every difference that remains.
     pub fn plan(&self, allows_drop: bool) -> MigrationPlan {
         let mut plan = MigrationPlan::new(&self.source, &self.target, allows_drop);
+        self.common.withhold(&mut plan);
         for id in self.owners.unresolved.keys() {
             // Otherwise the plan has a statement for the owner.
             if (self.source.get(id)).is_some_and(|one| one.fact("owner").is_none()) {
@@ -144,19 +167,30 @@ impl SchemaComparer {
     pub async fn open(config: &Config, application: &str) -> Result<Self, Stop> {
         let publisher = session::publisher(config, application).await?;
         let subscriber = session::subscriber(config, application).await?;
-        // Each version has its own keywords, which a name must be quoted for.
-        let quotes_all = publisher.server_version().major != subscriber.server_version().major;
+        let schema_map = config.schema_map().clone();
+        // Each version has its own keywords, which a name must be quoted for. A translation must
+        // tell names from keywords.
+        let quotes_all = publisher.server_version().major != subscriber.server_version().major
+            || !schema_map.is_empty();
         let settings = format!("{SETTINGS}; SET quote_all_identifiers = {quotes_all}");
         publisher.run(&settings).await?;
         subscriber.run(&settings).await?;
         require_publications(config, &publisher).await?;
         let (published, scope) = read_scope(config, &publisher, &subscriber).await?;
         let is_way_back = streams::is_reversal(&subscriber, &config.stream).await?;
+        let sharing = SubscriberSharing::read(config, &publisher, &subscriber).await?;
+        let mut quotes = None;
+        if !schema_map.is_empty() {
+            quotes = Some(Arc::new(QuoteRemover::read(&subscriber).await?));
+        }
         Ok(Self {
             publisher,
             subscriber,
             source: None,
             published,
+            schema_map,
+            sharing,
+            quotes,
             is_way_back,
             scope,
             owner_policy: OwnerPolicy::Accept,
@@ -171,6 +205,7 @@ impl SchemaComparer {
         self.unattributed.clear();
         (self.published, self.scope) =
             read_scope(config, &self.publisher, &self.subscriber).await?;
+        self.sharing = SubscriberSharing::read(config, &self.publisher, &self.subscriber).await?;
         Ok(())
     }
 
@@ -195,19 +230,23 @@ impl SchemaComparer {
         let (kept, [first, second]) = (self.source.take(), self.majors());
         let lowest = first.min(second);
         let source = async {
-            match kept {
-                Some(source) => Ok(source),
-                None => reader::describe(&self.publisher, lowest).await,
+            if let Some(source) = kept {
+                return Ok(source);
             }
+            let translator = self.read_translator().await?;
+            let source = reader::describe(&self.publisher, lowest, Some(&translator)).await;
+            source.or_stop("publisher")
         };
-        let (source, target) = tokio::join!(source, reader::describe(&self.subscriber, lowest));
-        Ok((source.or_stop("publisher")?, target.or_stop("subscriber")?))
+        let target = reader::describe(&self.subscriber, lowest, None);
+        let (source, target) = tokio::join!(source, target);
+        Ok((source?, target.or_stop("subscriber")?))
     }
 
     async fn read_rules(&self, config: &Config) -> Result<ReductionRules, Stop> {
         Ok(ReductionRules {
             writers: self.read_writers(config).await?,
             owners: self.read_owner_rules(config).await?,
+            public_schema: PublicSchemaRules::read(self).await?,
         })
     }
 
@@ -228,13 +267,16 @@ impl SchemaComparer {
         mut source: CatalogSchema,
         mut target: CatalogSchema,
     ) -> Result<SchemaComparison, Stop> {
+        let schemas = source.of_kind(ObjectKind::Schema);
+        let published = BTreeSet::from_iter(schemas.map(|one| one.schema.clone()));
         for schema in [&source, &target] {
             let names = schema
                 .of_kind(ObjectKind::Schema)
                 .map(|one| one.schema.as_str());
-            let whole = names
-                .chain([""])
-                .filter(|name| self.published.covers_schema(name));
+            let whole = names.chain([""]).filter(|name| {
+                let holder = self.sharing.find_holder(name, published.contains(*name));
+                holder != SchemaHolder::Others && self.published.covers_schema(name)
+            });
             self.scope.whole_schemas.extend(whole.map(str::to_owned));
             let tables = schema
                 .of_kind(ObjectKind::Table)
@@ -249,17 +291,22 @@ impl SchemaComparer {
         if let Some(writers) = &rules.writers {
             self.omit_foreign(config, writers, &source, &target);
         }
+        self.sharing.place_extensions(&mut source);
+        translation::compare_dependencies(&mut source, &mut target);
         self.scope.restrict(&mut source, &mut target);
-        let [first, second] = self.majors();
-        if (first < 15) != (second < 15) {
-            ignore_public_defaults(&mut source, &mut target);
-        }
+        let omitted = (self.sharing).omit_others(&published, &mut source, &mut target)?;
+        self.unattributed.extend(omitted);
+        rules.public_schema.reduce(&mut source, &mut target);
         self.unify_spelling(&source, &mut target).await?;
+        translation::confirm_translations(&mut source, &target);
         let owners = rules.owners.substitute(&mut source, &mut target);
+        let common = self.sharing.list_common(&target);
         Ok(SchemaComparison {
             source,
             target,
             owners,
+            common,
+            quotes: self.quotes.clone(),
         })
     }
 
@@ -353,8 +400,7 @@ async fn read_scope(
         .fetch_all(EXCEPTED_TABLES, &[publications])
         .await?
     {
-        let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
-        scope.excluded.insert(name);
+        scope.excluded.insert(translate_table(config, &row));
     }
     let reader = publisher
         .fetch_one("SELECT quote_ident(current_user)", &[])
@@ -377,7 +423,7 @@ pub(crate) async fn read_tables(
         .await?;
     let mut tables = BTreeMap::new();
     for row in rows {
-        let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+        let name = translate_table(config, &row);
         if replicated.binary_search(&name).is_ok() {
             let mut table = ReplicatedTable::default();
             (table.is_filtered, table.unpublished_columns) = (row.get(2), row.get(3));
@@ -387,22 +433,8 @@ pub(crate) async fn read_tables(
     Ok(tables)
 }
 
-/// PostgreSQL 15 changed the owner of schema `public`, and took CREATE on it from PUBLIC.
-fn ignore_public_defaults(source: &mut CatalogSchema, target: &mut CatalogSchema) {
-    let id = ObjectId::new(ObjectKind::Schema, "\"public\"");
-    let Some((source, target)) = source.objects.get_mut(&id).zip(target.objects.get_mut(&id))
-    else {
-        return;
-    };
-    let has_initial_owner = [&source, &target]
-        .iter()
-        .all(|one| one.note("initial owner") == "true");
-    for schema in [source, target] {
-        schema
-            .grants
-            .retain(|grant| (&*grant.grantee, &*grant.privilege) != ("PUBLIC", "CREATE"));
-        if has_initial_owner {
-            schema.facts.remove("owner");
-        }
-    }
+/// The subscriber's name for the table in the first two columns of the publisher's row.
+fn translate_table(config: &Config, row: &Row) -> TableName {
+    let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+    OnPublisher::new(name).rename(config.schema_map())
 }

@@ -99,6 +99,9 @@ impl DifferenceJudge for DriftRules<'_> {
         if accepted.iter().any(|glob| matches_glob(glob, &object)) {
             return None;
         }
+        if let Some(doubt) = source.and_then(CatalogObject::translation_doubt) {
+            drift.reason += &format!(", and cannot be translated because {doubt}");
+        }
         drift.is_note |= comparison.owners.restricted.contains(id) && !drift.is_access_rule;
         let class = match (drift.is_access_rule, drift.is_note) {
             (true, _) => FindingClass::AccessRule,

@@ -5,6 +5,7 @@
 //! once the stream has passed the comparison without a schema change, or once it has outlasted
 //! several such passes. No session is held between rounds.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use walbraid_consumer::ddl::{DdlReport, clear_reports, read_reports};
 use walbraid_producer::read_catalog_version;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::reports::{find_absent, forget_absent};
+use walbraid_subscriber::store::schema_maps::read_foreign_targets;
 
 use super::comparison::{APPLICATION, DriftComparison, DriftSurvey, is_being_built};
 use super::{DRIFT_HINT, list_drifted};
@@ -76,6 +78,8 @@ struct ComparisonInput {
     catalog_versions: [String; 2],
     reports: Vec<DdlReport>,
     is_being_built: bool,
+    /// The schemas that other streams are mapped to.
+    foreign_targets: BTreeMap<String, String>,
 }
 
 /// Reports whose object neither server had. Until the stream has passed `target`, a rename of that
@@ -282,11 +286,13 @@ async fn read_new_input(
         catalog_versions: [source.or_stop("publisher")?, target.or_stop("subscriber")?],
         reports,
         is_being_built: is_being_built(config, subscriber).await?,
+        foreign_targets: read_foreign_targets(subscriber, &config.stream).await?,
     };
     if judged == Some(&input) {
         return Ok(None);
     }
-    let reports = find_absent((&publisher, subscriber), &input.reports).await?;
+    let map = config.schema_map();
+    let reports = find_absent((&publisher, subscriber), map, &input.reports).await?;
     if reports.is_empty() {
         *absent = None;
     } else if absent.as_ref().is_none_or(|known| known.reports != reports) {

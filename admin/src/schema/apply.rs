@@ -23,6 +23,7 @@ use crate::copies::copy_targets::{self, count, list};
 use crate::ddl::reports;
 use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
+use crate::published::locate_tables;
 use crate::schema_diff::{CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison};
 use crate::subscriber::{delay, out_of_sync};
 use crate::writers;
@@ -148,7 +149,7 @@ impl ApplyCommand<'_> {
             let servers = &self.migration.servers;
             (&servers.publisher, &servers.subscriber)
         };
-        copy_targets::require_readable(publisher, tables).await?;
+        copy_targets::require_readable(publisher, &locate_tables(self.config, tables)).await?;
         let shared = writers::find_shared(self.config, Some(publisher), subscriber, tables).await?;
         shared.first().map_or(Ok(()), |table| {
             Err(writers::refuse_shared("migrate and copy", table).hint(
@@ -204,7 +205,11 @@ impl ApplyCommand<'_> {
                 (ObjectKind::Table, "table "),
             ] {
                 if let Some(name) = report.object.strip_prefix(word) {
-                    tables.extend(executor.list_replicated_holders(&ObjectId::new(kind, name)));
+                    // The description may quote names that the report does not.
+                    let label = ObjectId::new(kind, name).label();
+                    for named in source.of_kind(kind).filter(|one| one.id.label() == label) {
+                        tables.extend(executor.list_replicated_holders(&named.id));
+                    }
                 }
             }
         }

@@ -11,6 +11,7 @@ use walbraid_reader::config::is_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Lsn, Stop, Table};
 use walbraid_subscriber::store::streams::{self, Stream};
 
@@ -134,11 +135,15 @@ async fn read_shapes(config: &Config, from: Lsn, end: Lsn) -> Result<Vec<Arc<Tab
         && piece.part.commit_lsn <= end
     {
         for (reference, table) in piece.part.tables.iter().zip(piece.tables) {
+            if !seen.insert(*reference) {
+                continue;
+            }
+            let table = OnPublisher::new(table).rename(config.schema_map());
             let (schema, name) = (&table.schema, &table.name);
             let is_skipped = schema == OWN_SCHEMA
                 || options.excludes(schema, name)
                 || is_work_table(schema, name);
-            if !is_skipped && seen.insert(*reference) {
+            if !is_skipped {
                 shapes.push(table);
             }
         }

@@ -15,6 +15,7 @@ use walbraid_schemas::quote::literal;
 use walbraid_subscriber::store::table_sync::list_requested;
 use walbraid_wire::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 
+use super::translation::locate_object;
 use super::value_types::{has_reused_label, list_holders};
 use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
@@ -277,7 +278,8 @@ impl StepExecutor<'_> {
         } else {
             format!("{} RESTART", step.sql)
         };
-        let select = format!("SELECT last_value, is_called FROM {name}");
+        let located = locate_object(&self.servers.schema_map, name).into_publisher_names();
+        let select = format!("SELECT last_value, is_called FROM {located}");
         let state = self.servers.publisher.query_one(&select, &[]).await;
         let advance = state.map_or(String::new(), |row| {
             let (value, is_called): (i64, bool) = (row.get(0), row.get(1));
@@ -372,7 +374,8 @@ impl StepExecutor<'_> {
             (_, CopyPolicy::Never | CopyPolicy::First) => return Ok(Vec::new()),
             (None, _) if step.object.kind == ObjectKind::Enum && alters(step, &["labels"]) => {
                 let sessions = (&self.servers.publisher, &self.servers.subscriber);
-                let is_reused = has_reused_label(sessions, &step.object).await;
+                let map = &self.servers.schema_map;
+                let is_reused = has_reused_label(sessions, map, &step.object).await;
                 if !is_reused.or_stop("publisher")? {
                     return Ok(Vec::new());
                 }
@@ -389,7 +392,8 @@ impl StepExecutor<'_> {
         if tables.is_empty() {
             return Ok(tables);
         }
-        let select = format!("SELECT FROM {} WHERE {condition} LIMIT 1", table.name);
+        let located = locate_object(&self.servers.schema_map, &table.name).into_publisher_names();
+        let select = format!("SELECT FROM {located} WHERE {condition} LIMIT 1");
         match self.servers.publisher.query(&select, &[]).await {
             // The check of the copy's privileges names the remedy.
             Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(tables),

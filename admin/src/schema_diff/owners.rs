@@ -1,11 +1,13 @@
 //! Reads which owners the subscriber's role can assign, and words what follows for the others.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use walbraid_catalog::{
-    CatalogSchema, ObjectId, ObjectKind, OwnerRules, OwnerSubstitutions, UnassignableRole,
+    CatalogObject, CatalogSchema, ObjectId, OwnerRules, OwnerSubstitutions, SchemaTranslator,
+    UnassignableRole,
 };
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_subscriber::store::streams;
 
 use super::{SchemaComparer, SchemaComparison};
@@ -94,14 +96,14 @@ impl SchemaComparer {
         }
         let (publisher, subscriber) = (&self.publisher, &self.subscriber);
         if streams::is_reversal(subscriber, &config.stream).await? {
-            let rules = found
-                .earlier
-                .insert(read_rules(subscriber, publisher).await?);
+            // A reverse stream has no schema map.
+            let rules = read_rules(subscriber, publisher, &SchemaTranslator::default()).await?;
+            let rules = found.earlier.insert(rules);
             rules.writers.insert(rules.own_role.clone());
         }
-        let rules = found
-            .forward
-            .insert(read_rules(publisher, subscriber).await?);
+        let translator = self.read_translator().await?;
+        let rules = read_rules(publisher, subscriber, &translator).await?;
+        let rules = found.forward.insert(rules);
         rules.writers.clone_from(&self.scope.writers);
         rules.runs_statements = self.owner_policy == OwnerPolicy::Substitute;
         Ok(found)
@@ -109,7 +111,11 @@ impl SchemaComparer {
 }
 
 /// The rules for the objects that are created on the second server as they are on the first.
-async fn read_rules(origin: &Session, copy: &Session) -> Result<OwnerRules, Stop> {
+async fn read_rules(
+    origin: &Session,
+    copy: &Session,
+    translator: &SchemaTranslator,
+) -> Result<OwnerRules, Stop> {
     let mut rules = OwnerRules::default();
     let (mut assignable, mut is_superuser) = (HashMap::new(), false);
     for row in copy.fetch_all(ROLES, &[]).await? {
@@ -135,8 +141,11 @@ async fn read_rules(origin: &Session, copy: &Session) -> Result<OwnerRules, Stop
         }
     }
     for row in origin.fetch_all(DEFINERS, &[]).await? {
-        let id = ObjectId::new(ObjectKind::Routine, row.get::<_, String>(0));
-        rules.definers.insert(id);
+        // This spells the argument types as a description does.
+        let names = ("function", "", row.get(0));
+        let function = CatalogObject::from_row(names, BTreeMap::new(), BTreeMap::new());
+        let id = function.and_then(|one| translator.translate_id(OnPublisher::new(one.id)));
+        rules.definers.extend(id);
     }
     Ok(rules)
 }

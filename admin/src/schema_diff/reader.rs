@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tokio_postgres::{Error, Row, SimpleQueryMessage};
 use walbraid_catalog::{
     CatalogAddress, CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant,
-    SchemaBuilder, objects_without_queries, pair_values, select_piece,
+    SchemaBuilder, SchemaTranslator, objects_without_queries, pair_values, select_piece,
 };
+use walbraid_schemas::schema_map::OnPublisher;
 
 use crate::session::Session;
 
@@ -76,14 +77,21 @@ pub(super) struct ObjectList {
 }
 
 /// Describes the database at one moment. `lowest_major` is the lower version of both servers.
-pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<CatalogSchema, Error> {
-    Ok(describe_listed(session, lowest_major, None).await?.0)
+/// The publisher needs a `translator`, and the subscriber has none.
+pub(super) async fn describe(
+    session: &Session,
+    lowest_major: i32,
+    translator: Option<&SchemaTranslator>,
+) -> Result<CatalogSchema, Error> {
+    let described = describe_listed(session, lowest_major, translator, None).await?;
+    Ok(described.0)
 }
 
 /// Describes the listed objects, or all. Also returns the address of each that is no part.
 pub(super) async fn describe_listed(
     session: &Session,
     lowest_major: i32,
+    translator: Option<&SchemaTranslator>,
     list: Option<&ObjectList>,
 ) -> Result<(CatalogSchema, Vec<(ObjectId, CatalogAddress)>), Error> {
     let settings = if list.is_some() { USE_INDEXES } else { "" };
@@ -114,7 +122,11 @@ pub(super) async fn describe_listed(
         let mut facts = pairs(&row, 9)?;
         let query = queries.remove(&address(&row, 1)?);
         facts.extend(query.map(|query| ("query".to_owned(), query)));
-        let Some(object) = CatalogObject::from_row(names, facts, pairs(&row, 10)?) else {
+        let mut object = CatalogObject::from_row(names, facts, pairs(&row, 10)?);
+        if let Some(translator) = translator {
+            object = object.and_then(|one| translator.translate_object(OnPublisher::new(one)));
+        }
+        let Some(object) = object else {
             continue;
         };
         let has_parent = row.try_get::<_, Option<u32>>(6)?.is_some();

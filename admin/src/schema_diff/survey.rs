@@ -15,15 +15,17 @@ use std::time::{Duration, Instant};
 
 use walbraid_catalog::{
     CatalogAddress, CatalogSchema, DifferenceKind, ObjectId, SchemaDifference, SchemaScope,
-    SharedFacts,
+    SchemaTranslator, SharedFacts,
 };
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::OnPublisher;
 
 use self::outline::{CatalogOutline, EntryContext, EntryKind, hash_of};
 use self::record::{
     EntryFacts, EntryRecord, FindingCounts, PieceComparison, list_table_schemas, push_new,
 };
 use super::reader::{self, ObjectList};
+use super::sharing::SchemaHolder;
 use super::uncompared::ComparisonRemarks;
 use super::{ReductionRules, SchemaComparer, SchemaComparison, UncomparedObject};
 use crate::config::Config;
@@ -136,6 +138,7 @@ struct SurveyRun<'a> {
     config: &'a Config,
     outline: CatalogOutline,
     rules: ReductionRules,
+    translator: SchemaTranslator,
     /// The scope of the whole stream. The comparer's is that of the current piece.
     scope: SchemaScope,
     shared: SurveyFacts,
@@ -155,11 +158,18 @@ impl<'a> SurveyRun<'a> {
             outline::read_rows(&servers.publisher, &hash_role),
             outline::read_rows(&servers.subscriber, &hash_role)
         )?;
-        let mut outline = CatalogOutline::new([source, target]);
+        // An extension that this misses is newer than the outline, and so changes the next one.
+        let translator = servers.read_translator().await?;
+        let mut outline = CatalogOutline::new(OnPublisher::new(source), target, translator.map());
+        let published = outline.list_published_schemas();
         let mut scope = servers.scope.clone();
         for entry in &mut outline.entries {
             let (name, options) = (&entry.name, &config.consumer_options);
-            let is_whole = servers.published.covers_schema(&name.schema);
+            let is_published = published.contains(&name.schema);
+            let holder = servers.sharing.find_holder(&name.schema, is_published);
+            entry.is_foreign = holder == SchemaHolder::Others && entry.addresses[0].is_empty();
+            let is_whole =
+                holder != SchemaHolder::Others && servers.published.covers_schema(&name.schema);
             if is_whole && matches!(entry.kind, EntryKind::Schema | EntryKind::Other) {
                 scope.whole_schemas.insert(name.schema.clone());
             }
@@ -169,7 +179,7 @@ impl<'a> SurveyRun<'a> {
             let writer = (rules.writers.as_ref()).and_then(|all| all.find(name, options));
             let writer = writer.map(|one| one.to_string());
             let is_excepted = scope.excluded.contains(name);
-            entry.version = hash_of((entry.version, is_whole, table, writer, is_excepted));
+            entry.version = hash_of((entry.version, holder, is_whole, table, writer, is_excepted));
         }
         outline.inherit_column_lists();
         let shared = SurveyFacts::default();
@@ -177,6 +187,7 @@ impl<'a> SurveyRun<'a> {
             config,
             outline,
             rules,
+            translator,
             scope,
             shared,
             began,
@@ -184,7 +195,7 @@ impl<'a> SurveyRun<'a> {
     }
 
     /// For each entry, the hash of everything but the shared facts that its comparison depends on.
-    fn hash_contexts(&self, majors: [i32; 2]) -> Vec<u64> {
+    fn hash_contexts(&self, servers: &SchemaComparer) -> Vec<u64> {
         let Self { outline, scope, .. } = self;
         let list_versions = |places: &BTreeSet<usize>| {
             Vec::from_iter(places.iter().map(|one| outline.entries[*one].version))
@@ -192,12 +203,14 @@ impl<'a> SurveyRun<'a> {
         let common = hash_of((
             list_versions(&outline.common),
             (
-                majors,
+                servers.majors(),
+                servers.sharing.summarize(),
                 &scope.reader,
                 &scope.writers,
                 scope.whole_schemas.is_empty(),
             ),
             self.rules.owners.classify_administrators(),
+            &self.rules.public_schema,
         ));
         let hash_context = |place: usize| {
             let context = outline.find_context(place);
@@ -240,7 +253,8 @@ impl<'a> SurveyRun<'a> {
         }
         let session = [&servers.publisher, &servers.subscriber][side];
         let [first, second] = servers.majors();
-        let described = reader::describe_listed(session, first.min(second), Some(&list)).await;
+        let (lowest, translator) = (first.min(second), [Some(&self.translator), None][side]);
+        let described = reader::describe_listed(session, lowest, translator, Some(&list)).await;
         let (schema, wholes) = described.or_stop(session.server())?;
         let find_place =
             |(id, address): (ObjectId, CatalogAddress)| Some((id, *places.get(&address)?));
@@ -280,7 +294,7 @@ impl<T> SchemaSurvey<T> {
         judge: &impl DifferenceJudge<Judgment = T>,
     ) -> Result<SurveyOutcome<'_, T>, Stop> {
         let mut run = SurveyRun::begin(config, servers, judge).await?;
-        let contexts = run.hash_contexts(servers.majors());
+        let contexts = run.hash_contexts(servers);
         let current: HashSet<u64> = contexts.iter().copied().collect();
         (self.records).retain(|key, one| current.contains(&key.0) && !one.facts.is_provisional);
         let (mut keys, mut used) = (Vec::new(), HashSet::new());
@@ -338,6 +352,10 @@ impl<T> SchemaSurvey<T> {
                     .findings
                     .iter()
                     .for_each(|one| _ = counts.admit(one.class)),
+                None if run.outline.entries[place].is_foreign => {
+                    let (facts, findings) = (EntryFacts::default(), Vec::new());
+                    self.records.insert(*key, EntryRecord { facts, findings });
+                }
                 None => missing.push(place),
             }
         }

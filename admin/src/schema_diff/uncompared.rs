@@ -5,19 +5,19 @@ use std::fmt;
 
 use walbraid_catalog::{ObjectId, ObjectKind};
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::OnPublisher;
 
+use super::sharing::list_occupied;
 use super::{SchemaComparer, SchemaComparison};
 use crate::copies::copy_targets::list;
-use crate::session::Session;
 
 /// The verdict of a comparison that found no difference, but left objects out.
 pub const PARTLY_EQUAL: &str = "The compared objects are equal, but those above were not compared.";
 
-/// The name and schema of each object whose catalog or kind the description lacks, including kinds
+/// The kind, name and schema of each object whose catalog or kind the description lacks, also kinds
 /// of future versions. Publications, subscriptions and the parts of other objects do not count.
 const UNKNOWN_OBJECTS: &str = "
-SELECT DISTINCT concat(prefix, i.type, ' ', replace(i.identity, '\"', '')),
-       (parse_ident(i.schema))[1]
+SELECT DISTINCT concat(prefix, i.type), concat(i.identity), (parse_ident(i.schema))[1]
 FROM (SELECT classid, objid, 0, '' FROM pg_depend
       WHERE objid >= 16384 AND CASE WHEN classid <> ALL ('{
             pg_am, pg_amop, pg_amproc, pg_attrdef, pg_cast, pg_class,
@@ -114,31 +114,56 @@ impl SchemaComparer {
         remarks: ComparisonRemarks,
         schemas: &BTreeSet<String>,
     ) -> Result<Vec<UncomparedObject>, Stop> {
-        let mut found = BTreeMap::new();
-        for name in self.read_unknown(&self.publisher, schemas).await? {
-            found.insert(name, true);
-        }
-        for name in self.read_unknown(&self.subscriber, schemas).await? {
-            found.insert(name, false);
-        }
-        found.extend(remarks.describe().into_iter().map(|one| (one, false)));
+        let mut found = self.read_unknown(schemas).await?;
+        let phrases = remarks.describe().into_iter();
+        let phrases = phrases.chain(self.describe_displaced_schemas().await?);
+        found.extend(phrases.map(|one| (one, false)));
         let describe = |(name, is_missing)| UncomparedObject { name, is_missing };
         Ok(found.into_iter().map(describe).collect())
     }
 
-    /// An object without a schema counts if any schema is published whole.
+    /// A phrase for each published schema that has no place on the subscriber.
+    async fn describe_displaced_schemas(&self) -> Result<Vec<String>, Stop> {
+        let mut names = self.sharing.list_taken_names();
+        names.retain(|name| self.published.covers_source(name));
+        let occupied = list_occupied(&self.publisher, &names).await?;
+        let describe = |name: String| {
+            format!("the publisher's schema {name}, whose name a mapped schema has taken")
+        };
+        Ok(occupied.into_iter().map(describe).collect())
+    }
+
+    /// Each object of an unknown kind, and whether the subscriber lacks it. An object without a
+    /// schema counts if any schema is published whole.
     async fn read_unknown(
         &self,
-        session: &Session,
         schemas: &BTreeSet<String>,
-    ) -> Result<Vec<String>, Stop> {
+    ) -> Result<BTreeMap<String, bool>, Stop> {
         let whole = &self.scope.whole_schemas;
         let is_in_scope = |schema: Option<&str>| match schema {
             None => !whole.is_empty(),
             Some(schema) => whole.contains(schema) || schemas.contains(schema),
         };
-        let rows = session.fetch_all(UNKNOWN_OBJECTS, &[]).await?;
-        let rows = rows.iter().filter(|row| is_in_scope(row.get(1)));
-        Ok(rows.map(|row| row.get(0)).collect())
+        let describe = |kind: &str, id: &ObjectId| format!("{kind} {}", id.label());
+        let (translator, mut found) = (self.read_translator().await?, BTreeMap::new());
+        for row in self.publisher.fetch_all(UNKNOWN_OBJECTS, &[]).await? {
+            let schema: Option<&str> = row.get(2);
+            let schema = schema.map(|name| self.schema_map.rename_schema(name));
+            let id = ObjectId::new(ObjectKind::Other, row.get::<_, &str>(1));
+            if is_in_scope(schema.as_deref())
+                && let Some(id) = translator.translate_id(OnPublisher::new(id))
+            {
+                found.insert(describe(row.get(0), &id), true);
+            }
+        }
+        for row in self.subscriber.fetch_all(UNKNOWN_OBJECTS, &[]).await? {
+            let id = ObjectId::new(ObjectKind::Other, row.get::<_, &str>(1));
+            let (name, schema): (_, Option<&str>) = (describe(row.get(0), &id), row.get(2));
+            let may_be_foreign = schema.is_none() && self.sharing.has_maps();
+            if found.contains_key(&name) || is_in_scope(schema) && !may_be_foreign {
+                found.insert(name, false);
+            }
+        }
+        Ok(found)
     }
 }

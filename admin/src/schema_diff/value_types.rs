@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use tokio_postgres::Error;
 use walbraid_catalog::{CatalogSchema, ObjectId, ObjectKind};
+use walbraid_schemas::schema_map::SchemaMap;
 
+use super::translation::locate_object;
 use crate::session::Session;
 
 /// The labels of enum `$1`, oldest first. Unlike a cast, this needs no privilege on the schema.
@@ -42,13 +44,16 @@ pub(crate) fn list_holders(schema: &CatalogSchema, of: &ObjectId) -> BTreeSet<Ob
 /// label was renamed, and its former name now means another value.
 pub(super) async fn has_reused_label(
     (publisher, subscriber): (&Session, &Session),
+    map: &SchemaMap,
     of: &ObjectId,
 ) -> Result<bool, Error> {
-    let read = async |session: &Session| -> Result<Vec<String>, Error> {
-        let rows = session.query(LABELS, &[&of.name]).await?;
+    let read = async |session: &Session, name: &str| -> Result<Vec<String>, Error> {
+        let rows = session.query(LABELS, &[&name]).await?;
         rows.iter().map(|row| row.try_get(0)).collect()
     };
-    let (wanted, present) = (read(publisher).await?, read(subscriber).await?);
+    let located = locate_object(map, &of.name);
+    let wanted = read(publisher, located.publisher_names()).await?;
+    let present = read(subscriber, &of.name).await?;
     let mut later = wanted.iter().skip_while(|label| present.contains(label));
     Ok(later.any(|label| present.contains(label)))
 }

@@ -42,6 +42,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
     let comparison = comparer.compare_once(config).await?;
     let differences = comparison.differences();
     let uncompared = comparer.list_uncompared(&comparison).await?;
+    let untranslated = comparison.list_untranslated();
     reports.retain(|report| !reports::is_settled(report, differences.is_empty()));
     let sessions = (&comparer.publisher, &comparer.subscriber);
     let work = Box::pin(probe.finish(config, sessions, !differences.is_empty())).await;
@@ -70,6 +71,13 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
         report["not_compared"] = objects
             .map(|one| json!({"name": one.name, "missing": one.is_missing}))
             .collect();
+        let objects = untranslated.iter();
+        report["not_translated"] = objects
+            .map(|one| {
+                let (kind, name) = (one.object.kind.name(), one.object.label());
+                json!({"kind": kind, "name": name, "reason": one.reason, "hint": one.hint})
+            })
+            .collect();
         report["pending"] = json!(pending);
         print_json(&report);
     } else {
@@ -83,6 +91,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
         }
         note.iter().for_each(advice);
         differences.iter().for_each(line);
+        untranslated.iter().for_each(line);
         uncompared.iter().for_each(line);
         reports::describe(&reports, "").iter().for_each(line);
         match differences.len() - explained {

@@ -1,7 +1,7 @@
 //! The DDL capture does no harm: when it is restored, broken, outdated, or in a read-only database.
 
 mod cost;
-mod drift;
+pub(crate) mod drift;
 mod unseen;
 
 use walbraid_tests::bed::{Bed, Pipeline};

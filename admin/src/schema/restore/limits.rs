@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use walbraid_catalog::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::OnPublisher;
 
 use crate::config::Config;
 use crate::schema_diff::{SchemaComparer, SchemaComparison};
@@ -75,11 +76,17 @@ impl ReplicationLimits {
             subscriber.fetch_all(ASSIGNABLE_ROLES, &[]).await?,
         ]
         .map(|rows| rows.iter().map(|row| (row.get(0), row.get(1))).collect());
+        let calls = read_calls(publisher).await.or_stop("publisher")?;
+        let translator = servers.read_translator().await?;
+        let calls = calls.into_iter().filter_map(|(whole, part)| {
+            let whole = OnPublisher::new(ObjectId::new(ObjectKind::Table, whole));
+            Some((translator.translate_id(whole)?.name, part))
+        });
         Ok(Self {
             replicates_grants: options.replicates_grants,
             publisher_roles,
             subscriber_roles,
-            calls: read_calls(publisher).await.or_stop("publisher")?,
+            calls: calls.collect(),
         })
     }
 

@@ -11,6 +11,7 @@ use futures_util::TryStreamExt;
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 
 use crate::session::{OrStop, Session};
 
@@ -50,6 +51,8 @@ pub(super) struct OutlineEntry {
     pub(super) parts: u64,
     /// Some columns are not published, so it matters which of them another object uses.
     pub(super) has_column_list: bool,
+    /// Only the subscriber has it, in a schema that is not the stream's. It is not compared.
+    pub(super) is_foreign: bool,
     needs: Vec<usize>,
     /// The tables that its foreign keys reference.
     referenced: Vec<usize>,
@@ -129,7 +132,20 @@ pub(super) async fn read_rows(
 }
 
 impl CatalogOutline {
-    pub(super) fn new(sides: [Vec<OutlineRow>; 2]) -> Self {
+    /// Like a description, it lacks the publisher's schemas whose names a target has taken.
+    pub(super) fn new(
+        source: OnPublisher<Vec<OutlineRow>>,
+        target: Vec<OutlineRow>,
+        map: &SchemaMap,
+    ) -> Self {
+        let mut source = source.into_publisher_names();
+        source.retain(|row| map.to_subscriber(&row.schema).is_some());
+        for row in &mut source {
+            if let Some(renamed) = map.find_target(&row.schema).map(Box::from) {
+                row.schema = renamed;
+            }
+        }
+        let sides = [source, target];
         let keys = sides.iter().flatten().map(OutlineRow::key);
         let keys = BTreeSet::from_iter(keys.chain([("", "", EntryKind::Other)]));
         let places = BTreeMap::from_iter(keys.iter().copied().zip(0_usize..));
@@ -189,6 +205,14 @@ impl CatalogOutline {
             }
         }
         found
+    }
+
+    /// The schemas that the publisher has.
+    pub(super) fn list_published_schemas(&self) -> BTreeSet<String> {
+        let entries = self.entries.iter();
+        let schemas =
+            entries.filter(|one| one.kind == EntryKind::Schema && !one.addresses[0].is_empty());
+        schemas.map(|one| one.name.schema.clone()).collect()
     }
 
     /// Gives partitions the column list of the table through which they are published.

@@ -25,7 +25,7 @@ fn watching(bed: &Bed) -> Config {
 }
 
 /// Waits until `status` shows drift in exactly these objects, and returns its JSON.
-async fn wait_for_drift(pipeline: &Pipeline, expected: &[&str]) -> Value {
+pub(crate) async fn wait_for_drift(pipeline: &Pipeline, expected: &[&str]) -> Value {
     until(
         &format!("the drift is {expected:?}"),
         PATIENCE,

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::SchemaChange;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_wire::Sql;
 
 use super::kind::ReportKind;
@@ -52,11 +53,28 @@ const IS_UNCHANGED: &str = "(stream, command, object, commit_lsn) = ($1, $2, $3,
 
 /// Removes the reports whose subject the server has, or that have none.
 async fn retain_absent(sql: &Sql, reports: &mut Vec<DdlReport>) -> Result<(), Failure> {
+    retain_absent_sources(sql, &SchemaMap::default(), reports).await
+}
+
+/// Like [`retain_absent`], but looks for a subject of a target in the source of that target.
+async fn retain_absent_sources(
+    sql: &Sql,
+    map: &SchemaMap,
+    reports: &mut Vec<DdlReport>,
+) -> Result<(), Failure> {
     reports.retain(|one| one.subject.is_some());
     if reports.is_empty() {
         return Ok(());
     }
-    let subjects = Vec::from_iter(reports.iter().map(|one| encode_subject(sql, one.subject())));
+    let locate = |mut subject: ReportSubject| {
+        let mut pairs = map.pairs();
+        if let Some((source, _)) = pairs.find(|(_, target)| unquote(target) == subject.schema) {
+            subject.schema = unquote(source);
+        }
+        subject
+    };
+    let subjects = reports.iter().map(|one| one.subject().cloned().map(locate));
+    let subjects = Vec::from_iter(subjects.map(|one| encode_subject(sql, one.as_ref())));
     let rows = sql.query(PRESENT, &[&subjects]).await?;
     let present = rows.iter().map(|row| row.try_get::<_, i64>(0));
     let present: HashSet<i64> = present.collect::<Result<_, _>>()?;
@@ -141,6 +159,7 @@ pub async fn follow_change(
 /// another one or by hand, and the drops that an earlier release applied.
 pub async fn find_absent(
     (publisher, subscriber): (&Sql, &Sql),
+    map: &SchemaMap,
     reports: &[DdlReport],
 ) -> Result<Vec<DdlReport>, Failure> {
     // An earlier release followed no rename. A comparison still shows the others' differences.
@@ -152,7 +171,11 @@ pub async fn find_absent(
             && (one.is_compared || one.has_stored_subject)
     };
     let mut reports = Vec::from_iter(reports.iter().filter(may_forget).cloned());
-    retain_absent(publisher, &mut reports).await?;
+    retain_absent_sources(publisher, map, &mut reports).await?;
+    if !map.is_empty() {
+        // A report about a schema whose name a target has taken keeps the publisher's names.
+        retain_absent(publisher, &mut reports).await?;
+    }
     retain_absent(subscriber, &mut reports).await?;
     Ok(reports)
 }
