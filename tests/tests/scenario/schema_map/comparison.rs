@@ -16,7 +16,8 @@ mod long {
         CREATE SCHEMA analysts; CREATE VIEW analysts.report AS SELECT id FROM t";
 
     const BILLING: &str = "
-        CREATE TYPE mood AS ENUM ('a'); CREATE TABLE t (id serial PRIMARY KEY, mood mood, note text);
+        CREATE TYPE mood AS ENUM ('a');
+        CREATE TABLE t (id serial PRIMARY KEY, mood mood, note text);
         CREATE VIEW v AS SELECT id FROM t; INSERT INTO t (mood, note) VALUES ('a', 'kept')";
 
     const SHOP: &str = "
@@ -55,7 +56,7 @@ mod long {
             &output,
             &["CREATE TABLE \"shop\".", "left: view shop.pairs"],
         );
-        assert!(!output.contains("CREATE VIEW"), "{output}");
+        assert!(!output.contains(" VIEW "), "{output}");
         let diff = read_diff(&second, 7).await;
         assert_eq!(diff["not_translated"][0]["name"], "shop.pairs", "{diff}");
         subscriber.run(&write_view("shop", "orders")).await;
