@@ -6,7 +6,7 @@
 use walbraid_schemas::ddl::{ObjectDescription, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 
-use crate::name::{split_identifier, split_qualified};
+use crate::name::{split_identifier, split_literal, split_qualified};
 use crate::object::ObjectKind;
 
 /// The facts that PostgreSQL prints from a stored expression.
@@ -166,15 +166,6 @@ fn replace_literals(
         rest = after;
     }
     replaced
-}
-
-/// Splits a string literal off the start of `text`.
-fn split_literal(text: &str) -> Option<(&str, &str)> {
-    let mut end = 0;
-    while text[end..].starts_with('\'') {
-        end += text[end + 1..].find('\'')? + 2;
-    }
-    (end > 0).then(|| text.split_at(end))
 }
 
 #[cfg(test)]

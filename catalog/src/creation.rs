@@ -14,6 +14,7 @@ use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 use crate::plan::grants::REVOKED_FROM_OWNER;
 use crate::plan::{MigrationPlan, MigrationStep, StepTiming, statements};
 use crate::scope::{SchemaScope, owning_column};
+use crate::translation::TranslationDoubt;
 
 /// The facts that a new object does not get.
 const DROPPED_FACTS: [&str; 10] = [
@@ -44,6 +45,8 @@ pub struct TableCreation {
     pub dumped: Vec<(u32, u32)>,
     /// The parts of new tables that are not created, by the reason.
     pub omitted: BTreeMap<&'static str, Vec<String>>,
+    /// The needed objects that cannot be translated. The caller must refuse if there are any.
+    pub untranslated: Vec<(ObjectId, TranslationDoubt)>,
 }
 
 /// One transaction on the subscriber.

@@ -11,8 +11,17 @@ pub(crate) fn split_identifier(text: &str) -> Option<(&str, &str)> {
     (end > 0).then(|| text.split_at(end))
 }
 
+/// Splits a string literal off the start of `text`.
+pub(crate) fn split_literal(text: &str) -> Option<(&str, &str)> {
+    let mut end = 0;
+    while text[end..].starts_with('\'') {
+        end += text[end + 1..].find('\'')? + 2;
+    }
+    (end > 0).then(|| text.split_at(end))
+}
+
 /// Splits any identifier off the start of `text`, and unquotes it.
-fn split_name(text: &str) -> Option<(String, &str)> {
+pub(crate) fn split_name(text: &str) -> Option<(String, &str)> {
     if let Some((quoted, rest)) = split_identifier(text) {
         return Some((quoted[1..quoted.len() - 1].replace("\"\"", "\""), rest));
     }

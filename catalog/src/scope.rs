@@ -159,6 +159,10 @@ impl SchemaScope {
 
     /// Whether every row that a foreign key can reference is on the subscriber.
     pub(crate) fn has_referenced_rows(&self, source: &CatalogSchema, key: &CatalogObject) -> bool {
+        // Its table is in a schema that a mapped subscriber cannot have.
+        if key.translation_doubt().is_some() {
+            return false;
+        }
         let referenced = ObjectId::new(ObjectKind::Table, key.note("references"));
         let Some(table) = source.get(&referenced) else {
             return true;

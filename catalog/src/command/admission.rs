@@ -9,6 +9,7 @@ use walbraid_schemas::{Stop, StopKind};
 use super::{CommandPlan, CommandPlanner, is_own_schema, label_subject};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::statements;
+use crate::translation::TranslationDoubt;
 
 /// Whether the object is code, which would run with the privileges of the apply role or a reader.
 pub(super) fn is_code(kind: ObjectKind) -> bool {
@@ -17,6 +18,12 @@ pub(super) fn is_code(kind: ObjectKind) -> bool {
         kind,
         Extension | MaterializedView | Policy | Routine | Trigger | View
     )
+}
+
+/// Whether rows cannot be replicated without an object of this kind.
+fn stops_stream(kind: ObjectKind) -> bool {
+    use ObjectKind::{Column, Default, Domain, Table};
+    matches!(kind, Column | Default | Domain | Table)
 }
 
 impl CommandPlanner<'_> {
@@ -35,6 +42,13 @@ impl CommandPlanner<'_> {
         let is_own = |(_, name): (&str, &str)| {
             is_own_schema(name.trim_end_matches('\\')) && name.starts_with("walbraid")
         };
+        if let Some(doubt) = new.translation_doubt() {
+            if stops_stream(new.kind()) {
+                return Err(refuse_untranslated(subject, new, &doubt));
+            }
+            plan.reports.push((id.to_string(), doubt.to_string()));
+            return Ok(false);
+        }
         let reason = match description.calls.as_slice() {
             _ if !is_code(new.kind()) && names.any(is_own) => {
                 "it refers to a schema of walbraid".to_owned()
@@ -47,8 +61,7 @@ impl CommandPlanner<'_> {
                 calls.join(", ")
             ),
         };
-        use ObjectKind::{Column, Default, Domain, Table};
-        if matches!(new.kind(), Column | Default | Domain | Table) {
+        if stops_stream(new.kind()) {
             let message = format!("{id} is not replicated, because {reason}");
             let mut detail =
                 "Its expressions would run with the privileges of the apply role.".to_owned();
@@ -106,6 +119,20 @@ impl CommandPlanner<'_> {
         }
         Ok(!is_other)
     }
+}
+
+fn refuse_untranslated(
+    subject: &ChangeSubject,
+    object: &CatalogObject,
+    doubt: &TranslationDoubt,
+) -> Stop {
+    let message = format!("{} is not replicated, because {doubt}", object.id);
+    let hint = "Make the change on the subscriber yourself, with the right schema for each name. \
+                Then restart the consumer.";
+    let mut stop = Stop::new(StopKind::SubscriberShape, message).hint(hint);
+    stop.detail = show_definition(subject, object)
+        .map(|sql| format!("Apart from that schema, it is defined as: {sql};"));
+    stop
 }
 
 /// The SQL that someone needs to create the object by hand.

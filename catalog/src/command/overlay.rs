@@ -12,6 +12,7 @@ use walbraid_schemas::quote::{identifier, literal};
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, split_identifier, whole_id};
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 use crate::plan::statements;
+use crate::translation::NOT_EVALUATED;
 
 type DescribedObjects<'a> = Vec<(&'a ObjectDescription, CatalogObject)>;
 
@@ -116,6 +117,9 @@ impl<'a> SchemaOverlay<'a> {
     ) -> Result<bool, Stop> {
         let old = self.target.get(&new.id).cloned();
         new.adapt_facts(old.as_ref(), self.planner.rules.major);
+        if let Some(old) = &old {
+            new.settle_doubt(old);
+        }
         let is_needed = description.reason == DescriptionReason::Needed;
         let stays = match new.kind() {
             ObjectKind::Routine | ObjectKind::Enum => false,
@@ -157,7 +161,8 @@ impl<'a> SchemaOverlay<'a> {
                 .as_ref()
                 .is_some_and(|old| old.fact("type") == new.fact("type"));
         let is_inherited_trigger = new.kind() == ObjectKind::Trigger && new.is_inherited();
-        let needs_admission = !runs_nothing_new && !is_inherited_trigger;
+        let needs_admission =
+            !runs_nothing_new && !is_inherited_trigger || new.translation_doubt().is_some();
         if needs_admission
             && !self
                 .planner
@@ -365,6 +370,10 @@ impl<'a> SchemaOverlay<'a> {
         let is_rewritten = self.planner.is_rewritten() || subject.is_unlogged;
         let clause = match (value, part(ObjectKind::Default), part(ObjectKind::Identity)) {
             (Some(value), ..) => format!(" DEFAULT {}", literal(value)),
+            // The rewrite's checksum then differs, and the table is copied.
+            (None, Some(default), _) if default.notes.contains_key(NOT_EVALUATED) => {
+                " DEFAULT NULL".to_owned()
+            }
             (None, Some(default), _) if is_rewritten => {
                 format!(
                     " DEFAULT {}",

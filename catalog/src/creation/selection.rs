@@ -56,6 +56,10 @@ impl TableCreation {
                 if omission.is_some() {
                     continue;
                 }
+                if let Some(doubt) = object.translation_doubt() {
+                    creation.untranslated.push((object.id.clone(), doubt));
+                    continue;
+                }
                 if let Some(address) = object.dump_address() {
                     // pg_dump creates what the object needs, but not always with all of its parts.
                     creation.dumped.push(address);
@@ -161,6 +165,14 @@ fn find_omission(
             let referenced = ObjectId::new(ObjectKind::Table, object.note("references"));
             (source.get(&referenced).is_none() || !scope.has_referenced_rows(source, object))
                 .then_some("foreign keys to tables that are not fully replicated")
+        }
+        ObjectKind::Constraint
+        | ObjectKind::Index
+        | ObjectKind::Statistics
+        | ObjectKind::Trigger
+            if object.translation_doubt().is_some() =>
+        {
+            Some("objects whose schema names cannot be translated with certainty")
         }
         _ => None,
     }

@@ -52,6 +52,8 @@ impl ObjectSelection {
             }
         }
         selection.add_parts(source);
+        selection.hold_back_untranslated(source, target);
+        selection.hold_back_dependents(source);
         selection.released_domains = &selection.released_domains & &selection.altered;
         selection
     }
@@ -288,7 +290,7 @@ impl ObjectSelection {
         }
     }
 
-    /// Adds the parts of created objects, and holds back whatever needs an object that is left.
+    /// Adds the parts of created objects.
     fn add_parts(&mut self, source: &CatalogSchema) {
         let parts = source.parts();
         let mut queue = Vec::from_iter(self.created.iter().cloned());
@@ -304,6 +306,53 @@ impl ObjectSelection {
                 }
             }
         }
+    }
+
+    /// Holds back the objects whose statements would have an uncertain translation.
+    fn hold_back_untranslated(&mut self, source: &CatalogSchema, target: &CatalogSchema) {
+        for new in source.objects.values() {
+            let Some(doubt) = new.translation_doubt() else {
+                continue;
+            };
+            let (id, old) = (&new.id, target.get(&new.id));
+            let is_altered = self.altered.contains(id);
+            if !(self.created.contains(id)
+                || is_altered && old.is_some_and(|old| new.has_other_text(old)))
+            {
+                continue;
+            }
+            self.hold_back(id, &doubt.describe_remedy());
+            if old.is_some() {
+                self.unchanged.insert(id.clone());
+            }
+            let is_permissive = |one: &CatalogObject| one.notes.contains_key("permissive");
+            let waiting = match new.kind() {
+                ObjectKind::Column => Vec::from_iter(&new.parent),
+                // Without this restriction, they would show more rows than on the publisher.
+                ObjectKind::Policy if !is_permissive(new) => source
+                    .of_kind(ObjectKind::Policy)
+                    .filter(|one| one.parent == new.parent && is_permissive(one))
+                    .map(|one| &one.id)
+                    .collect(),
+                _ => Vec::new(),
+            };
+            for other in waiting {
+                if self.created.contains(other) {
+                    self.hold_back(other, &format!("It needs {id}."));
+                }
+            }
+        }
+    }
+
+    fn hold_back(&mut self, id: &ObjectId, remedy: &str) {
+        for selected in [&mut self.created, &mut self.altered, &mut self.dropped] {
+            selected.remove(id);
+        }
+        self.leave(id, remedy);
+    }
+
+    /// Holds back whatever needs an object that is left.
+    fn hold_back_dependents(&mut self, source: &CatalogSchema) {
         let absent = self.left.keys().filter(|id| !self.unchanged.contains(id));
         let mut queue = Vec::from_iter(absent.cloned());
         if queue.is_empty() {

@@ -5,6 +5,7 @@ use walbraid_schemas::quote::literal;
 use super::grants::{self, REVOKED_FROM_OWNER};
 use super::{StepAction, properties};
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::translation::KEEPS_SCHEMA;
 
 /// How a fact is changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +129,12 @@ pub(crate) fn create(object: &CatalogObject) -> Option<String> {
     Some(match object.kind() {
         ObjectKind::Schema => format!("CREATE SCHEMA {name}"),
         ObjectKind::Extension => {
-            format!("CREATE EXTENSION {name} SCHEMA {}", value(object, "schema"))
+            let schema = value(object, "schema");
+            let create = format!("CREATE EXTENSION {name} SCHEMA {schema}");
+            match object.notes.contains_key(KEEPS_SCHEMA) {
+                true => format!("CREATE SCHEMA IF NOT EXISTS {schema}; {create}"),
+                false => create,
+            }
         }
         ObjectKind::Other => format!("CREATE {name} {definition}"),
         ObjectKind::Enum => {
