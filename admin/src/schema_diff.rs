@@ -298,7 +298,7 @@ impl SchemaComparer {
         self.unattributed.extend(omitted);
         rules.public_schema.reduce(&mut source, &mut target);
         self.unify_spelling(&source, &mut target).await?;
-        translation::confirm_translations(&mut source, &target);
+        translation::confirm_translations(&self.schema_map, &mut source, &target);
         let owners = rules.owners.substitute(&mut source, &mut target);
         let common = self.sharing.list_common(&target);
         Ok(SchemaComparison {

@@ -30,17 +30,13 @@ pub struct UntranslatedObject {
     pub object: ObjectId,
     /// A clause that follows "because".
     pub reason: String,
-    /// The remedy, as a sentence.
+    /// The remedy with the reason, as sentences.
     pub hint: String,
 }
 
 impl fmt::Display for UntranslatedObject {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (object, reason, hint) = (&self.object, &self.reason, &self.hint);
-        write!(
-            formatter,
-            "not translated: {object}, because {reason}. {hint}"
-        )
+        write!(formatter, "not translated: {}. {}", self.object, self.hint)
     }
 }
 
@@ -61,18 +57,10 @@ impl SchemaComparison {
     pub fn list_untranslated(&self) -> Vec<UntranslatedObject> {
         let describe = |object: &CatalogObject| {
             let doubt = object.translation_doubt()?;
-            let hint = match &doubt {
-                TranslationDoubt::TakenSchema(schema) => {
-                    format!("Rename schema \"{schema}\" on the publisher.")
-                }
-                _ => "Create it on the subscriber yourself, with the schema names that it has \
-                      there, and run `walbraid schema apply`."
-                    .to_owned(),
-            };
             Some(UntranslatedObject {
                 object: object.id.clone(),
                 reason: doubt.to_string(),
-                hint,
+                hint: doubt.describe_remedy(),
             })
         };
         self.source.objects.values().filter_map(describe).collect()
@@ -102,14 +90,12 @@ pub(super) fn compare_dependencies(source: &mut CatalogSchema, target: &mut Cata
     };
     let mut found = Vec::new();
     for object in source.objects.values() {
-        if let Some(doubt) = object.translation_doubt()
-            && let Some(mut wanted) = list_used(source, &object.id)
+        if object.translation_doubt().is_some()
+            && let Some(wanted) = list_used(source, &object.id)
             && let Some(present) = list_used(target, &object.id)
+            && wanted != present
         {
-            if let TranslationDoubt::TakenSchema(schema) = doubt {
-                wanted.push(ObjectId::new(ObjectKind::Schema, schema));
-            }
-            found.extend((wanted != present).then(|| (object.id.clone(), [wanted, present])));
+            found.push((object.id.clone(), [wanted, present]));
         }
     }
     for (id, lists) in found {
@@ -122,18 +108,40 @@ pub(super) fn compare_dependencies(source: &mut CatalogSchema, target: &mut Cata
     }
 }
 
-/// Ends the doubt about each object that the subscriber has with the translated definition.
-pub(super) fn confirm_translations(source: &mut CatalogSchema, target: &CatalogSchema) {
+/// Ends the doubt about each object that the subscriber has with the translated definition. Where a
+/// name can mean an extension's member, only the equal dependencies decide about its schema.
+pub(super) fn confirm_translations(
+    map: &SchemaMap,
+    source: &mut CatalogSchema,
+    target: &CatalogSchema,
+) {
+    let remove_schemas = |sql: &str| {
+        let schemas = map.pairs().flat_map(<[&str; 2]>::from);
+        schemas.fold(sql.to_owned(), |sql, schema| {
+            sql.replace(&(quote::identifier(schema) + "."), "")
+        })
+    };
     for new in source.objects.values_mut() {
-        let is_confirmed = new.translation_doubt().is_some()
-            && target.get(&new.id).is_some_and(|old| {
-                let mut facts = new.facts.keys().chain(old.facts.keys());
-                facts.all(|fact| {
-                    ["owner", "comment"].contains(&fact.as_str())
-                        || new.fact(fact) == old.fact(fact)
-                })
-            });
+        let Some((doubt, old)) = new
+            .translation_doubt()
+            .and_then(|one| Some((one, target.get(&new.id)?)))
+        else {
+            continue;
+        };
+        let mut facts = new.facts.clone();
+        if matches!(doubt, TranslationDoubt::AmbiguousMember(_)) {
+            for (fact, value) in &mut facts {
+                let is_alike = |present: &&str| remove_schemas(present) == remove_schemas(value);
+                if let Some(present) = old.fact(fact).filter(is_alike) {
+                    present.clone_into(value);
+                }
+            }
+        }
+        let is_confirmed = (facts.keys().chain(old.facts.keys())).all(|fact| {
+            ["owner", "comment"].contains(&fact.as_str()) || facts.get(fact) == old.facts.get(fact)
+        });
         if is_confirmed {
+            new.facts = facts;
             new.clear_translation_doubt();
         }
     }
