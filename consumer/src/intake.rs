@@ -9,5 +9,6 @@ pub(crate) mod mapper;
 mod mark_writer;
 pub(crate) mod prepared_reader;
 mod relation_cache;
+pub(crate) mod schema_guard;
 pub(crate) mod sequence_writer;
 mod skipped;

@@ -5,6 +5,7 @@
 //! it is translated. Every other name in the consumer and the commands is the subscriber's.
 
 mod entry;
+mod stream_names;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+pub use self::stream_names::StreamNames;
 use crate::inventory::TableName;
 use crate::{Stop, StopKind};
 

@@ -124,10 +124,15 @@ pub enum MappingError {
         rule: String,
     },
     /// The publisher's shape itself cannot be had: the registry gives another schema than the one
-    /// that the change was written with, or none.
+    /// that the change was written with, or none. Or the schema map cannot translate it.
     #[error("{}", .0.message)]
     SchemaUnavailable(Box<Stop>),
 }
+
+/// The remedy for a column whose values name objects, in a stream with a schema map.
+#[doc(hidden)]
+pub const OBJECT_REFERENCE_HINT: &str = "Change the column's type to text on the subscriber, or \
+                                         list the table in consumer.exclude_tables.";
 
 impl MappingError {
     /// The stop that this error is once the transaction that needs the mapping is the head.

@@ -13,11 +13,12 @@ use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use tokio_util::sync::CancellationToken;
-use walbraid_apply::mapping::{Target, ValueType};
+use walbraid_apply::mapping::{MappingError, Target, ValueType};
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::{Apply, Config, Options};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::envelope::TableRef;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::Table;
 use walbraid_subscriber::conflicts;
 use walbraid_subscriber::database::catalog::{self, RelationVersion, Session, TruncateScope};
@@ -26,6 +27,7 @@ use walbraid_subscriber::database::target;
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::index_watch::IndexWatch;
 use crate::intake::relation_cache::RelationCache;
+use crate::intake::schema_guard::SchemaGuard;
 use crate::intake::skipped::SkippedTableLog;
 use crate::table_sync::OtherWriters;
 use crate::table_sync::gate::ParkedTables;
@@ -116,6 +118,7 @@ pub(crate) struct CatalogWatcher {
     pub(super) rules: TableRules,
     /// The other writers, and when they were read. They are forgotten with each new mapping.
     pub(super) writers: Option<(OtherWriters, Instant)>,
+    pub(super) schemas: SchemaGuard,
     relations: RelationCache,
     parked: ParkedTables,
     indexes: IndexWatch,
@@ -123,12 +126,13 @@ pub(crate) struct CatalogWatcher {
 }
 
 impl CatalogWatcher {
-    pub(crate) fn new(session: CatalogSession, rules: TableRules) -> Self {
+    pub(crate) fn new(session: CatalogSession, rules: TableRules, schemas: SchemaGuard) -> Self {
         Self {
             session,
             due_at: Instant::now(),
             rules,
             writers: None,
+            schemas,
             relations: RelationCache::default(),
             parked: ParkedTables::default(),
             indexes: IndexWatch::default(),
@@ -239,6 +243,17 @@ impl CatalogWatcher {
         scope: Option<&TruncateScope>,
     ) -> Result<WatchedTarget, Failure> {
         let session = self.session.take().await?;
+        let name = TableName::new(&*table.schema, &*table.name);
+        let refusal = self
+            .schemas
+            .refuse_table(&session, &name, &self.rules.options);
+        if let Some(stop) = Box::pin(refusal).await? {
+            self.session.put_back(session);
+            return Ok(WatchedTarget {
+                target: Err(Arc::new(MappingError::SchemaUnavailable(Box::new(stop)))),
+                watch: None,
+            });
+        }
         if self.rules.conflict_config.is_some() {
             conflicts::track_before_use(&session, &self.rules.options, table).await?;
         }

@@ -243,8 +243,8 @@ impl RecordMapper {
             self.marks.tracker.receive(chunk);
         }
         if let Some(sequences) = &mut self.sequences {
-            let session = &mut self.catalog.session;
-            Box::pin(sequences.serve_batch(&records, session, &outlet.stop)).await;
+            let (session, schemas) = (&mut self.catalog.session, &mut self.catalog.schemas);
+            Box::pin(sequences.serve_batch(&records, session, schemas, &outlet.stop)).await;
         }
         outlet.expect(records.len());
         for mut record in records {

@@ -16,7 +16,9 @@ use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::record::FetchedRecord;
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_reader::metrics::LaneMetrics;
-use walbraid_schemas::sequences::SequenceBatch;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::schema_map::OnPublisher;
+use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::{Body, Envelope, Part, Table, TableRef};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::sequences::catalog;
@@ -24,6 +26,7 @@ use walbraid_subscriber::sequences::polls::PolledValues;
 use walbraid_subscriber::sequences::rows::{RowTracker, RowUpdates};
 
 use crate::intake::catalog_session::CatalogSession;
+use crate::intake::schema_guard::SchemaGuard;
 
 /// The attempt for a whole batch does not wait for a lock that an earlier record would release.
 const BATCH_LOCK_TIMEOUT: &str = "5ms";
@@ -99,10 +102,12 @@ impl SequenceWriter {
         &mut self,
         records: &[FetchedRecord],
         session: &mut CatalogSession,
+        schemas: &mut SchemaGuard,
         stop: &CancellationToken,
     ) {
         let (mut has_values, mut updates) = (false, RowUpdates::new());
-        for header in records.iter().flat_map(|record| &record.sequence_headers) {
+        let headers = Vec::from_iter(records.iter().flat_map(|record| &record.sequence_headers));
+        for header in headers {
             let Some(batch) = SequenceBatch::decode(header) else {
                 tracing::warn!(
                     event = "sequence_header_damaged",
@@ -110,6 +115,10 @@ impl SequenceWriter {
                 );
                 continue;
             };
+            let mut batch = OnPublisher::new(batch).rename(&self.options.schema_map);
+            if !self.options.schema_map.is_empty() {
+                omit_refused(&mut batch, &self.options, session, schemas, stop).await;
+            }
             if batch.starts_round {
                 self.rows.forget_values();
             }
@@ -271,6 +280,44 @@ impl Drop for SequenceWriter {
     fn drop(&mut self) {
         self.pending_count.set(0);
     }
+}
+
+/// Removes the values of the sequences whose table the stream must not write to, or cannot examine
+/// now. The next round repeats them.
+async fn omit_refused(
+    batch: &mut SequenceBatch,
+    options: &Options,
+    session: &mut CatalogSession,
+    schemas: &mut SchemaGuard,
+    stop: &CancellationToken,
+) {
+    let mut doubted = Vec::new();
+    for value in std::mem::take(&mut batch.values) {
+        let SequenceName { schema, owner, .. } = &value.sequence;
+        match owner.as_ref().filter(|_| !schemas.admits(schema, options)) {
+            Some((table, _)) => doubted.push((TableName::new(schema, table), value)),
+            None => batch.values.push(value),
+        }
+    }
+    if doubted.is_empty() {
+        return;
+    }
+    let limit = session.answer_limit;
+    let examine = async {
+        let open = session.take().await?;
+        for (table, value) in doubted {
+            if schemas
+                .refuse_table(&open, &table, options)
+                .await?
+                .is_none()
+            {
+                batch.values.push(value);
+            }
+        }
+        session.put_back(open);
+        Ok(())
+    };
+    attempt(stop, in_time(limit, examine)).await;
 }
 
 /// Runs work that a later call repeats if it fails.

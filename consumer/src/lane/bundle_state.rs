@@ -15,6 +15,7 @@ use crate::intake::catalog_session::CatalogSession;
 use crate::intake::catalog_watcher::{CatalogWatcher, TableRules};
 use crate::intake::ddl_intake::DdlIntake;
 use crate::intake::mapper::RecordMapper;
+use crate::intake::schema_guard::SchemaGuard;
 use crate::intake::sequence_writer::SequenceWriter;
 use crate::lane::context::LaneContext;
 use crate::lane::stop_retry::StopRetry;
@@ -69,11 +70,13 @@ impl BundleState {
             &lane.options.registry,
             topic,
             Some(copies),
+            lane.options.schema_map.clone(),
         )?;
         let name = application_name(&config.stream, lane.number, "catalogue");
         let catalog = CatalogWatcher::new(
             CatalogSession::new(&config.subscriber, name, lane.metrics.clone()),
             TableRules::new(&config.apply, &lane.options, lane.bundle.has_peers()),
+            SchemaGuard::new(&config.stream),
         );
         let admission = Admission::new(&config.stream, &lane.bundle.lanes);
         let mut mapper = RecordMapper::new(topic, tables, catalog, admission, marks);

@@ -9,10 +9,12 @@ mod local;
 mod marker;
 pub mod narrowing;
 pub mod old_shape;
+mod renamed_schema;
 
 pub use baseline::{pending, published_tables, set_baseline};
 pub use known::{known_members, written_tables};
 pub use marker::{MarkProbe, MarkTracker};
+pub use renamed_schema::explain_renamed_schema;
 
 pub use crate::store::inventories::row_filters;
 pub use crate::store::marks::{

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::column::list_reduced_types;
 use super::{Inventory, Member, TableName};
+use crate::schema_map::SchemaMap;
 
 /// An inventory of at most so many tables is always written whole, which all releases can read.
 const SMALL_TABLES_MAX: usize = 16;
@@ -56,7 +57,7 @@ impl InventoryDelta {
         (2 * scope.tables.len() <= new.count_tables()).then(|| Self {
             before: old.select(&scope),
             after: new.select(&scope),
-            checksum: compute_checksum(new),
+            checksum: compute_checksum(new, &SchemaMap::default()),
         })
     }
 
@@ -83,8 +84,14 @@ impl InventoryDelta {
     /// Applies the delta to an inventory that it [follows](Self::follows). Returns false if the
     /// result lacks changes of other tables, whose entries stay as they were.
     pub fn apply(&self, base: &mut Inventory) -> bool {
+        self.apply_renamed(base, &SchemaMap::default())
+    }
+
+    /// Like [`Self::apply`], for a delta and an inventory that `map` has translated.
+    #[doc(hidden)]
+    pub fn apply_renamed(&self, base: &mut Inventory, map: &SchemaMap) -> bool {
         base.replace(&self.scope(), self.after.clone());
-        compute_checksum(base) == self.checksum
+        compute_checksum(base, map) == self.checksum
     }
 }
 
@@ -188,8 +195,9 @@ fn add_related(scope: &mut InventoryScope, old: &Inventory, new: &Inventory) {
 }
 
 /// FNV-1a over 64-bit words. It covers only facts from the catalog, on which any two observers
-/// agree. It is part of the format, and must not change.
-fn compute_checksum(inventory: &Inventory) -> u64 {
+/// agree. It is part of the format, and must not change. It uses the publisher's names, which `map`
+/// restores.
+fn compute_checksum(inventory: &Inventory, map: &SchemaMap) -> u64 {
     let mut sum = 0xcbf2_9ce4_8422_2325_u64;
     let mut add = |word: i64| sum = (sum ^ word as u64).wrapping_mul(0x0100_0000_01b3);
     for member in &inventory.members {
@@ -197,7 +205,8 @@ fn compute_checksum(inventory: &Inventory) -> u64 {
         add(member.file.into());
         add(member.definition);
         for name in [&member.table, member.target()] {
-            for byte in name.schema.bytes().chain(name.name.bytes()) {
+            let schema = map.restore_schema(&name.schema);
+            for byte in schema.bytes().chain(name.name.bytes()) {
                 add(byte.into());
             }
         }

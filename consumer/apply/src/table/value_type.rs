@@ -2,6 +2,17 @@
 
 use walbraid_schemas::table::Column;
 
+/// The types whose values are the names of objects that a schema map renames.
+const OBJECT_REFERENCES: [&str; 7] = [
+    "regclass",
+    "regnamespace",
+    "regoper",
+    "regoperator",
+    "regproc",
+    "regprocedure",
+    "regtype",
+];
+
 /// A type, down to the scalar values that it stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -43,5 +54,37 @@ impl ValueType {
             other => other,
         };
         Self::Range(Box::new(Self::Builtin(bound.to_owned(), -1)))
+    }
+
+    /// The first type in this one whose values name objects, such as `regclass`.
+    #[doc(hidden)]
+    pub fn find_object_reference(&self) -> Option<&str> {
+        match self {
+            Self::Builtin(name, _) => OBJECT_REFERENCES.into_iter().find(|one| *one == name),
+            Self::Array(inner) | Self::Range(inner) => inner.find_object_reference(),
+            Self::Composite(fields) => fields.iter().find_map(Self::find_object_reference),
+            Self::Other => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_reference_is_found_at_any_depth() {
+        let named = |name: &str| ValueType::builtin(name, -1);
+        let fields = vec![named("int4"), named("_regproc")];
+        for (value_type, expected) in [
+            (named("regclass"), Some("regclass")),
+            (named("_regtype"), Some("regtype")),
+            (ValueType::Composite(fields), Some("regproc")),
+            (named("regrole"), None),
+            (named("text"), None),
+            (ValueType::Other, None),
+        ] {
+            assert_eq!(value_type.find_object_reference(), expected);
+        }
     }
 }

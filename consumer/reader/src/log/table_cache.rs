@@ -3,6 +3,8 @@
 //! An unreachable registry is retried indefinitely. A registry that lost its data does not know an
 //! id, or has given it to another schema. The fingerprint is then searched for in the topic's
 //! schema copies and in its subjects at the same time; the consumer stops only if both fail.
+//!
+//! The fingerprint covers the publisher's names. The schema map is applied after it was checked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +17,7 @@ use walbraid_schemas::envelope::{TableRef, Version};
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::recent::RecentMap;
 use walbraid_schemas::schema_copy::Collector;
+use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::table::Table;
 
 use crate::config::Registry;
@@ -38,8 +41,10 @@ pub struct Tables {
     copies: Option<SchemaScan>,
     /// The offset of the record being resolved; a search of the topic starts there.
     offset: i64,
+    schema_map: SchemaMap,
+    /// The tables as `schema_map` names them.
     tables: RecentMap<TableRef, Arc<Table>>,
-    /// What searches have found.
+    /// What searches have found, with the publisher's names.
     recovered: Collector,
     envelopes: Vec<i32>,
     trouble: Trouble,
@@ -51,21 +56,24 @@ pub struct Tables {
 impl Tables {
     /// An empty cache that uses only the registry.
     pub fn new(config: &Registry, topic: &str) -> Result<Self, Failure> {
-        Self::with_options(config, &RegistryOptions::default(), topic, None)
+        let options = RegistryOptions::default();
+        Self::with_options(config, &options, topic, None, SchemaMap::default())
     }
 
-    /// An empty cache that falls back on `copies`.
+    /// An empty cache that falls back on `copies`, and names the tables by `schema_map`.
     #[doc(hidden)]
     pub fn with_options(
         config: &Registry,
         options: &RegistryOptions,
         topic: &str,
         copies: Option<SchemaScan>,
+        schema_map: SchemaMap,
     ) -> Result<Self, Failure> {
         Ok(Self {
             registry: RegistryClient::new(config, options, topic).map_err(Failure::Definite)?,
             copies,
             offset: i64::MAX,
+            schema_map,
             tables: RecentMap::default(),
             recovered: Collector::default(),
             envelopes: Vec::new(),
@@ -103,14 +111,17 @@ impl Tables {
         shutdown: &CancellationToken,
         metrics: &LaneMetrics,
     ) -> Result<Arc<Table>, Failure> {
-        let cached = self.tables.get(wanted).map(|table| &*table);
-        if let Some(table) = cached.or(self.recovered.get(wanted.fingerprint)) {
+        if let Some(table) = self.tables.get(wanted) {
             return Ok(Arc::clone(table));
         }
-        let table = shutdown
-            .run_until_cancelled(self.load(wanted, metrics))
-            .await;
-        let table = table.ok_or(Failure::Shutdown)??;
+        let published = match self.recovered.get(wanted.fingerprint).cloned() {
+            Some(table) => table,
+            None => {
+                let load = shutdown.run_until_cancelled(self.load(wanted, metrics));
+                load.await.ok_or(Failure::Shutdown)??
+            }
+        };
+        let table = OnPublisher::new(published).rename(&self.schema_map);
         self.tables.insert(*wanted, Arc::clone(&table));
         self.tables.trim();
         Ok(table)

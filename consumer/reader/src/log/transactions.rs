@@ -23,6 +23,7 @@ use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::Merge;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
 
 use self::lane::LaneReader;
@@ -67,7 +68,7 @@ pub struct Piece {
     pub end_lsn: Lsn,
     /// The changes. A fragmented change is reassembled in the piece that completes it.
     pub part: Part,
-    /// The definitions of `part.tables`.
+    /// The definitions of `part.tables`, with the publisher's names.
     pub tables: Vec<Arc<Table>>,
 }
 
@@ -236,7 +237,8 @@ impl TransactionReader {
             Start::Lsn(_) | Start::Recent(_) => None,
         };
         let copies = Some(SchemaScan::new(clients.reader(), &topic, 0));
-        let tables = Tables::with_options(&config.registry, &options.registry, &topic, copies)?;
+        let (registry, unmapped) = (&config.registry, SchemaMap::default());
+        let tables = Tables::with_options(registry, &options.registry, &topic, copies, unmapped)?;
         let trouble = Trouble::default();
         let reader = Self {
             clients,

@@ -244,6 +244,14 @@ impl<'a> LoadCoordinator<'a> {
                     .excludes(&row.name.schema, &row.name.name)
                 {
                     abandon(&self.sql, &mut row, "it matches consumer.exclude_tables").await?;
+                } else if (self
+                    .context
+                    .options
+                    .schema_map
+                    .to_publisher(&row.name.schema))
+                .is_none()
+                {
+                    abandon(&self.sql, &mut row, "it is not published").await?;
                 }
                 if writers.is_none() {
                     let (stream, options) = (&self.context.stream.name, &self.context.options);

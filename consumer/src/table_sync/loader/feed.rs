@@ -1,4 +1,6 @@
 //! The loader's side of the control and snapshot topics: requests go out, chunks come in.
+//!
+//! Both topics have the publisher's names, which do not leave this module.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -8,7 +10,9 @@ use tokio::sync::Semaphore;
 use walbraid_kafka::snapshot::{ChunkReader, Control, Fetched, SideTopics};
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::StopKind;
-use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Id, Message};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
+use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Entry, Id, Message};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -49,11 +53,19 @@ async fn request_inventory(context: &LoaderContext) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A copy that has not been requested yet.
+struct DueCopy<'a> {
+    request: Id,
+    table: &'a SyncTable,
+    name: OnPublisher<TableName>,
+}
+
 /// The Kafka clients of a loader.
 pub(super) struct ChunkFeed {
     topics: SideTopics,
     control: Control,
     subscriber: String,
+    schema_map: SchemaMap,
     /// Open while any table has a copy to load. Later copies start at later offsets.
     reader: Option<ChunkReader>,
     /// The chunk that waits for a session.
@@ -78,10 +90,16 @@ impl ChunkFeed {
             topics,
             control,
             subscriber: context.config.group_id(),
+            schema_map: context.options.schema_map.clone(),
             reader: None,
             held: None,
             large: Arc::new(Semaphore::new(1)),
         })
+    }
+
+    fn find_entry(&self, request: Id, table: &SyncTable) -> Option<&Entry> {
+        let name = self.schema_map.restore_table(&table.row.name)?;
+        self.control.ledger().get(request, name.publisher_names())
     }
 
     /// Requests the copies that `tables` need, and releases this subscriber's other copies.
@@ -105,10 +123,19 @@ impl ChunkFeed {
                 });
             }
         }
-        let is_due = |(request, table): &(&Id, &SyncTable)| {
-            table.needs_copy() && ledger.get(**request, &table.row.name).is_none()
-        };
-        let due = Vec::from_iter(tables.iter().filter(is_due));
+        let mut due = Vec::new();
+        for (&request, table) in tables {
+            if table.needs_copy()
+                && let Some(name) = self.schema_map.restore_table(&table.row.name)
+                && ledger.get(request, name.publisher_names()).is_none()
+            {
+                due.push(DueCopy {
+                    request,
+                    table,
+                    name,
+                });
+            }
+        }
         let (mut requests, mut outcome) = (Vec::new(), Ok(()));
         for batch in due.chunks(BATCH_TABLES_MAX) {
             match in_time(context.answer_limit(), accept_binary(sql, batch)).await {
@@ -119,11 +146,11 @@ impl ChunkFeed {
                     break;
                 }
             }
-            for (request, table) in batch {
+            for copy in batch {
                 requests.push(Message::Request {
-                    request: **request,
+                    request: copy.request,
                     subscriber: self.subscriber.clone(),
-                    table: table.row.name.clone(),
+                    table: copy.name.publisher_names().clone(),
                 });
             }
         }
@@ -140,13 +167,14 @@ impl ChunkFeed {
         let mut start: Option<Vec<i64>> = None;
         for (&request, table) in tables.iter_mut() {
             let entry = self
-                .control
-                .ledger()
-                .get(request, &table.row.name)
+                .find_entry(request, table)
                 .filter(|_| table.needs_copy());
             let copy = entry.and_then(|entry| entry.copy.as_ref());
             if table.offered.as_ref().map(|copy| copy.id) != copy.map(|copy| copy.id) {
-                table.offered = copy.cloned().map(Arc::new);
+                table.offered = copy.cloned().map(|mut copy| {
+                    copy.definition = OnPublisher::new(copy.definition).rename(&self.schema_map);
+                    Arc::new(copy)
+                });
             }
             let manifest = entry.and_then(|entry| entry.manifest.as_ref());
             table.expected = manifest.map(|manifest| (manifest.chunks, manifest.checksum));
@@ -254,16 +282,12 @@ impl ChunkFeed {
 
     /// Why the producer cannot copy the table.
     pub(super) fn failure(&self, request: Id, table: &SyncTable) -> Option<&CopyFailure> {
-        self.control
-            .ledger()
-            .get(request, &table.row.name)?
-            .failure
-            .as_ref()
+        self.find_entry(request, table)?.failure.as_ref()
     }
 
     /// Whether chunks of the table's copy can no longer arrive. Call [`Self::update`] first.
     pub(super) fn has_lost_chunks(&self, request: Id, table: &SyncTable) -> bool {
-        let entry = self.control.ledger().get(request, &table.row.name);
+        let entry = self.find_entry(request, table);
         let manifest = entry.and_then(|entry| entry.manifest.as_ref());
         table.current_load().is_some()
             && !table.has_all_chunks()
@@ -273,21 +297,22 @@ impl ChunkFeed {
     }
 }
 
-/// The messages that offer binary chunks for those of `tables` that can take them.
-async fn accept_binary(sql: &Sql, tables: &[(&Id, &SyncTable)]) -> Result<Vec<Message>, Failure> {
-    let (mut requests, mut names) = (Vec::new(), Vec::new());
-    for (request, table) in tables {
-        if table.row.loads_directly() && table.row.failures == 0 {
-            requests.push(**request);
-            names.push(&table.row.name);
+/// The messages that offer binary chunks for those of `copies` that can take them.
+async fn accept_binary(sql: &Sql, copies: &[DueCopy<'_>]) -> Result<Vec<Message>, Failure> {
+    let (mut accepting, mut names) = (Vec::new(), Vec::new());
+    for copy in copies {
+        let row = &copy.table.row;
+        if row.loads_directly() && row.failures == 0 {
+            accepting.push(copy);
+            names.push(&row.name);
         }
     }
     let types = read_binary_types(sql, &names).await?;
     let mut messages = Vec::new();
-    for ((request, table), types) in requests.into_iter().zip(names).zip(types) {
+    for (copy, types) in accepting.into_iter().zip(types) {
         messages.push(Message::AcceptBinary {
-            request,
-            table: table.clone(),
+            request: copy.request,
+            table: copy.name.publisher_names().clone(),
             types,
         });
     }

@@ -14,9 +14,9 @@ use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::statistics::{self, ANALYZE_LOCK_TIMEOUT_MS};
-use walbraid_subscriber::store::copy_chunks;
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 use walbraid_subscriber::store::table_sync::{filled, steps};
+use walbraid_subscriber::store::{copy_chunks, schema_maps};
 
 use super::context::LoaderContext;
 use super::job::LoadOutcome;
@@ -57,6 +57,7 @@ pub(super) async fn begin(
     row: &SyncRow,
     copy: &Arc<TableCopy>,
 ) -> Result<LoadOutcome, Failure> {
+    refuse_foreign_target(session, context, row).await?;
     let mut load = TableLoad {
         copy: copy.id,
         plan: Arc::new(LoadPlan::read(session, context, copy).await?),
@@ -249,6 +250,23 @@ fn log_unanalyzed(table: &impl Display, sqlstate: Option<&str>) {
         sqlstate,
         "could not analyze table {table}"
     );
+}
+
+/// Fails if the table is in a schema to which another stream maps one of its own. A stream without
+/// a map asks only about a table that has another writer.
+async fn refuse_foreign_target(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+) -> Result<(), Failure> {
+    let (schema, map) = (&row.name.schema, &context.options.schema_map);
+    if map.find_source(schema).is_some() || map.is_empty() && row.other_writers.is_none() {
+        return Ok(());
+    }
+    let foreign = schema_maps::read_foreign_targets(session, &context.stream.name).await?;
+    let describe = |owner: &String| schema_maps::describe_foreign_target(schema, owner);
+    let stop = foreign.get(schema).map(describe);
+    stop.map_or(Ok(()), |stop| Err(Failure::Definite(stop)))
 }
 
 /// The writer whose rows the copy must not replace.

@@ -71,7 +71,8 @@ impl LoadPlan {
         let rows = session
             .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
             .await?;
-        let is_plain = binary::has_same_types(table, &collect_types(&rows));
+        let may_be_refused = !context.options.schema_map.is_empty() && names_objects(table);
+        let is_plain = !may_be_refused && binary::has_same_types(table, &collect_types(&rows));
         if is_plain && let Some(row) = rows.first() {
             let is_partitioned: bool = row.try_get(3)?;
             let own_rows = if is_partitioned {
@@ -191,6 +192,12 @@ impl LoadPlan {
     }
 }
 
+/// Whether a published column has a type such as `regclass`.
+fn names_objects(table: &Table) -> bool {
+    let mut types = table.columns.iter().map(ValueType::published);
+    types.any(|one| one.find_object_reference().is_some())
+}
+
 fn collect_types(rows: &[Row]) -> ColumnTypes {
     rows.iter()
         .map(|row| (row.get(0), (row.get(1), row.get(2))))
@@ -240,6 +247,10 @@ async fn map_relation(
     table: Arc<Table>,
     relation: Option<Relation>,
 ) -> Result<Arc<Mapped>, Failure> {
+    let map = &context.options.schema_map;
+    if let Some(stop) = map.refuse_displaced(&table.schema, &table.name) {
+        return Err(Failure::Definite(stop));
+    }
     let Some(relation) = relation else {
         let missing = MappingError::RelationMissing {
             schema: table.schema.clone(),
@@ -259,7 +270,10 @@ async fn map_relation(
     )
     .await?;
     let hint = "Run `walbraid schema apply` to make the subscriber's table match the publisher's.";
-    target.map_err(|error| Failure::Definite(error.stop().hint(hint)))
+    target.map_err(|error| match *error {
+        MappingError::SchemaUnavailable(_) => Failure::Definite(error.stop()),
+        _ => Failure::Definite(error.stop().hint(hint)),
+    })
 }
 
 /// Marks the table out of sync for each of these published columns.

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use tokio_postgres::types::Type;
-use walbraid_apply::mapping::{LeafIdentity, Mapped, Narrowing, Target, ValueType};
+use walbraid_apply::mapping::{
+    LeafIdentity, Mapped, MappingError, Narrowing, OBJECT_REFERENCE_HINT, Target, ValueType,
+};
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::table::Table;
+use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::database::catalog::former_labels::{self, RenamedLabels};
 use crate::database::catalog::value_types::ValueTypes;
@@ -24,6 +27,9 @@ pub async fn map(
     let (schema, name) = (&table.schema, &table.name);
     if options.excludes(schema, name) || relation.is_none() && is_work_table(schema, name) {
         return Ok(Ok(Arc::new(Mapped::excluded(table))));
+    }
+    if let Some(stop) = options.schema_map.refuse_displaced(schema, name) {
+        return Ok(refuse(stop));
     }
     let leaves = match &relation {
         Some(relation) if LeafIdentity::is_needed(table) => {
@@ -50,6 +56,11 @@ pub async fn map(
         let former = types.find_labels(column.type_oid, &renamed);
         labels.extend(former.map(|former| (place, former)));
         let target = types.resolve(column.type_oid, column.type_modifier);
+        if !options.schema_map.is_empty()
+            && let Some(reference) = target.find_object_reference()
+        {
+            return Ok(refuse(describe_reference(table, &column.name, reference)));
+        }
         if let Some(narrowing) = Narrowing::between(source, &target)
             && !options.allows_narrowing(schema, name, &column.name)
         {
@@ -58,4 +69,19 @@ pub async fn map(
     }
     let mapped = mapped.with_narrowings(narrowings);
     Ok(Ok(Arc::new(mapped.with_former_labels(labels))))
+}
+
+fn refuse(stop: Stop) -> Target {
+    Err(Arc::new(MappingError::SchemaUnavailable(Box::new(stop))))
+}
+
+fn describe_reference(table: &Table, column: &str, type_name: &str) -> Stop {
+    let message = format!(
+        "column \"{column}\" of table {} holds values of type {type_name}, which \
+         \"subscriber.schemas\" cannot translate",
+        quote::readable(&table.schema, &table.name)
+    );
+    Stop::new(StopKind::SubscriberShape, message)
+        .detail("The publisher's names would refer to other objects on the subscriber.")
+        .hint(OBJECT_REFERENCE_HINT)
 }

@@ -18,7 +18,7 @@ use crate::store::marks::{self, ClearCondition, Mark};
 /// How many formerly published tables are remembered.
 const RETIRED_MAX: usize = 10_000;
 
-/// Records the tables that a new stream starts with.
+/// Records the tables that a new stream starts with, under the subscriber's names.
 pub async fn set_baseline(
     client: &Client,
     stream: &str,
@@ -41,7 +41,8 @@ pub async fn published_tables(
     Ok(baseline.map(|one| one.inventory.list_targets().cloned().collect()))
 }
 
-/// The marks that the consumer will set when it receives `inventory`.
+/// The marks that the consumer will set when it receives `inventory`, which has the subscriber's
+/// names.
 pub async fn pending(
     client: &Client,
     stream: &str,
@@ -182,7 +183,7 @@ impl Baseline {
         options: &Options,
     ) -> bool {
         self.columns.record(old, &delta.after);
-        let is_complete = delta.apply(&mut self.inventory);
+        let is_complete = delta.apply_renamed(&mut self.inventory, &options.schema_map);
         self.retire_tables(old);
         for member in &old.members {
             self.excluded.remove(&member.oid);

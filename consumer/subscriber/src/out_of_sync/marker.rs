@@ -24,6 +24,7 @@ use walbraid_schemas::inventory::{
     Inventory, InventoryDelta, InventoryUpdate, Member, Reassembler, TableName,
 };
 use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Incarnation, Lsn};
 use walbraid_wire::Sql;
 
@@ -139,8 +140,9 @@ impl MarkTracker {
 
     /// Takes a chunk of an inventory from the topic.
     pub fn receive(&mut self, chunk: &[u8]) {
-        if let Some(inventory) = self.chunks.push_update(self.incarnation, chunk) {
-            self.inventories.push_back(inventory);
+        if let Some(update) = self.chunks.push_update(self.incarnation, chunk) {
+            let update = OnPublisher::new(update).rename(&self.options.schema_map);
+            self.inventories.push_back(update);
             self.needs_save = true;
         }
     }
@@ -223,7 +225,7 @@ impl MarkTracker {
             if let Some(baseline) = &mut self.baseline {
                 self.baseline_changed |= baseline.forget_columns(sql).await?;
             }
-            self.compare(marks, &local);
+            self.compare(marks, &local)?;
             if is_list_due {
                 self.listed_at = Instant::now();
                 if let Some(baseline) = &mut self.baseline {
@@ -283,7 +285,7 @@ impl MarkTracker {
     }
 
     /// Queues the consequences of DDL on the subscriber and of the received inventories.
-    fn compare(&mut self, mut marks: Vec<Mark>, local: &LocalTables) {
+    fn compare(&mut self, mut marks: Vec<Mark>, local: &LocalTables) -> Result<(), Failure> {
         for mark in marks.extract_if(.., |mark| local.resolves(mark)) {
             self.unmark(mark.table, &mark.cause, &mark.subject);
         }
@@ -302,11 +304,18 @@ impl MarkTracker {
                 }
                 continue;
             }
+            if let Some(baseline) = &self.baseline
+                && let Some(stop) = baseline.find_renamed_schema(&update, local, &self.options)
+            {
+                self.inventories.push_front(update);
+                return Err(Failure::Definite(stop));
+            }
             match update {
                 InventoryUpdate::Whole(next) => self.follow_whole(*next, &mut marks, local),
                 InventoryUpdate::Delta(delta) => self.follow_delta(&delta, &mut marks, local),
             }
         }
+        Ok(())
     }
 
     fn follow_whole(&mut self, next: Inventory, marks: &mut Vec<Mark>, local: &LocalTables) {
@@ -534,7 +543,9 @@ mod tests {
             let mut tracker = build_tracker(options);
             tracker.baseline = Some(build_baseline(2));
             tracker.adopt_baseline(build_baseline(stored_lsn));
-            tracker.compare(Vec::new(), &LocalTables::default());
+            tracker
+                .compare(Vec::new(), &LocalTables::default())
+                .unwrap();
             assert_eq!(tracker.to_add.len(), mark_count, "{stored_lsn}");
             assert_eq!(tracker.baseline.unwrap().inventory.taken.1, final_lsn);
         }
