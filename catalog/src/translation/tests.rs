@@ -74,7 +74,7 @@ fn queries_are_certain_where_the_grammar_allows_no_column() {
     for sql in [
         r#"SELECT "t"."public", "public".* FROM ONLY "@"."t", "@"."public" WHERE "@"."f"("t"."a")"#,
         r#"SELECT 1 FROM (("@"."a" LEFT JOIN "@"."b" "x" ON (("a"."i" = 1))) CROSS JOIN "@"."c")"#,
-        r#"SELECT 1 FROM (SELECT 1 FROM "@"."a" ORDER BY 1) "s", "@"."f"() "r"("x" "@"."e"), "@"."b""#,
+        r#"SELECT FROM (SELECT FROM "@"."a" LIMIT 1) "s", "@"."f"() "r"("x" "@"."e"), "@"."b""#,
         r#"SELECT "billing"."id" FROM "@"."billing""#,
         r#"SELECT JSON_VALUE("j", '$' RETURNING "@"."d"), XMLSERIALIZE(CONTENT "x" AS "@"."d")"#,
         r#"CREATE RULE "r" AS ON DELETE TO "@"."t" DO DELETE FROM "@"."a" USING "@"."b", "@"."c""#,
