@@ -30,7 +30,7 @@ pub(super) async fn translate_change(
         members = session.query_typed_one(&select, &[]).await?.try_get(0)?;
     }
     let translator = SchemaTranslator::new(map, &members).map_err(Failure::Definite)?;
-    (translator.translate_change(change)).map_err(Failure::Definite)
+    Ok(translator.translate_change(change))
 }
 
 /// Whether the change can name a member of an extension.

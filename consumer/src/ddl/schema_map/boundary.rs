@@ -85,6 +85,9 @@ impl StreamBoundary {
                 (change.reports).push(build_report(object, "other streams use the schema too"));
             }
         }
+        if !self.map.is_empty() {
+            omit_cast_drops(change);
+        }
         let is_excluded = |one: &ChangeSubject| context.options.excludes(&one.schema, &one.name);
         self.omit_closed(change, is_excluded)
             .map_err(Failure::Definite)
@@ -110,7 +113,10 @@ impl StreamBoundary {
                 _ if subject.kind == "EXTENSION" => None,
                 // The stream has created nothing there.
                 (Some(_), None) if subject.is_dropped() => continue,
-                (Some(stop), _) if needs_table => return Err(self.offer_exclusion(&subject, stop)),
+                (Some(stop), _) if needs_table => {
+                    let displaced = self.map.refuse_displaced(&subject.schema, &subject.name);
+                    return Err(displaced.unwrap_or(stop));
+                }
                 // The subscriber's table of the former name is not the stream's.
                 (None, Some(_)) if needs_table => {
                     (subject.moves, subject.former_target) = (Some(PublicationMove::Joins), None);
@@ -153,16 +159,6 @@ impl StreamBoundary {
             return format!("the publisher's {}", label_subject(&named));
         }
         label_subject(subject)
-    }
-
-    /// A rename on the publisher does not change the records that are in the topic already.
-    fn offer_exclusion(&self, table: &ChangeSubject, stop: Stop) -> Stop {
-        let remedy = stop.hint.clone().unwrap_or_default();
-        stop.hint(format!(
-            "{remedy} Then run `walbraid resync --all`. To continue without the table, list \
-             {} in \"consumer.exclude_tables\".",
-            table.table_name()
-        ))
     }
 
     /// Fails at the rename of a target, and if the stream's tables would get a closed schema. A
@@ -236,6 +232,18 @@ impl StreamBoundary {
         let writers = copies.read_writers(session, context).await?;
         let mut shared = writers.list_replicated(options).into_iter();
         Ok(row.try_get::<_, bool>(1)? || shared.any(|(table, _)| table.schema == name))
+    }
+}
+
+/// A cast has no schema, so it may serve other streams. One that goes with its type is dropped.
+fn omit_cast_drops(change: &mut SchemaChange) {
+    let is_named = |one: &mut ChangeSubject| {
+        one.kind == "CAST" && one.drops.iter().any(|dropped| !dropped.is_implied)
+    };
+    let casts = change.subjects.extract_if(.., is_named);
+    for identity in casts.flat_map(|one| one.drops).flat_map(|one| one.identity) {
+        let object = format!("cast {}", identity.replace('"', ""));
+        (change.reports).push(build_report(object, "other streams may use it"));
     }
 }
 

@@ -33,7 +33,9 @@ mod long {
         CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
 
     async fn start(stream: &MappedStream) -> Pipeline {
-        stream.bed.pipeline_with(&stream.replicating()).await
+        let mut config = stream.replicating();
+        config.text("ddl", "grants", "replicate");
+        stream.bed.pipeline_with(&config).await
     }
 
     #[tokio::test]
