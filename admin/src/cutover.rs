@@ -41,6 +41,7 @@ use crate::ddl::reports;
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
+use crate::published::describe_search_path;
 use crate::schema_diff::SchemaComparer;
 use crate::session::{self, OrStop, Session};
 use crate::subscriber::{delay, statistics, unknown_stream};
@@ -102,6 +103,10 @@ pub async fn cut_over(
 
 fn refuse_settings(config: &Config, options: &CutoverArgs) -> Result<(), Stop> {
     delay::refuse_delayed(config, "cut over to", "It lacks the newest transactions.")?;
+    if options.reverse.is_some() && !config.schema_map().is_empty() {
+        let message = "a stream with \"subscriber.schemas\" cannot be reversed";
+        return Err(Stop::new(StopKind::Usage, message).hint("Omit --reverse."));
+    }
     match options.switch {
         true => switch::require_settings(config),
         false => Ok(()),
@@ -132,6 +137,9 @@ impl<'a> CutoverProcedure<'a> {
             reverse.refuse_repetition(config, &subscriber).await?;
         }
         Box::pin(unknown_stream::require(config, &subscriber)).await?;
+        if let Some(warning) = describe_search_path(config.schema_map()) {
+            operator.report(&warning);
+        }
         Ok(Self {
             config,
             options,
@@ -148,7 +156,8 @@ impl<'a> CutoverProcedure<'a> {
     /// Returns false, with an obstacle, if a lock hides the published tables.
     async fn read_tables(&mut self, found: &mut Vec<CutoverObstacle>) -> Result<bool, Stop> {
         let publications = &self.config.producer.publisher.publications;
-        self.tables = match Published::read(&self.publisher, publications).await {
+        let map = self.config.schema_map();
+        self.tables = match Published::read_renamed(&self.publisher, publications, map).await {
             Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
                 found.push(CutoverObstacle::new(ObstacleKind::Writes, "", LOCKED));
                 return Ok(false);
@@ -271,7 +280,7 @@ impl<'a> CutoverProcedure<'a> {
         let mut servers = SchemaComparer::open(config, APPLICATION).await?;
         let reports = reports::read(config, subscriber).await?;
         let comparison = servers.compare_once(config).await?;
-        let scope = CutoverScope::read(&servers, &comparison).await?;
+        let scope = CutoverScope::read(config, &servers, &comparison).await?;
         found.extend(schema::obstacles(&servers, &comparison, &scope, reports, operator).await?);
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
         let unreplicated = UnreplicatedData::locate(publisher, &scope, self.options).await?;
@@ -290,7 +299,7 @@ impl<'a> CutoverProcedure<'a> {
         };
         found.extend(obstacles);
         statistics::collect(subscriber, &scope.on_subscriber, is_rehearsal, operator).await?;
-        let views = ViewList::of_publisher(publisher, &scope.on_publisher).await?;
+        let views = ViewList::of_publisher(publisher, &scope).await?;
         found.extend(
             materialized_views::refresh(config, subscriber, views, is_rehearsal, operator).await?,
         );

@@ -38,8 +38,9 @@ pub(crate) async fn list_tables(
     config: &Config,
     export: &ExportConfig,
 ) -> Result<Vec<TableName>, Stop> {
-    let inventory = out_of_sync::inventory(config).await?;
+    let inventory = out_of_sync::publisher_inventory(config).await?;
     let published = inventory
+        .publisher_names()
         .members
         .iter()
         .filter(|one| !one.routes.is_empty());

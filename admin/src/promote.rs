@@ -36,6 +36,7 @@ use crate::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::promotion::PromoteArgs;
+use crate::published::describe_search_path;
 use crate::startup::refusal::PATIENCE;
 use crate::subscriber::statistics;
 use crate::switch_state::{GuardedCommand, UnfinishedSwitch};
@@ -296,9 +297,12 @@ impl PromoteCommand<'_> {
         found.extend(prepared::list_obstacles(stream, self.options, self.target.is_some()).await?);
         let (config, sql) = (&stream.config, &stream.sql);
         found.extend(gate::check_target(config).await?);
-        found.extend(gate::check_promoted_roles(sql, operator).await?);
+        if let Some(warning) = describe_search_path(config.schema_map()) {
+            operator.report(&warning);
+        }
         let scope = PromotionScope::read(stream).await?;
-        let views = ViewList::of_subscriber(sql, &scope.relations).await?;
+        found.extend(gate::check_promoted_roles(sql, &scope.foreign, operator).await?);
+        let views = ViewList::of_subscriber(sql, &scope.relations, &scope.foreign).await?;
         let copies = report.history.is_some().then_some(copies);
         found.extend(obstacles::find_stored(stream, (&scope, &views), copies).await?);
         let excluded = &config.consumer_options.exclude_tables;

@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::copies::copy_targets::{self, count, list};
 use crate::operator::{Operator, confirm};
 use crate::options::ResyncArgs;
+use crate::published::{explain_publisher_name, locate_tables};
 use crate::publisher::capture::{self, CAPTURE_NAME};
 use crate::recovery::{self, RecoveryAction};
 use crate::schema::restore::{self, SchemaRestorer};
@@ -213,14 +214,19 @@ async fn tables(
     options: &ResyncArgs,
     subscriber: &Session,
 ) -> Result<Vec<TableName>, Stop> {
+    let find = |name: &str, tables: &[TableName]| {
+        let explain =
+            |unknown| explain_publisher_name(config.schema_map(), name).unwrap_or(unknown);
+        resolve(name, tables).map_err(explain)
+    };
     if config.sides.publisher {
         let publisher = session::primary(config, APPLICATION).await?;
         let replicated = copy_targets::replicated(config, &publisher).await?;
         let mut tables = Vec::new();
         for name in &options.tables {
-            tables.extend(match resolve(name, &replicated) {
+            tables.extend(match find(name, &replicated) {
                 Ok(table) => vec![table],
-                Err(unknown) => partitions(&publisher, name, &replicated)
+                Err(unknown) => partitions(config, &publisher, name, &replicated)
                     .await?
                     .ok_or(unknown)?,
             });
@@ -230,7 +236,7 @@ async fn tables(
         } else {
             copy_targets::select(config, tables.into_iter())
         };
-        copy_targets::require_readable(&publisher, &tables).await?;
+        copy_targets::require_readable(&publisher, &locate_tables(config, &tables)).await?;
         return Ok(tables);
     }
     let Some(known) = out_of_sync::published_tables(subscriber, &config.stream).await? else {
@@ -242,7 +248,7 @@ async fn tables(
     if options.all {
         return Ok(replicated);
     }
-    let named = options.tables.iter().map(|name| resolve(name, &replicated));
+    let named = options.tables.iter().map(|name| find(name, &replicated));
     Ok(copy_targets::select(
         config,
         named.collect::<Result<Vec<_>, _>>()?.into_iter(),
@@ -251,6 +257,7 @@ async fn tables(
 
 /// The replicated partitions of the partitioned table that `name` refers to, if there is one.
 async fn partitions(
+    config: &Config,
     publisher: &Session,
     name: &str,
     replicated: &[TableName],
@@ -264,9 +271,11 @@ async fn partitions(
         JOIN pg_class ac ON ac.oid = a.relid
         JOIN pg_namespace an ON an.oid = ac.relnamespace
         ORDER BY 1, 2";
-    let rows = copy_targets::query(publisher, ANCESTORS, replicated).await?;
+    let sources = locate_tables(config, replicated);
+    let rows = copy_targets::query(publisher, ANCESTORS, sources.publisher_names()).await?;
     let table = |row: &tokio_postgres::Row, at: usize| {
-        TableName::new(row.get::<_, &str>(at), row.get::<_, &str>(at + 1))
+        let schema = config.schema_map().rename_schema(row.get(at));
+        TableName::new(&*schema, row.get::<_, &str>(at + 1))
     };
     let mut candidates: Vec<TableName> = rows.iter().map(|row| table(row, 0)).collect();
     candidates.dedup();

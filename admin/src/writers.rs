@@ -13,8 +13,9 @@ use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
 use crate::copies::copy_targets::list;
+use crate::published::read_applied;
 use crate::schema_diff::read_tables;
-use crate::session::{OrStop, Session};
+use crate::session::Session;
 
 /// A table of the subscriber, and the writer whose rows it has.
 pub(crate) type SharedTable = (TableName, OtherWriter);
@@ -84,7 +85,7 @@ pub(crate) async fn list_partial(
     writers: Option<&OtherWriters>,
 ) -> Result<Vec<String>, Stop> {
     let options = &config.consumer_options;
-    let published = read_published(config, publisher).await?;
+    let published = read_applied(config, publisher).await?;
     let mut names = Vec::from_iter(published.iter().map(name_table));
     names.sort();
     let tables = read_tables(config, publisher, &names).await?;
@@ -111,19 +112,11 @@ pub(crate) async fn list_partial(
     Ok(partial)
 }
 
-/// The published tables that the consumer does not skip.
-async fn read_published(config: &Config, publisher: &Session) -> Result<Vec<Published>, Stop> {
-    let published = Published::read(publisher, &config.producer.publisher.publications).await;
-    let (mut published, options) = (published.or_stop("publisher")?, &config.consumer_options);
-    published.retain(|one| !options.excludes(&one.table().schema, &one.table().name));
-    Ok(published)
-}
-
 async fn read_filters(
     config: &Config,
     publisher: &Session,
 ) -> Result<HashMap<TableName, String>, Stop> {
-    let published = read_published(config, publisher).await?;
+    let published = read_applied(config, publisher).await?;
     let filter = |one: &Published| Some((name_table(one), one.row_filter()?.to_owned()));
     Ok(published.iter().filter_map(filter).collect())
 }

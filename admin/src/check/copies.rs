@@ -7,6 +7,7 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 use super::{NOT_THERE, access, unchecked};
 use crate::config::Config;
 use crate::copies::copy_targets;
+use crate::published::locate_tables;
 use crate::session::{self, Session};
 use crate::stream_slot;
 use crate::subscriber::SetUp;
@@ -75,7 +76,7 @@ async fn databases(
         findings.push(temporary_slot(config, source, has_slot).await?);
     }
     let tables = copy_targets::replicated(config, &publisher).await?;
-    findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
+    findings.extend(copy_targets::unreadable(&publisher, &locate_tables(config, &tables)).await?);
     if let (Some(subscriber), SetUp::No | SetUp::Begun) = (&subscriber, set_up)
         && config.has_first_copy
     {

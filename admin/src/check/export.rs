@@ -12,6 +12,7 @@ use walbraid_kafka::topic::may_join;
 use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 
@@ -68,6 +69,7 @@ async fn check_tables(
     let before = findings.len();
     if export.exports_existing_rows {
         let publisher = session::publisher(config, "walbraid check").await?;
+        let tables = OnPublisher::new(tables.clone());
         findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
     }
     let publisher = &config.producer.publisher;

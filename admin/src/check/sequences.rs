@@ -2,10 +2,12 @@
 
 use walbraid_producer::{PublishedSequence, published_sequences};
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind, quote};
-use walbraid_subscriber::inspect::{Published, replicated_sequences};
+use walbraid_subscriber::inspect::replicated_sequences;
 
 use crate::config::Config;
+use crate::published::read_published;
 use crate::session::{self, OrStop, Session};
 
 const SUBJECT: &str = "publisher: sequences";
@@ -42,9 +44,10 @@ async fn examine(
         findings.push(Finding::good(SUBJECT, message));
     }
     if let Some(subscriber) = subscriber {
-        let tables = Published::read(publisher, publications).await;
-        let tables = tables.or_stop("publisher")?;
-        let names = Vec::from_iter(sequences.iter().map(|one| &one.name));
+        let tables = read_published(config, publisher).await?;
+        let names = (sequences.iter()).map(|one| OnPublisher::new(one.name.clone()));
+        let renamed = Vec::from_iter(names.map(|name| name.rename(config.schema_map())));
+        let names = Vec::from_iter(&renamed);
         let options = &config.consumer_options;
         let found = replicated_sequences::check(subscriber, options, (&tables, &names), is_set_up);
         findings.extend(found.await.or_stop("subscriber")?);

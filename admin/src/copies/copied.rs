@@ -13,9 +13,11 @@
 use tokio_postgres::Client;
 use walbraid_producer::inspect;
 use walbraid_producer::source::publication;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, quote};
 
 use crate::config::Config;
+use crate::published::{list_tables, locate_table};
 use crate::session::{self, OrStop, Session};
 
 const ROWS_MAX: i64 = 100_000;
@@ -33,12 +35,12 @@ pub(crate) async fn warn(
     publisher.run(SEE_ALL).await?;
     subscriber.run(SEE_ALL).await?;
     let (mut differ, mut uncounted) = (0, Vec::new());
-    for table in published(config, publisher).await? {
-        if config.consumer_options.excludes(&table.0, &table.1) {
+    for table in list_tables(config, publisher).await? {
+        if config.consumer_options.excludes(&table.schema, &table.name) {
             continue;
         }
         let name = qualified(&table);
-        let published_rows = rows(publisher, &name).await;
+        let published_rows = rows(publisher, &quote_source(config, &table)).await;
         if matches!(published_rows, Ok(0)) {
             continue;
         }
@@ -107,10 +109,11 @@ pub(crate) struct TableFiles(Vec<Option<u32>>);
 impl TableFiles {
     /// Those of now.
     pub(crate) async fn read(
-        tables: &[(String, String)],
+        config: &Config,
+        tables: &[TableName],
         publisher: &Session,
     ) -> Result<TableFiles, Stop> {
-        let names: Vec<String> = tables.iter().map(qualified).collect();
+        let names = Vec::from_iter(tables.iter().map(|table| quote_source(config, table)));
         let nodes = inspect::file_nodes(publisher, &names).await;
         nodes.map(TableFiles).or_stop("publisher")
     }
@@ -118,16 +121,20 @@ impl TableFiles {
 
 /// Warns of each table that was rewritten since `before` and that nothing was copied of.
 pub(crate) async fn warn_of_rewritten(
-    tables: &[(String, String)],
+    config: &Config,
+    tables: &[TableName],
     before: &TableFiles,
     publisher: &Session,
     subscriber: &Session,
 ) -> Result<(), Stop> {
-    let now = TableFiles::read(tables, publisher).await?;
+    let now = TableFiles::read(config, tables, publisher).await?;
     let files = before.0.iter().zip(&now.0);
     for (table, _) in tables.iter().zip(files).filter(|(_, (a, b))| a != b) {
-        let name = qualified(table);
-        let counted = (rows(publisher, &name).await, rows(subscriber, &name).await);
+        let (source, name) = (quote_source(config, table), qualified(table));
+        let counted = (
+            rows(publisher, &source).await,
+            rows(subscriber, &name).await,
+        );
         if let (Ok(1..), Ok(0)) = counted {
             tracing::warn!(
                 event = "table_rewritten",
@@ -137,17 +144,6 @@ pub(crate) async fn warn_of_rewritten(
         }
     }
     Ok(())
-}
-
-/// The tables of the configured publications, without walbraid's own.
-pub(crate) async fn published(
-    config: &Config,
-    publisher: &Session,
-) -> Result<Vec<(String, String)>, Stop> {
-    let names = &config.producer.publisher.publications;
-    inspect::published_tables(publisher, names)
-        .await
-        .or_stop("publisher")
 }
 
 /// The number of rows without those of inheritance children, at most one more than the bound.
@@ -170,6 +166,11 @@ pub(crate) async fn count_rows(
     Ok(client.query_one(&sql, &[]).await?.get(0))
 }
 
-fn qualified((schema, table): &(String, String)) -> String {
-    quote::qualified(schema, table)
+fn qualified(table: &TableName) -> String {
+    quote::qualified(&table.schema, &table.name)
+}
+
+/// The table's quoted name on the publisher.
+fn quote_source(config: &Config, table: &TableName) -> String {
+    qualified(locate_table(config, table).publisher_names())
 }

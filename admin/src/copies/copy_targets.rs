@@ -7,10 +7,11 @@ use walbraid_kafka::snapshot::SideTopics;
 use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::config::Config;
-use crate::copies::copied;
+use crate::published::list_tables;
 use crate::session::Session;
 use crate::text::count_of;
 
@@ -96,11 +97,8 @@ pub(crate) async fn replicated(
     config: &Config,
     publisher: &Session,
 ) -> Result<Vec<TableName>, Stop> {
-    let published = copied::published(config, publisher).await?.into_iter();
-    Ok(select(
-        config,
-        published.map(|(schema, name)| TableName::new(schema, name)),
-    ))
+    let published = list_tables(config, publisher).await?;
+    Ok(select(config, published.into_iter()))
 }
 
 /// The first few names, for a message.
@@ -213,7 +211,7 @@ pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) ->
 /// One error for each table whose rows the publisher's role cannot read in full.
 pub(crate) async fn unreadable(
     publisher: &Session,
-    tables: &[TableName],
+    tables: &OnPublisher<Vec<TableName>>,
 ) -> Result<Vec<Finding>, Stop> {
     const SUBJECT: &str = "publisher: reading tables";
     let finding = |row: &Row| {
@@ -250,14 +248,14 @@ pub(crate) async fn unreadable(
         )
         .sql_list("GRANT SELECT ON", &quote::qualified(schema, name), &grantee)
     };
-    let rows = query(publisher, UNREADABLE, tables).await?;
+    let rows = query(publisher, UNREADABLE, tables.publisher_names()).await?;
     Ok(rows.iter().map(finding).collect())
 }
 
 /// Fails if the publisher's role cannot read one of the tables.
 pub(crate) async fn require_readable(
     publisher: &Session,
-    tables: &[TableName],
+    tables: &OnPublisher<Vec<TableName>>,
 ) -> Result<(), Stop> {
     let findings = unreadable(publisher, tables).await?;
     findings

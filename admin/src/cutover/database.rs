@@ -3,6 +3,7 @@
 use walbraid_schemas::Stop;
 
 use super::obstacle::CutoverObstacle;
+use super::relations::CutoverScope;
 use super::{gate, roles};
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
@@ -11,6 +12,7 @@ use crate::subscriber::locale::LocaleComparison;
 
 pub(super) async fn obstacles(
     servers: &SchemaComparer,
+    scope: &CutoverScope<'_>,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     gate::note_closed_subscriber(&servers.subscriber, operator).await?;
@@ -24,6 +26,6 @@ pub(super) async fn obstacles(
     } else if let Some(note) = locales.describe_versions() {
         operator.report(&format!("note      {note}"));
     }
-    found.extend(roles::obstacles(servers, operator).await?);
+    found.extend(roles::obstacles(servers, scope, operator).await?);
     Ok(found)
 }

@@ -18,6 +18,7 @@ use crate::init::reverse;
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
+use crate::published::{ForeignSchemas, locate_tables};
 use crate::session::{self, OrStop, Session};
 use crate::write_gate::step::GateStep;
 use crate::write_gate::{self, GateState, OtherSession, WriteGate};
@@ -102,9 +103,7 @@ async fn find_locked_out(
     let is_way_back = streams::is_reversal(&subscriber, &config.stream).await?;
     let mut found = roles::find_locked_out(publisher, &subscriber, is_way_back).await?;
     if !found.is_empty() && find_unpublished(config, publisher).await?.is_some() {
-        let tables = copy_targets::replicated(config, publisher).await?;
-        let schemas = Vec::from_iter(tables.iter().map(|table| table.schema.as_str()));
-        let names = Vec::from_iter(tables.iter().map(|table| table.name.as_str()));
+        let (schemas, names) = list_replicated(config, publisher).await?;
         let logins = Vec::from_iter(found.iter().map(|one| one.name.clone()));
         let select = format!("{WITH_LISTED}{TABLE_USERS}");
         let row = (publisher.fetch_one(&select, &[&schemas, &names, &logins])).await?;
@@ -112,6 +111,16 @@ async fn find_locked_out(
         found.retain(|one| users.contains(&one.name));
     }
     Ok(found)
+}
+
+/// The schemas and the names that the replicated tables have on the publisher.
+async fn list_replicated(
+    config: &Config,
+    publisher: &Session,
+) -> Result<(Vec<String>, Vec<String>), Stop> {
+    let tables = copy_targets::replicated(config, publisher).await?;
+    let tables = locate_tables(config, &tables).into_publisher_names();
+    Ok(tables.into_iter().map(|one| (one.schema, one.name)).unzip())
 }
 
 /// Finds out whether the switch closes the publisher, and who could still write.
@@ -193,10 +202,11 @@ pub(crate) async fn check_target(config: &Config) -> Result<Vec<CutoverObstacle>
 /// Finds the roles that could not write after a promotion, which has no publisher to compare with.
 pub(crate) async fn check_promoted_roles(
     subscriber: &Session,
+    foreign: &ForeignSchemas,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     note_closed_subscriber(subscriber, operator).await?;
-    roles::find_read_only_writers(subscriber).await
+    roles::find_read_only_writers(subscriber, foreign).await
 }
 
 /// Says how to run a remedy on a subscriber that a switch has closed.
@@ -220,9 +230,7 @@ async fn find_unpublished(config: &Config, publisher: &Session) -> Result<Option
         let tables = list(&partial);
         return Ok(Some(format!("the stream has only a part of {tables}")));
     }
-    let tables = copy_targets::replicated(config, publisher).await?;
-    let schemas = Vec::from_iter(tables.iter().map(|table| table.schema.as_str()));
-    let names = Vec::from_iter(tables.iter().map(|table| table.name.as_str()));
+    let (schemas, names) = list_replicated(config, publisher).await?;
     let select = format!("{WITH_LISTED}{OUTSIDE_TABLES}");
     let rows = (publisher.fetch_all(&select, &[&schemas, &names])).await?;
     let outside = (rows.iter())

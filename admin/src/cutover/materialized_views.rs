@@ -5,12 +5,15 @@ use std::collections::HashMap;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Oid;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, quote};
 
 use super::obstacle::CutoverObstacle;
+use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
+use crate::published::ForeignSchemas;
 use crate::session::{OrStop, Session};
 
 /// The views that are in scope or read a table in scope; unless `$2`, only populated ones. A view
@@ -24,7 +27,7 @@ WITH RECURSIVE reads (view, relation) AS (
     JOIN pg_rewrite r ON r.ev_class = s.relation AND r.ev_type = '1'
     JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
      AND d.refclassid = 'pg_class'::regclass)
-SELECT n.nspname, c.relname, c.oid = ANY ($1), format('%I.%I', n.nspname, c.relname)
+SELECT n.nspname, c.relname, c.oid = ANY ($1)
 FROM reads s JOIN pg_class c ON c.oid = s.view JOIN pg_namespace n ON n.oid = c.relnamespace
 GROUP BY 1, 2, c.oid HAVING bool_or(s.relation = ANY ($1)) ORDER BY count(*), c.oid";
 
@@ -46,7 +49,7 @@ WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind = 'm'";
 
 /// The other materialized views that the open transaction has read, also through functions.
 const READ_VIEWS: &str = "
-SELECT DISTINCT format('%I.%I', n.nspname, c.relname) FROM pg_locks l
+SELECT DISTINCT n.nspname, c.relname FROM pg_locks l
 JOIN pg_class c ON c.oid = l.relation JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE l.pid = pg_backend_pid() AND c.relkind = 'm' AND c.oid <> $1::text::regclass";
 
@@ -59,24 +62,69 @@ const SETTINGS: &[(&str, &str)] = &[
     ("lock_timeout", "10s"),
 ];
 
+/// A materialized view, under the subscriber's name.
+struct ListedView {
+    schema: String,
+    name: String,
+    is_in_scope: bool,
+}
+
+impl ListedView {
+    fn sql(&self) -> String {
+        quote::qualified(&self.schema, &self.name)
+    }
+}
+
 /// The views to refresh, in dependency order.
-pub(crate) struct ViewList(Vec<Row>);
+pub(crate) struct ViewList(Vec<ListedView>);
 
 impl ViewList {
     /// The publisher's populated views.
-    pub(super) async fn of_publisher(publisher: &Session, scope: &[Oid]) -> Result<Self, Stop> {
-        Ok(Self(publisher.fetch_all(VIEWS, &[&scope, &false]).await?))
+    pub(super) async fn of_publisher(
+        publisher: &Session,
+        scope: &CutoverScope<'_>,
+    ) -> Result<Self, Stop> {
+        let rows = publisher
+            .fetch_all(VIEWS, &[&scope.on_publisher, &false])
+            .await?;
+        Ok(Self::from_rows(&rows, scope.map, &scope.foreign))
     }
 
     /// All of the subscriber's views. It is not known which were populated on the publisher.
-    pub(crate) async fn of_subscriber(subscriber: &Session, scope: &[Oid]) -> Result<Self, Stop> {
-        Ok(Self(subscriber.fetch_all(VIEWS, &[&scope, &true]).await?))
+    pub(crate) async fn of_subscriber(
+        subscriber: &Session,
+        scope: &[Oid],
+        foreign: &ForeignSchemas,
+    ) -> Result<Self, Stop> {
+        let rows = subscriber.fetch_all(VIEWS, &[&scope, &true]).await?;
+        Ok(Self::from_rows(&rows, &SchemaMap::default(), foreign))
+    }
+
+    fn from_rows(rows: &[Row], map: &SchemaMap, foreign: &ForeignSchemas) -> Self {
+        let views = rows.iter().map(|row| ListedView {
+            schema: map.rename_schema(row.get(0)).into_owned(),
+            name: row.get(1),
+            is_in_scope: row.get(2),
+        });
+        Self(
+            views
+                .filter(|view| !foreign.contains(&view.schema))
+                .collect(),
+        )
     }
 
     /// Whether it has the view with this type and identity, as an event trigger gives them.
     pub(crate) fn includes(&self, object: &str) -> bool {
-        let identify = |view: &Row| format!("materialized view {}", view.get::<_, &str>(3));
-        self.0.iter().any(|view| identify(view) == object)
+        // PostgreSQL quotes a name only if it must.
+        let spell = |name: &str| [quote::identifier(name), name.to_owned()];
+        self.0.iter().any(|view| {
+            spell(&view.schema).iter().any(|schema| {
+                let identify = |name: &String| format!("materialized view {schema}.{name}");
+                spell(&view.name)
+                    .iter()
+                    .any(|name| identify(name) == object)
+            })
+        })
     }
 }
 
@@ -98,12 +146,12 @@ pub(crate) async fn refresh(
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let (mut problems, mut due) = (Vec::new(), Vec::new());
     for view in &views.0 {
-        let (schema, name): (&str, &str) = (view.get(0), view.get(1));
+        let (schema, name) = (view.schema.as_str(), view.name.as_str());
         if config.consumer_options.excludes(schema, name) {
             continue;
         }
         let problem = match subscriber.fetch_optional(TARGET, &[&schema, &name]).await? {
-            None if view.get(2) => {
+            None if view.is_in_scope => {
                 Some("does not exist on the subscriber. Run `walbraid schema apply`.".to_owned())
             }
             Some(target) if !target.get::<_, bool>(0) => Some(format!(
@@ -126,14 +174,14 @@ pub(crate) async fn refresh(
             RefreshOutcome::Done(_) => {
                 operator.report(&format!(
                     "refreshed {}",
-                    quote::readable(view.get(0), view.get(1))
+                    quote::readable(&view.schema, &view.name)
                 ));
             }
             RefreshOutcome::Refused(problem, _) => problems.push((view, problem)),
         }
     }
-    let describe = |(view, problem): (&Row, String)| {
-        let name = quote::readable(view.get(0), view.get(1));
+    let describe = |(view, problem): (&ListedView, String)| {
+        let name = quote::readable(&view.schema, &view.name);
         let text = format!("materialized view {name} {problem}");
         CutoverObstacle::new(ObstacleKind::MaterializedView, &name, text)
     };
@@ -142,13 +190,13 @@ pub(crate) async fn refresh(
 
 /// The catalog does not show what a function reads. So a view is refreshed again if it has read one
 /// that was refreshed later. Only a cycle needs more passes than there are views.
-async fn refresh_all(config: &Config, views: &[&Row]) -> Result<Vec<RefreshOutcome>, Stop> {
+async fn refresh_all(config: &Config, views: &[&ListedView]) -> Result<Vec<RefreshOutcome>, Stop> {
     let (mut outcomes, mut attempted_at) = (Vec::new(), vec![0; views.len()]);
-    let (mut clock, mut refreshed_at) = (0, HashMap::<&str, usize>::new());
+    let (mut clock, mut refreshed_at) = (0, HashMap::<String, usize>::new());
     for _ in 0..views.len() {
         let before = clock;
         for (index, view) in views.iter().enumerate() {
-            let is_later = |name: &String| refreshed_at.get(&**name) > Some(&attempted_at[index]);
+            let is_later = |name: &String| refreshed_at.get(name) > Some(&attempted_at[index]);
             let is_due = match outcomes.get(index) {
                 None => true,
                 Some(RefreshOutcome::Done(read)) => read.iter().any(is_later),
@@ -162,7 +210,7 @@ async fn refresh_all(config: &Config, views: &[&Row]) -> Result<Vec<RefreshOutco
             let outcome = execute(config, view).await?;
             if matches!(outcome, RefreshOutcome::Done(_)) {
                 clock += 1;
-                refreshed_at.insert(view.get(3), clock);
+                refreshed_at.insert(view.sql(), clock);
             }
             attempted_at[index] = clock;
             match outcomes.get_mut(index) {
@@ -178,11 +226,11 @@ async fn refresh_all(config: &Config, views: &[&Row]) -> Result<Vec<RefreshOutco
 }
 
 /// Refreshes one view, or describes why the server refused.
-async fn execute(config: &Config, view: &Row) -> Result<RefreshOutcome, Stop> {
+async fn execute(config: &Config, view: &ListedView) -> Result<RefreshOutcome, Stop> {
     let connect = config.consumer.subscriber.connect.clone();
     let connect = connect.with_default_application_name("walbraid refresh");
     let session = Session::connect("subscriber", &connect, SETTINGS).await?;
-    let name = quote::qualified(view.get(0), view.get(1));
+    let name = view.sql();
     let refresh = format!("REFRESH MATERIALIZED VIEW {name}");
     let result = session
         .batch_execute(&format!("BEGIN; {refresh}; ANALYZE {name}"))
@@ -207,6 +255,8 @@ async fn execute(config: &Config, view: &Row) -> Result<RefreshOutcome, Stop> {
     session.run("COMMIT").await?;
     session.close().await?;
     Ok(RefreshOutcome::Done(
-        read.iter().map(|row| row.get(0)).collect(),
+        read.iter()
+            .map(|row| quote::qualified(row.get(0), row.get(1)))
+            .collect(),
     ))
 }

@@ -16,8 +16,10 @@ use walbraid_schemas::Stop;
 use self::catalog::RoleCatalog;
 use self::comparison::RoleComparison;
 use super::obstacle::CutoverObstacle;
+use super::relations::CutoverScope;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
+use crate::published::ForeignSchemas;
 use crate::schema_diff::SchemaComparer;
 use crate::session::Session;
 
@@ -49,6 +51,7 @@ struct RoleDifference {
 /// until the applications start again. [`find_locked_out`] is stricter.
 pub(super) async fn obstacles(
     servers: &SchemaComparer,
+    scope: &CutoverScope<'_>,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
@@ -66,8 +69,12 @@ pub(super) async fn obstacles(
     let target_roles = RoleCatalog::read(subscriber, &own).await?;
     let comparison = RoleComparison::new(&source_roles, &target_roles, servers.is_way_back);
     let names = comparison.list_compared();
-    let wanted = settings::read(publisher, database, &names).await?;
-    let present = settings::read(subscriber, database, &names).await?;
+    let mut wanted = settings::read(publisher, database, &names).await?;
+    let mut present = settings::read(subscriber, database, &names).await?;
+    // With a map, the publisher's search path would be wrong. The command warns of that instead.
+    for settings in [&mut wanted, &mut present] {
+        settings.retain(|one| scope.map.is_empty() || one.name != "search_path");
+    }
     let (mut differences, mut notes) = settings::compare(&wanted, &present);
     differences.extend(comparison.list_differences());
     notes.extend(comparison.list_notes());
@@ -75,8 +82,8 @@ pub(super) async fn obstacles(
         operator.report(&format!("note      {note}"));
     }
     let mut found = order_remedies(differences);
-    let source_logins = logins::read(publisher).await?;
-    let target_logins = logins::read(subscriber).await?;
+    let source_logins = logins::read(publisher, &[]).await?;
+    let target_logins = logins::read(subscriber, scope.foreign.names()).await?;
     let on_publisher = Some((&comparison, &source_logins));
     found.extend(logins::find_read_only(on_publisher, &target_logins));
     Ok(found)
@@ -94,16 +101,17 @@ pub(super) async fn find_locked_out(
     let source_roles = RoleCatalog::read(publisher, &own).await?;
     let target_roles = RoleCatalog::read(subscriber, &own).await?;
     let comparison = RoleComparison::new(&source_roles, &target_roles, is_way_back);
-    let wanted = logins::read(publisher).await?;
-    let present = logins::read(subscriber).await?;
+    let wanted = logins::read(publisher, &[]).await?;
+    let present = logins::read(subscriber, &[]).await?;
     Ok(logins::find_locked_out(&comparison, &wanted, &present))
 }
 
 /// One obstacle for each login that may write to a table, but is read-only by its own setting.
 pub(super) async fn find_read_only_writers(
     subscriber: &Session,
+    foreign: &ForeignSchemas,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
-    let present = logins::read(subscriber).await?;
+    let present = logins::read(subscriber, foreign.names()).await?;
     Ok(logins::find_read_only(None, &present))
 }
 

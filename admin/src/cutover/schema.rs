@@ -65,7 +65,7 @@ pub(super) async fn obstacles(
         let text = format!("{report}. {}", reports::MANUAL_REMEDY);
         CutoverObstacle::new(ObstacleKind::Report, &report.object, text)
     }));
-    found.extend(super::database::obstacles(servers, operator).await?);
+    found.extend(super::database::obstacles(servers, scope, operator).await?);
     for object in servers.list_uncompared(comparison).await? {
         if object.is_missing {
             let text = format!("{object}. Create it there if the application needs it.");

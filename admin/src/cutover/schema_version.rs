@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use tokio_postgres::Error;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::schema_map::SchemaMap;
 
+use crate::published::ForeignSchemas;
 use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
 use crate::session::Session;
 use crate::write_gate::step::GATE_SCHEMA;
@@ -41,6 +43,8 @@ schema_parts (namespace, version) AS (
     UNION ALL SELECT connamespace, xmin FROM pg_constraint WHERE conrelid = 0
     UNION ALL SELECT collnamespace, xmin FROM pg_collation
     UNION ALL SELECT oprnamespace, xmin FROM pg_operator
+    UNION ALL SELECT defaclnamespace, xmin FROM pg_default_acl
+    UNION ALL SELECT typnamespace, e.xmin FROM pg_enum e JOIN pg_type t ON t.oid = enumtypid
     UNION ALL SELECT pronamespace, xmin FROM pg_proc),
 versions (version) AS (
     SELECT version FROM relation_parts WHERE relation IN (SELECT oid FROM relations)
@@ -48,8 +52,7 @@ versions (version) AS (
     UNION ALL SELECT xmin FROM schemas WHERE is_in_scope
     UNION ALL SELECT xmin FROM pg_auth_members
     UNION ALL SELECT xmin FROM pg_cast
-    UNION ALL SELECT xmin FROM pg_default_acl
-    UNION ALL SELECT xmin FROM pg_enum
+    UNION ALL SELECT xmin FROM pg_default_acl WHERE defaclnamespace = 0
     UNION ALL SELECT xmin FROM pg_extension
     UNION ALL SELECT xmin FROM pg_publication
     UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass)
@@ -60,14 +63,49 @@ SELECT row((SELECT sum(hashtextextended(definition, 0)) FROM relations),
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SchemaVersion(String);
 
+/// The schemas of one server that a [`SchemaVersion`] covers, under that server's names.
+pub(super) struct WatchedSchemas {
+    ignored: Vec<String>,
+    has_all_tables: bool,
+    published: Vec<String>,
+}
+
+impl WatchedSchemas {
+    pub(super) fn of_publisher(scope: &PublishedScope, map: &SchemaMap) -> Self {
+        let mut watched = Self::new(scope);
+        for schema in &mut watched.published {
+            let source = map.restore_schema(schema).to_owned();
+            *schema = source;
+        }
+        watched
+    }
+
+    pub(super) fn of_subscriber(scope: &PublishedScope, foreign: &ForeignSchemas) -> Self {
+        let mut watched = Self::new(scope);
+        watched.ignored.extend_from_slice(foreign.names());
+        watched
+    }
+
+    fn new(scope: &PublishedScope) -> Self {
+        let own = [OWN_SCHEMA, CAPTURE_SCHEMA, REVERSE_SCHEMA, GATE_SCHEMA];
+        let of_tables = scope.tables.iter().map(|table| &table.schema);
+        let published = BTreeSet::from_iter(of_tables.chain(&scope.schemas));
+        Self {
+            ignored: own.map(str::to_owned).into(),
+            has_all_tables: scope.has_all_tables,
+            published: published.into_iter().cloned().collect(),
+        }
+    }
+}
+
 impl SchemaVersion {
     /// Reads it with one query, which locks only catalogs.
-    pub(super) async fn read(server: &Session, scope: &PublishedScope) -> Result<Self, Error> {
-        let own = vec![OWN_SCHEMA, CAPTURE_SCHEMA, REVERSE_SCHEMA, GATE_SCHEMA];
-        let of_tables = scope.tables.iter().map(|table| &table.schema);
-        let schemas = Vec::from_iter(BTreeSet::from_iter(of_tables.chain(&scope.schemas)));
+    pub(super) async fn read(server: &Session, scope: &WatchedSchemas) -> Result<Self, Error> {
         let row = server
-            .query_one(VERSION, &[&own, &scope.has_all_tables, &schemas])
+            .query_one(
+                VERSION,
+                &[&scope.ignored, &scope.has_all_tables, &scope.published],
+            )
             .await?;
         Ok(Self(row.try_get(0)?))
     }

@@ -10,6 +10,7 @@ use futures_util::future::try_join_all;
 use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Error, Row};
 use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::sequences::SEQUENCE_USES;
 use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::sequences::definition::SequenceDefinition;
@@ -17,9 +18,11 @@ use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit};
 
 use super::obstacle::CutoverObstacle;
 use crate::options::diagnosis::ObstacleKind;
+use crate::published::ForeignSchemas;
 use crate::session::{OrStop, Session};
 
-/// `serves_scope` is NULL if no table owns the sequence or names it in a default.
+/// `serves_scope` is NULL if no table owns the sequence or names it in a default. In the schemas
+/// `$3`, only the sequences of the scope's tables are listed.
 const SEQUENCES: &str = "
 WITH uses AS (
     SELECT sequence, bool_or(relation = ANY ($2)) AS serves_scope FROM {uses} u GROUP BY 1)
@@ -34,7 +37,8 @@ LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
            JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid))
     ON d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.objid = c.oid
     AND d.deptype IN ('a', 'i')
-WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl') ORDER BY 1, 2";
+WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl')
+  AND (u.serves_scope OR n.nspname::text <> ALL ($3::text[])) ORDER BY 1, 2";
 
 /// NULL stands for a sequence whose `is_called` is false.
 const LAST_VALUES: &str =
@@ -94,7 +98,9 @@ impl SequenceState {
 #[derive(Clone)]
 pub(crate) struct CatalogSequence {
     pub(crate) oid: Oid,
+    /// The schema's name on the subscriber, and on the server that has this sequence.
     pub(crate) schema: String,
+    server_schema: String,
     pub(crate) name: String,
     /// The table and column that own it. They are in the same schema.
     pub(crate) owner: Option<(String, String)>,
@@ -118,7 +124,7 @@ impl CatalogSequence {
     /// Brings the state up to date, if the role may read it.
     pub(super) async fn read_again(&mut self, server: &Session) -> Result<(), Stop> {
         if let Some(state) = &mut self.state {
-            let reading = read_state(server, (&self.schema, &self.name), state.definition);
+            let reading = read_state(server, (&self.server_schema, &self.name), state.definition);
             *state = reading.await.or_stop(server.server())?;
         }
         Ok(())
@@ -149,7 +155,7 @@ pub(super) async fn find_moved(
         let Some(known) = sequence.state else {
             return Ok::<_, Error>(None);
         };
-        let name = (sequence.schema.as_str(), sequence.name.as_str());
+        let name = (sequence.server_schema.as_str(), sequence.name.as_str());
         let is_same = match last_value {
             Some(value) => (value, true) == (known.last_value, known.is_called),
             None => read_state(server, name, known.definition).await? == known,
@@ -170,9 +176,32 @@ pub(super) async fn find_moved(
     Ok(moved.into_iter().flatten().flatten().collect())
 }
 
-pub(crate) async fn read_sequences(
+/// The publisher's sequences, under the subscriber's names.
+pub(super) async fn read_sources(
+    publisher: &Session,
+    relations: &[Oid],
+    map: &SchemaMap,
+) -> Result<Vec<CatalogSequence>, Stop> {
+    let mut sequences = (read_sequences(publisher, relations, &[]).await).or_stop("publisher")?;
+    for one in &mut sequences {
+        one.schema = map.rename_schema(&one.server_schema).into_owned();
+    }
+    Ok(sequences)
+}
+
+/// The subscriber's sequences. Those of other streams are not even locked.
+pub(crate) async fn read_targets(
+    subscriber: &Session,
+    relations: &[Oid],
+    foreign: &ForeignSchemas,
+) -> Result<Vec<CatalogSequence>, Stop> {
+    (read_sequences(subscriber, relations, foreign.names()).await).or_stop("subscriber")
+}
+
+async fn read_sequences(
     sql: &Session,
     relations: &[Oid],
+    ignored_schemas: &[String],
 ) -> Result<Vec<CatalogSequence>, Error> {
     let sequence = async |row: &Row| -> Result<_, Error> {
         let name = (row.get("nspname"), row.get("relname"));
@@ -183,6 +212,7 @@ pub(crate) async fn read_sequences(
         Ok(CatalogSequence {
             oid: row.get("oid"),
             schema: row.get("nspname"),
+            server_schema: row.get("nspname"),
             name: row.get("relname"),
             owner: Option::zip(row.get("owner_table"), row.get("owner_column")),
             serves_scope: row.get("serves_scope"),
@@ -191,7 +221,9 @@ pub(crate) async fn read_sequences(
         })
     };
     let select = SEQUENCES.replace("{uses}", SEQUENCE_USES);
-    let rows = sql.query(&select, &[&OWN_SCHEMA, &relations]).await?;
+    let rows = sql
+        .query(&select, &[&OWN_SCHEMA, &relations, &ignored_schemas])
+        .await?;
     try_join_all(rows.iter().map(sequence)).await
 }
 

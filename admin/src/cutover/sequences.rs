@@ -17,7 +17,7 @@ use walbraid_subscriber::sequences::next_value::SequenceUses;
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use super::sequence_writer::{
-    CatalogSequence, SequenceState, SequenceWriter, find_moved, read_sequences,
+    CatalogSequence, SequenceState, SequenceWriter, find_moved, read_sources, read_targets,
 };
 use crate::config::Config;
 use crate::operator::Operator;
@@ -146,13 +146,10 @@ impl SequencePlan {
         (tables, scope): (&[Published], &CutoverScope<'_>),
     ) -> Result<Self, Stop> {
         let (sources, targets) = tokio::join!(
-            read_sequences(publisher, &scope.on_publisher),
-            read_sequences(subscriber, &scope.on_subscriber)
+            read_sources(publisher, &scope.on_publisher, scope.map),
+            read_targets(subscriber, &scope.on_subscriber, &scope.foreign)
         );
-        let (sources, targets) = (
-            sources.or_stop("publisher")?,
-            targets.or_stop("subscriber")?,
-        );
+        let (sources, targets) = (sources?, targets?);
         let by_name =
             BTreeMap::from_iter(targets.iter().map(|one| ((&one.schema, &one.name), one)));
         let by_owner: BTreeMap<_, _> = targets

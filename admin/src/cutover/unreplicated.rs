@@ -2,6 +2,7 @@
 
 use futures_util::future::{try_join, try_join_all};
 use tokio_postgres::types::Oid;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, quote};
 
 use super::obstacle::CutoverObstacle;
@@ -42,6 +43,7 @@ pub(super) struct UnreplicatedData {
     unlogged: Vec<Oid>,
     covers_large_objects: bool,
     is_switch: bool,
+    map: SchemaMap,
 }
 
 impl UnreplicatedData {
@@ -62,6 +64,7 @@ impl UnreplicatedData {
             unlogged: unlogged.iter().map(|row| row.get(4)).collect(),
             covers_large_objects: has_oid_column || has_whole_schema,
             is_switch: options.switch,
+            map: scope.map.clone(),
         })
     }
 
@@ -94,7 +97,8 @@ impl UnreplicatedData {
         let mut probes = Vec::new();
         for row in &tables {
             let (schema, name): (&str, &str) = (row.get(0), row.get(1));
-            let obstacle = self.describe_unlogged(&quote::readable(schema, name), row.get(2));
+            let renamed = quote::readable(&self.map.rename_schema(schema), name);
+            let obstacle = self.describe_unlogged(&renamed, row.get(2));
             if !is_new(&obstacle) {
                 continue;
             }

@@ -19,6 +19,7 @@ use walbraid_subscriber::store::{queries, streams};
 use self::open::{OpenWriter, WriterWatch};
 use self::topic::TopicWatch;
 use crate::config::Config;
+use crate::published::read_published;
 use crate::session::{OrStop, Session};
 use crate::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::subscriber::progress::request_heartbeat;
@@ -90,8 +91,8 @@ pub(super) async fn find_late(
     drained: Lsn,
     limit: Duration,
 ) -> Result<LateWrites, Stop> {
-    let tables = Published::read(publisher, &config.producer.publisher.publications).await;
-    let watch = WriterWatch::open(config, publisher, &tables.or_stop("publisher")?).await?;
+    let tables = read_published(config, publisher).await?;
+    let watch = WriterWatch::open(config, publisher, &tables).await?;
     let open = watch.await_open(publisher, limit).await?;
     let mut texts = Vec::from_iter(open.into_iter().map(|what| {
         format!(

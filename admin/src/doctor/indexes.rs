@@ -7,6 +7,7 @@ use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::ResourceHolder;
 use crate::config::Config;
 use crate::ddl::pending::{PENDING_HINT, PendingWork};
+use crate::published::ForeignSchemas;
 use crate::session;
 
 const INVALID_KIND: &str = "invalid_index";
@@ -33,6 +34,10 @@ WHERE NOT i.indisvalid AND NOT EXISTS (
     WHERE p.datname = current_database() AND l.relation = i.indrelid
       AND (p.command IS DISTINCT FROM 'CREATE INDEX CONCURRENTLY' OR p.index_relid = i.indexrelid))
 ORDER BY 1";
+
+const INVALID_IN_SCHEMAS: &str = "
+SELECT indexrelid::regclass::text FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+JOIN pg_namespace n ON n.oid = relnamespace WHERE NOT indisvalid AND nspname = ANY ($1::text[])";
 
 /// Valid indexes that `indcheckxmin` hides from all sessions, or from those with an old snapshot.
 pub(super) async fn unusable(
@@ -78,6 +83,7 @@ pub(super) async fn unusable(
 }
 
 /// Replaces the findings about the subscriber's indexes that the stream is completing with a note.
+/// Removes those about the schemas that are not the stream's.
 pub(super) async fn fold_pending(
     config: &Config,
     findings: &mut Vec<DoctorFinding>,
@@ -86,6 +92,14 @@ pub(super) async fn fold_pending(
         return Ok(());
     }
     let subscriber = session::subscriber(config, "walbraid doctor").await?;
+    // The role may be unable to read the other streams, and still know this one's work.
+    if let Ok(foreign) = ForeignSchemas::read(config, &subscriber, &[]).await {
+        let rows = subscriber
+            .fetch_all(INVALID_IN_SCHEMAS, &[&foreign.names()])
+            .await?;
+        let others = Vec::from_iter(rows.iter().map(|row| row.get::<_, String>(0)));
+        findings.retain(|one| one.kind != INVALID_KIND || !others.contains(&one.object));
+    }
     let mut work = PendingWork::default();
     work.add_copies(config, &subscriber).await;
     let unfinished = work.find_unfinished_indexes(&subscriber).await?;

@@ -9,6 +9,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::out_of_sync::{known_members, published_tables};
 
 use super::history::SubscriberStream;
+use crate::published::ForeignSchemas;
 
 /// The tables with the names in `$1` and `$2` or the OIDs in `$3`, or all if `$4`. Their partition
 /// roots and the materialized views of their schemas count too.
@@ -29,33 +30,41 @@ WHERE oid IN (SELECT oid FROM known)
    OR relkind = 'm' AND relnamespace IN (SELECT relnamespace FROM known)";
 
 /// The replicated tables on the subscriber.
-#[derive(Default)]
 pub(super) struct PromotionScope {
     pub(super) tables: Vec<TableName>,
     /// The OIDs of the tables and of the materialized views beside them.
     pub(super) relations: Vec<Oid>,
     pub(super) schemas: BTreeSet<String>,
+    pub(super) foreign: ForeignSchemas,
 }
 
 impl PromotionScope {
     /// The last inventory can lack the newest tables and names, so three records are combined.
-    /// Without any inventory, every table counts.
+    /// Without any inventory, every table outside the foreign schemas counts.
     pub(super) async fn read(stream: &SubscriberStream) -> Result<Self, Stop> {
         let (sql, config) = (&stream.sql, &stream.config);
         let published = published_tables(sql, &config.stream).await?;
         let is_unknown = published.is_none();
         let filled = filled_by(sql, &config.stream).await?;
-        let named = published.into_iter().flatten().chain(filled);
+        let named = Vec::from_iter(published.into_iter().flatten().chain(filled));
+        let foreign = ForeignSchemas::read(config, sql, &named).await?;
+        let named = named.into_iter();
         let (schemas, names): (Vec<_>, Vec<_>) = named.map(|one| (one.schema, one.name)).unzip();
         let members = known_members(sql, &config.stream).await?;
         let oids = Vec::from_iter(members.into_iter().map(|(_, oid)| oid));
         let rows = sql
             .fetch_all(RELATIONS, &[&schemas, &names, &oids, &is_unknown])
             .await?;
-        let mut scope = Self::default();
+        let mut scope = Self {
+            tables: Vec::new(),
+            relations: Vec::new(),
+            schemas: BTreeSet::new(),
+            foreign,
+        };
         for row in rows {
             let (schema, name, is_table): (&str, &str, bool) = (row.get(1), row.get(2), row.get(3));
-            if !config.consumer_options.excludes(schema, name) {
+            let is_foreign = is_unknown && scope.foreign.contains(schema);
+            if !is_foreign && !config.consumer_options.excludes(schema, name) {
                 scope.relations.push(row.get(0));
                 scope.schemas.insert(schema.to_owned());
                 scope

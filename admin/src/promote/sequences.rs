@@ -16,10 +16,9 @@ use super::history::SubscriberStream;
 use super::scope::PromotionScope;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::sequence_writer::{
-    CatalogSequence, NEEDS_PRIVILEGES, SequenceState, SequenceWriter, read_sequences,
+    CatalogSequence, NEEDS_PRIVILEGES, SequenceState, SequenceWriter, read_targets,
 };
 use crate::operator::Operator;
-use crate::session::OrStop;
 use crate::startup::refusal::PATIENCE;
 
 /// The margin is the larger of this many values and this much time at the sequence's recent rate.
@@ -69,7 +68,10 @@ impl SequenceMargins {
         let (survey, newest) = (stream.survey_topic(lanes.count()), lanes.find_newest());
         let end_lsn = newest.map(|lane| lane.applied_lsn).unwrap_or_default();
         let read = async {
-            margins.rates = survey.measure_sequence_rates().await.ok()?;
+            margins.rates = survey
+                .measure_sequence_rates(stream.config.schema_map())
+                .await
+                .ok()?;
             margins.unpolled_changes = Some(survey.count_unpolled_changes(end_lsn).await.ok()?);
             Some(())
         };
@@ -110,12 +112,12 @@ pub(super) async fn advance(
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let (sql, options) = (&stream.sql, &stream.config.consumer_options);
-    let mut sequences = read_sequences(sql, &scope.relations)
-        .await
-        .or_stop("subscriber")?;
+    let mut sequences = read_targets(sql, &scope.relations, &scope.foreign).await?;
     sequences.retain(|one| {
         // A function or a client can use any sequence. One that cannot be read is likely another's.
-        let may_be_used = one.state.is_some() || scope.schemas.contains(&one.schema);
+        let may_be_used = one.state.is_some()
+            || scope.schemas.contains(&one.schema)
+            || options.schema_map.find_source(&one.schema).is_some();
         one.serves_scope.unwrap_or(may_be_used) && !options.excludes(&one.schema, &one.name)
     });
     let uses = SequenceUses::read(sql, &scope.tables).await?;

@@ -1,7 +1,9 @@
 //! Finds the partitions and child tables of the tables that patterns select.
 
+use tokio_postgres::Row;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::quote;
+use walbraid_schemas::schema_map::SchemaMap;
 
 use crate::config::Config;
 use crate::session;
@@ -20,7 +22,7 @@ JOIN pg_class c ON c.oid = child JOIN pg_namespace cn ON cn.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p')";
 
 /// One pattern for each descendant on either server: a delayed subscriber still has what the
-/// publisher has dropped. Returns `None` if neither server answers.
+/// publisher has dropped. All names are the publisher's. Returns `None` if neither server answers.
 pub async fn find_descendants(config: &Config, tables: &[Pattern]) -> Option<Vec<Pattern>> {
     let read = async |is_publisher: bool| {
         let sql = match is_publisher {
@@ -31,19 +33,21 @@ pub async fn find_descendants(config: &Config, tables: &[Pattern]) -> Option<Vec
         sql.ok()?.query(DESCENDANTS, &[]).await.ok()
     };
     let limit = async |side| tokio::time::timeout(PATIENCE, read(side)).await.ok()?;
-    let rows = match tokio::join!(limit(true), limit(false)) {
-        (None, None) => return None,
-        (one, other) => one.into_iter().chain(other).flatten(),
+    let (of_publisher, of_subscriber) = tokio::join!(limit(true), limit(false));
+    of_publisher.as_ref().or(of_subscriber.as_ref())?;
+    let select = |row: &Row, map: &SchemaMap| {
+        let ancestor = map.to_publisher(row.get(0))?;
+        let mut patterns = tables.iter();
+        patterns.find(|one| one.matches_table(ancestor, row.get(1)))?;
+        let name = quote::qualified(map.to_publisher(row.get(2))?, row.get(3));
+        Pattern::of_tables(&name).ok()
     };
-    let selected = rows.filter(|row| {
-        tables
-            .iter()
-            .any(|one| one.matches_table(row.get(0), row.get(1)))
-    });
-    let names = selected.map(|row| quote::qualified(row.get(2), row.get(3)));
-    Some(
-        names
-            .filter_map(|name| Pattern::of_tables(&name).ok())
-            .collect(),
-    )
+    let (unchanged, mut found) = (SchemaMap::default(), Vec::new());
+    for (rows, map) in [
+        (of_publisher, &unchanged),
+        (of_subscriber, config.schema_map()),
+    ] {
+        found.extend(rows.iter().flatten().filter_map(|row| select(row, map)));
+    }
+    Some(found)
 }

@@ -24,6 +24,7 @@ use walbraid_subscriber::store::streams;
 use super::SetupRun;
 use crate::copies::copied;
 use crate::operator::Operator;
+use crate::published::list_tables;
 use crate::session;
 use crate::shell::ShellProcess;
 use crate::signals::Interrupts;
@@ -45,8 +46,8 @@ impl SetupRun<'_> {
         operator: &dyn Operator,
     ) -> Result<(Lsn, Interrupts), Stop> {
         copied::warn_of_filtered(self.config, self.publisher).await?;
-        let tables = copied::published(self.config, self.publisher).await?;
-        let files = copied::TableFiles::read(&tables, self.publisher).await?;
+        let tables = list_tables(self.config, self.publisher).await?;
+        let files = copied::TableFiles::read(self.config, &tables, self.publisher).await?;
         let create = |settings| async move { slot::create_with_snapshot(&settings).await };
         let (start, snapshot) =
             stream_slot::create(self.config, self.publisher, adopts, create).await?;
@@ -76,7 +77,8 @@ impl SetupRun<'_> {
             // It is a reminder, and the session that has waited may be lost.
             let reminded = async {
                 let publisher = session::publisher(self.config, "walbraid setup").await?;
-                copied::warn_of_rewritten(&tables, &files, &publisher, self.subscriber).await
+                copied::warn_of_rewritten(config, &tables, &files, &publisher, self.subscriber)
+                    .await
             };
             if let Err(stop) = reminded.await {
                 tracing::debug!("could not check for rewritten tables: {stop}");

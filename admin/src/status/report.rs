@@ -156,6 +156,7 @@ impl StreamReport<'_> {
             "max_lag_ms": count_millis(self.lag_limit),
             "retained_wal_bytes": self.retained_bytes(),
             "producer_catching_up": self.is_catching_up(),
+            "schema_map": BTreeMap::from_iter(self.config.schema_map().pairs()),
             "delay_ms": count_millis(self.config.consumer_options.delay),
             "order": subscriber.map(|one| one.order.name()),
             "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),

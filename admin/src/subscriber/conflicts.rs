@@ -19,8 +19,9 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
         let mut all = inspect::conflicts::subscriber(subscriber, &config.stream, options).await?;
         // Another finding reports an unreachable publisher.
         if let Ok(publisher) = session::publisher(config, "walbraid check").await {
-            let tables =
-                Published::read(&publisher, &config.producer.publisher.publications).await?;
+            let (publications, map) =
+                (&config.producer.publisher.publications, config.schema_map());
+            let tables = Published::read_renamed(&publisher, publications, map).await?;
             all.extend(inspect::conflicts::pair(&publisher, subscriber, options, &tables).await?);
             let stream = &config.stream;
             let tracking =

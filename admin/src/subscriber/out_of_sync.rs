@@ -12,6 +12,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::schema::UPGRADE_HINT;
 
@@ -30,7 +31,14 @@ const LIMIT: Duration = Duration::from_secs(10);
 
 /// The tables that the stream publishes now.
 pub(crate) async fn inventory(config: &Config) -> Result<Inventory, Stop> {
-    walbraid_producer::take_inventory_or_stop(&config.producer.publisher).await
+    let inventory = publisher_inventory(config).await?;
+    Ok(inventory.rename(config.schema_map()))
+}
+
+/// Like [`inventory`], for the export, which keeps the publisher's names.
+pub(crate) async fn publisher_inventory(config: &Config) -> Result<OnPublisher<Inventory>, Stop> {
+    let inventory = walbraid_producer::take_inventory_or_stop(&config.producer.publisher).await;
+    inventory.map(OnPublisher::new)
 }
 
 /// One finding for each mark.

@@ -9,11 +9,12 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::inspect::{Published, sequences, tables, trust};
 
 use crate::config::Config;
+use crate::published::read_published;
 use crate::session::{self, OrStop, Session};
 
 /// Checks the definitions, privileges and indexes of the subscriber's tables.
 pub(crate) async fn look(config: &Config, publisher: &Session) -> Result<Vec<Finding>, Stop> {
-    let mut published = published(config, publisher).await?;
+    let mut published = read_published(config, publisher).await?;
     let subscriber = session::subscriber(config, "walbraid check").await?;
     omit_late_keys(config, &subscriber, &mut published).await;
     let subscriber = subscriber.into_sql();
@@ -28,7 +29,7 @@ pub(crate) async fn owners(
 ) -> Result<Vec<Finding>, Stop> {
     let (options, mut published, mut findings) = (&config.consumer_options, Vec::new(), Vec::new());
     if let Some(publisher) = publisher {
-        published = self::published(config, publisher).await?;
+        published = read_published(config, publisher).await?;
         findings.extend(trust::check_publisher(publisher, options, &published).await?);
     }
     if let Some(subscriber) = subscriber {
@@ -43,7 +44,7 @@ pub(crate) async fn sequences(
     publisher: &Session,
     subscriber: &Session,
 ) -> Result<Vec<Finding>, Stop> {
-    let published = published(config, publisher).await?;
+    let published = read_published(config, publisher).await?;
     let findings = sequences::check(subscriber, &config.consumer_options, &published).await;
     findings.or_stop("subscriber")
 }
@@ -54,7 +55,7 @@ pub async fn scanned_in_full(
     publisher: &Session,
     subscriber: Session,
 ) -> Result<Vec<String>, Stop> {
-    let mut published = published(config, publisher).await?;
+    let mut published = read_published(config, publisher).await?;
     omit_late_keys(config, &subscriber, &mut published).await;
     let subscriber = subscriber.into_sql();
     Ok(tables::scanned_in_full(subscriber, &config.consumer_options, &published).await?)
@@ -75,11 +76,4 @@ async fn omit_late_keys(config: &Config, subscriber: &Session, published: &mut [
             one.key.clear();
         }
     }
-}
-
-async fn published(config: &Config, publisher: &Session) -> Result<Vec<Published>, Stop> {
-    let publications = &config.producer.publisher.publications;
-    Published::read(publisher, publications)
-        .await
-        .or_stop("publisher")
 }

@@ -27,6 +27,8 @@ pub(super) struct ColumnType<'a> {
 /// The modifier of `varchar` and `bpchar` includes the size of a length header.
 const HEADER: i32 = 4;
 
+const FIRST_USER_OID: u32 = 16_384;
+
 impl<'a> ColumnType<'a> {
     /// Reads a row of the plan's catalog query.
     pub(super) fn of(row: &'a Row) -> Self {
@@ -46,8 +48,11 @@ impl<'a> ColumnType<'a> {
 
     /// Whether equal values of both types have the same text.
     pub(super) fn is_like(&self, other: &Self) -> bool {
+        // A user-defined type may be in a schema that is mapped.
+        let is_namesake = self.oid.min(other.oid) >= FIRST_USER_OID
+            && (self.name, self.modifier) == (other.name, other.modifier);
         self.is_array == other.is_array
-            && (self.exact == other.exact || self.is_integer() && other.is_integer())
+            && (self.exact == other.exact || is_namesake || self.is_integer() && other.is_integer())
     }
 
     pub(super) fn is_integer(&self) -> bool {

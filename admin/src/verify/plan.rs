@@ -6,9 +6,11 @@ use std::cell::Cell;
 
 use futures_util::future::try_join_all;
 use tokio_postgres::Row;
+use walbraid_catalog::SchemaTranslator;
 use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::row::Value;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind, Table, quote};
 use walbraid_subscriber::inspect::{Narrowing, Published};
 
@@ -17,6 +19,7 @@ use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::side::VerifySide;
 use crate::options::diagnosis::selects;
+use crate::published::{explain_publisher_name, read_applied};
 use crate::session::OrStop;
 
 /// One row for each column of a table. `b` is the type below all domains and arrays.
@@ -230,20 +233,14 @@ const DIRECT_COLUMNS_MAX: usize = 100;
 /// One outcome for each selected table; those that can be compared are pending.
 pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, Stop> {
     let (publisher, patterns) = (pair.publisher.main(), &pair.options.tables);
-    let publications = &pair.config.producer.publisher.publications;
-    let mut tables = Published::read(publisher, publications)
-        .await
-        .or_stop("publisher")?;
-    let excludes = |table: &Table| {
-        pair.config
-            .consumer_options
-            .excludes(&table.schema, &table.name)
-    };
-    tables.retain(|one| selects(patterns, one.table()) && !excludes(one.table()));
+    let map = pair.config.schema_map();
+    let mut tables = read_applied(pair.config, publisher).await?;
+    tables.retain(|one| selects(patterns, one.table()));
     for pattern in patterns.chunks(1) {
         if !tables.iter().any(|one| selects(pattern, one.table())) {
             let message = format!("no replicated table matches \"{}\"", pattern[0]);
-            return Err(Stop::new(StopKind::Usage, message).hint("Names are case-sensitive."));
+            let unknown = Stop::new(StopKind::Usage, message).hint("Names are case-sensitive.");
+            return Err(explain_publisher_name(map, &pattern[0].to_string()).unwrap_or(unknown));
         }
     }
     if tables.is_empty() {
@@ -252,13 +249,19 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
                 .hint("Check \"publisher.publication\" and \"consumer.exclude_tables\"."),
         );
     }
+    let mut translator = SchemaTranslator::default();
+    if !map.is_empty() {
+        let select = SchemaTranslator::select_publisher_members(map);
+        let members = publisher.fetch_one(&select, &[]).await?;
+        translator = SchemaTranslator::new(map, members.get(0))?;
+    }
     let ((source_hash, sources), (target_hash, targets)) = tokio::try_join!(
-        describe(&pair.publisher, &tables),
-        describe(&pair.subscriber, &tables)
+        describe(&pair.publisher, &tables, 0),
+        describe(&pair.subscriber, &tables, 1)
     )?;
     let mut outcomes = Vec::new();
     for ((published, source), target) in tables.iter().zip(sources).zip(targets) {
-        let table @ Table { schema, name, .. } = published.table();
+        let Table { schema, name, .. } = published.table();
         if source.is_empty() || target.is_empty() && is_work_table(schema, name) {
             continue;
         }
@@ -266,12 +269,11 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
             name: quote::readable(schema, name),
             ..VerifyOutcome::default()
         };
-        let filter = published.row_filter().unwrap_or("true");
         match build(
             pair,
-            table,
+            published,
             [&source, &target],
-            filter,
+            &translator,
             source_hash == target_hash,
         ) {
             Err(stop) => outcome.fail(stop),
@@ -285,22 +287,26 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
     Ok(outcomes)
 }
 
+/// The table's quoted name on one of the servers.
+fn quote_table(table: &Published, side: usize) -> String {
+    match side {
+        0 => table.publisher_sql().into_publisher_names(),
+        _ => table.sql(),
+    }
+}
+
 /// The server's hash probe, and the rows of [`COLUMNS`] for each table.
 async fn describe(
-    side: &VerifySide,
+    server: &VerifySide,
     tables: &[Published],
+    side: usize,
 ) -> Result<(String, Vec<Vec<Row>>), Stop> {
-    let sql = side.main();
+    let sql = server.main();
     let probe = sql.fetch_one(HASH_PROBE, &[]).await?;
     let statement = sql.prepare(COLUMNS).await.or_stop(sql.server())?;
-    let columns =
-        tables
-            .iter()
-            .map(Published::table)
-            .map(async |Table { schema, name, .. }: &Table| {
-                sql.query(&statement, &[&quote::qualified(schema, name)])
-                    .await
-            });
+    let columns = tables
+        .iter()
+        .map(async |table: &Published| sql.query(&statement, &[&quote_table(table, side)]).await);
     Ok((
         probe.get(0),
         try_join_all(columns).await.or_stop(sql.server())?,
@@ -309,11 +315,12 @@ async fn describe(
 
 fn build(
     pair: &ServerPair<'_>,
-    table: &Table,
+    described: &Published,
     catalogs: [&[Row]; 2],
-    filter: &str,
+    translator: &SchemaTranslator,
     has_fast_hash: bool,
 ) -> Result<ComparisonPlan, Stop> {
+    let table = described.table();
     let name = TableName::new(&table.schema, &table.name);
     let absent = |object: String| {
         Stop::new(
@@ -335,7 +342,7 @@ fn build(
         let narrows = options.allows_narrowing(&table.schema, &table.name, published);
         columns.push(column(published, source, target, narrows, &pair.zone));
     }
-    let unchecked_columns = add_generated(&mut columns, catalogs, &pair.zone);
+    let unchecked_columns = add_generated(&mut columns, catalogs, translator, &pair.zone);
     let key_width = catalogs[0].iter().filter(|row| row.get("key")).count();
     let pages = |row: &Row| {
         row.get::<_, Option<i64>>("pages")
@@ -352,11 +359,11 @@ fn build(
         unchecked_columns,
         rule: target.get("rule"),
         oids: [source, target].map(|row| row.get("oid")),
-        relations: [source, target].map(|row| {
+        relations: [(0, source), (1, target)].map(|(side, row)| {
             let only = if row.get("partitioned") { "" } else { "ONLY " };
-            format!("{only}{}", quote::qualified(&name.schema, &name.name))
+            format!("{only}{}", quote_table(described, side))
         }),
-        filter: filter.to_owned(),
+        filter: described.row_filter().unwrap_or("true").to_owned(),
         has_key: key_width > 0 && columns.iter().filter(|one| one.is_key).count() == key_width,
         pages: pages(source) + pages(target),
         name,
@@ -370,6 +377,7 @@ fn build(
 fn add_generated(
     columns: &mut Vec<ComparedColumn>,
     catalogs: [&[Row]; 2],
+    translator: &SchemaTranslator,
     zone: &str,
 ) -> Vec<String> {
     fn text<'r>(row: &'r Row, field: &str) -> Option<&'r str> {
@@ -402,7 +410,8 @@ fn add_generated(
         match find_alike(source) {
             Some(target)
                 if has_same_inputs
-                    && text(target, "expression") == text(source, "expression")
+                    && (text(source, "expression").zip(text(target, "expression")))
+                        .is_some_and(|pair| is_same_expression(translator, pair))
                     && source.get("readable")
                     && target.get("readable") =>
             {
@@ -414,6 +423,21 @@ fn add_generated(
         }
     }
     unchecked
+}
+
+/// The translator may quote a schema that the subscriber prints without quotes.
+fn is_same_expression(translator: &SchemaTranslator, (source, target): (&str, &str)) -> bool {
+    if translator.map().is_empty() {
+        return source == target;
+    }
+    let unquote = |sql: &str| {
+        let targets = translator.map().pairs().map(|(_, schema)| schema);
+        targets.fold(sql.to_owned(), |sql, schema| {
+            sql.replace(&quote::identifier(schema), schema)
+        })
+    };
+    let translated = translator.translate_expression(OnPublisher::new(source));
+    translated.is_ok_and(|source| unquote(&source) == unquote(target))
 }
 
 /// Different types are compared by value: a wider column is equal, and one that rounded is not.

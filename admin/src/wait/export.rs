@@ -136,7 +136,8 @@ impl<'a> ExportWait<'a> {
         if !self.awaits_tables {
             return Ok(None);
         }
-        out_of_sync::inventory(self.config).await.map(Some)
+        let inventory = out_of_sync::publisher_inventory(self.config).await?;
+        Ok(Some(inventory.into_publisher_names()))
     }
 
     async fn has_stream(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use walbraid_admin::config::Config;
+use walbraid_admin::published::explain_publisher_name;
 use walbraid_admin::session;
 use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::Stop;
@@ -12,6 +13,10 @@ use crate::report::output::{json as print_json, line};
 
 /// Prints the newest records, oldest first, and the number of records of each type.
 pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Result<(), Stop> {
+    let table = options.table.as_deref();
+    if let Some(stop) = table.and_then(|name| explain_publisher_name(config.schema_map(), name)) {
+        return Err(stop);
+    }
     let subscriber = session::subscriber(config, "walbraid conflicts").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
     let begin = "SET TimeZone = 'UTC'; BEGIN ISOLATION LEVEL REPEATABLE READ";

@@ -1,6 +1,7 @@
 //! `walbraid mark-synced`: clears out-of-sync marks after a manual repair. It compares no rows.
 
 use walbraid_admin::config::Config;
+use walbraid_admin::published::explain_publisher_name;
 use walbraid_admin::session::{self, OrStop};
 use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::{Stop, StopKind};
@@ -20,7 +21,8 @@ pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(
     if let Some(table) = options.tables.iter().find(|table| !marked.contains(table)) {
         let message = format!("table {table} is not marked out of sync");
         let hint = "Give each name as `walbraid status` shows it, including the schema.";
-        return Err(Stop::new(StopKind::Usage, message).hint(hint));
+        let explained = explain_publisher_name(config.schema_map(), table);
+        return Err(explained.unwrap_or_else(|| Stop::new(StopKind::Usage, message).hint(hint)));
     }
     // Without this privilege the DELETE would match no row, and report no error.
     queries::require_lane_update(&subscriber)

@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::write_gate::OTHER_SESSIONS;
 
 /// Only a monitor or a read-only role needs the search for a table that it may change. A superuser
-/// may change all tables, so it must own one.
+/// may change all tables, so it must own one. Tables in the schemas `$1` do not count.
 const LOGINS: &str = "
 SELECT rolname::text, quote_ident(rolname), quote_ident(datname), rolcanlogin,
     has_database_privilege(r.oid, d.oid, 'CONNECT'), (rolvaliduntil < now()) IS TRUE,
@@ -20,7 +20,7 @@ SELECT rolname::text, quote_ident(rolname), quote_ident(datname), rolcanlogin,
     CASE WHEN rolname <> current_user AND (is_monitor OR coalesce(here, everywhere)) THEN EXISTS (
         SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
         WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'
-          AND nspname NOT IN ('walbraid', 'walbraid_ddl')
+          AND nspname NOT IN ('walbraid', 'walbraid_ddl') AND nspname::text <> ALL ($1::text[])
           AND CASE WHEN rolsuper THEN relowner = r.oid
               ELSE has_table_privilege(r.oid, c.oid, 'INSERT, UPDATE, DELETE') END)
     ELSE false END
@@ -91,10 +91,10 @@ impl RoleLogin {
     }
 }
 
-pub(super) async fn read(server: &Session) -> Result<RoleLogins, Stop> {
+pub(super) async fn read(server: &Session, ignored_schemas: &[String]) -> Result<RoleLogins, Stop> {
     let select = LOGINS.replace("{sessions}", OTHER_SESSIONS);
     let mut logins = RoleLogins::new();
-    for row in server.fetch_all(&select, &[]).await? {
+    for row in server.fetch_all(&select, &[&ignored_schemas]).await? {
         let login = RoleLogin {
             quoted: row.get(1),
             database: row.get(2),

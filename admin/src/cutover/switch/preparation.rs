@@ -12,13 +12,14 @@ use walbraid_subscriber::store::promotions;
 use super::pause::SubscriberOpening;
 use crate::cutover::drain::SwitchDrain;
 use crate::cutover::obstacle::CutoverObstacle;
-use crate::cutover::schema_version::SchemaVersion;
+use crate::cutover::schema_version::{SchemaVersion, WatchedSchemas};
 use crate::cutover::sequences::SequencePlan;
 use crate::cutover::unreplicated::UnreplicatedData;
 use crate::cutover::{CutoverProcedure, PreparationMode, gate};
 use crate::operator::{Operator, ProgressDisplay};
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
+use crate::published::ForeignSchemas;
 use crate::publisher::scope::PublishedScope;
 use crate::session::{OrStop, Session};
 use crate::switch_state;
@@ -42,12 +43,13 @@ pub(super) struct PreparedPause<'a> {
 
 /// The versions that both schemas had before their last comparison.
 pub(super) struct ComparedSchemas {
-    scope: PublishedScope,
+    sources: WatchedSchemas,
+    targets: WatchedSchemas,
     on_publisher: SchemaVersion,
     on_subscriber: SchemaVersion,
 }
 
-async fn read_version(server: &Session, scope: &PublishedScope) -> Result<SchemaVersion, Stop> {
+async fn read_version(server: &Session, scope: &WatchedSchemas) -> Result<SchemaVersion, Stop> {
     (SchemaVersion::read(server, scope).await).or_stop(server.server())
 }
 
@@ -57,8 +59,8 @@ impl ComparedSchemas {
         (publisher, subscriber): (&Session, &Session),
     ) -> Result<Vec<CutoverObstacle>, Stop> {
         let (on_publisher, on_subscriber) = try_join(
-            read_version(publisher, &self.scope),
-            read_version(subscriber, &self.scope),
+            read_version(publisher, &self.sources),
+            read_version(subscriber, &self.targets),
         )
         .await?;
         let server = if on_publisher != self.on_publisher {
@@ -138,15 +140,19 @@ impl<'a> CutoverProcedure<'a> {
         }
         // Any later migration changes a version, and any earlier one is compared below.
         let scope = PublishedScope::read(config, &self.publisher).await?;
-        let on_publisher = read_version(&self.publisher, &scope).await?;
+        let foreign = ForeignSchemas::read(config, &self.subscriber, &scope.tables).await?;
+        let sources = WatchedSchemas::of_publisher(&scope, config.schema_map());
+        let targets = WatchedSchemas::of_subscriber(&scope, &foreign);
+        let on_publisher = read_version(&self.publisher, &sources).await?;
         if !self.is_clear(found) || !self.read_tables(found).await? {
             return Ok(None);
         }
         Box::pin(self.drain(found)).await?;
         let schemas = ComparedSchemas {
-            on_subscriber: read_version(&self.subscriber, &scope).await?,
+            on_subscriber: read_version(&self.subscriber, &targets).await?,
             on_publisher,
-            scope,
+            sources,
+            targets,
         };
         let sessions = self.sessions();
         let drain = SwitchDrain::open(config, sessions, &self.tables).await?;

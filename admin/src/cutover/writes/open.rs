@@ -105,9 +105,10 @@ impl WriterWatch {
         // Every captured command writes to the capture's shadow, whichever schema it changes.
         let shadow = (CAPTURE_SCHEMA, "shadow", true);
         let shadow = config.producer_options.replicates_ddl.then_some(shadow);
-        let tables = tables
-            .iter()
-            .map(|one| (&*one.table.schema, &*one.table.name, one.is_filtered));
+        let tables = tables.iter().map(|one| {
+            let table = one.publisher_name().publisher_names();
+            (table.schema.as_str(), table.name.as_str(), one.is_filtered)
+        });
         let (schemas, names, are_shared): (Vec<&str>, Vec<&str>, Vec<bool>) =
             tables.chain(shadow).collect();
         let rows = publisher

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use walbraid_reader::log::transactions::{Piece, Start, TransactionReader};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind, quote};
 
 use crate::config::Config;
@@ -119,8 +120,9 @@ impl TopicWatch {
             }
             let options = &config.consumer_options;
             let mut tables: Vec<TableName> = (piece.tables.iter())
-                .filter(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name))
                 .map(|one| TableName::new(one.schema.as_str(), one.name.as_str()))
+                .map(|name| OnPublisher::new(name).rename(config.schema_map()))
+                .filter(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name))
                 .collect();
             let table = (tables.first()).map(|one| quote::readable(&one.schema, &one.name));
             let ends = (piece.part.prepare_end_lsn, piece.end_lsn);

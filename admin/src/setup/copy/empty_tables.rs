@@ -15,6 +15,7 @@ use walbraid_subscriber::store::marks;
 use crate::config::Config;
 use crate::copies::copied::count_rows;
 use crate::copies::copy_targets::{self, count, list};
+use crate::published::locate_table;
 use crate::session::{self, OrStop, Session};
 
 const REASON: &str = "the --copy command left it empty, but the publisher had rows";
@@ -30,15 +31,14 @@ WHERE pubname::text = ANY ($1) GROUP BY 1, 2 HAVING bool_and(filter IS NOT NULL)
 pub(super) async fn mark_empty_tables(
     config: &Config,
     subscriber: &Session,
-    tables: &[(String, String)],
+    tables: &[TableName],
     snapshot: &str,
 ) -> Result<(), Stop> {
-    let names = (tables.iter()).map(|(schema, name)| TableName::new(schema.clone(), name.clone()));
     let (mut empty, mut unread) = (Vec::new(), Vec::new());
     // A policy must not make a table look empty.
     subscriber.run("SET row_security = off").await?;
     let missing = [SqlState::UNDEFINED_TABLE, SqlState::INVALID_SCHEMA_NAME];
-    for table in copy_targets::select(config, names) {
+    for table in copy_targets::select(config, tables.iter().cloned()) {
         let name = quote::qualified(&table.schema, &table.name);
         match count_rows(subscriber, &name, "true", 1).await {
             Ok(0) => empty.push(table),
@@ -109,8 +109,9 @@ async fn find_filled(
     }
     let mut filled = Vec::new();
     for table in tables {
-        let name = quote::qualified(&table.schema, &table.name);
-        let filter = filters.get(table).copied().unwrap_or("true");
+        let source = locate_table(config, table).into_publisher_names();
+        let name = quote::qualified(&source.schema, &source.name);
+        let filter = filters.get(&source).copied().unwrap_or("true");
         let counted = count_rows(server, &name, filter, 1).await;
         // This releases the table's lock, and ends an error.
         server.run("ROLLBACK TO probe").await?;

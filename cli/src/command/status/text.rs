@@ -45,6 +45,10 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
         print_paragraph(&paragraph);
     }
     line(format_args!("producer: {}", report.describe_producer()));
+    let map = report.config.schema_map();
+    if !map.is_empty() {
+        line(format_args!("schemas: {map}"));
+    }
     if let Some(closed) = (report.subscriber.as_ref()).and_then(|one| one.closure.as_ref()) {
         line(format_args!("closed: {closed}"));
     }

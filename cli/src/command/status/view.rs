@@ -59,6 +59,10 @@ pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
         problems: problems.collect(),
         ..StreamView::default()
     };
+    let map = report.config.schema_map();
+    if !map.is_empty() {
+        view.facts.push(("Schemas", map.to_string()));
+    }
     if let Some(state) = report.failover.describe() {
         view.facts.push(("Failover", state.to_owned()));
         let risks = report.failover.list_reasons().into_iter();

@@ -20,11 +20,12 @@ use walbraid_reader::error::Failure;
 
 /// The tables named by `$1` and `$2`, each with itself and its partitions as `member`.
 const TREE: &str = "
-WITH RECURSIVE tree (root, member) AS (
-    SELECT c.oid, c.oid FROM unnest($1::text[], $2::text[]) t (schema, name)
+WITH RECURSIVE tree (place, root, member) AS (
+    SELECT t.place, c.oid, c.oid
+    FROM unnest($1::text[], $2::text[]) WITH ORDINALITY t (schema, name, place)
     JOIN pg_namespace n ON n.nspname = t.schema
     JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name
-    UNION SELECT root, inhrelid FROM tree JOIN pg_inherits ON inhparent = member
+    UNION SELECT place, root, inhrelid FROM tree JOIN pg_inherits ON inhparent = member
     JOIN pg_class p ON p.oid = inhrelid AND p.relispartition)";
 
 const IDENTITIES: &str = "
@@ -40,7 +41,8 @@ GROUP BY 1, 2, 3 ORDER BY 1";
 /// The sequences that fill a column which is unique by itself.
 const SEQUENCES: &str = "
 SELECT DISTINCT format('%s.%I', a.attrelid::regclass, a.attname), s.seqrelid::regclass::text,
-       has_sequence_privilege(s.seqrelid, 'SELECT'), s.seqstart, s.seqincrement, s.seqmin, s.seqmax
+       has_sequence_privilege(s.seqrelid, 'SELECT'), s.seqstart, s.seqincrement, s.seqmin, s.seqmax,
+       tree.place, a.attname::text
 FROM tree JOIN pg_index i ON i.indrelid = root AND i.indisunique AND i.indnkeyatts = 1
 JOIN pg_attribute a ON a.attrelid = root AND a.attnum = i.indkey[0]
 JOIN pg_sequence s ON s.seqrelid IN (
@@ -120,12 +122,12 @@ pub async fn pair(
         findings.extend(publications::differences(subscriber, &tables).await?);
     }
     if is_two_way(options) || settings.any(Rules::is_convergent) {
-        let theirs = sequences(publisher, &tables).await?;
-        for (column, ours) in sequences(subscriber, &tables).await? {
+        let theirs = sequences(publisher, &tables, false).await?;
+        for (key, (column, ours)) in sequences(subscriber, &tables, true).await? {
             findings.extend(
                 theirs
-                    .get(&column)
-                    .and_then(|theirs| ours.collision(theirs, &column)),
+                    .get(&key)
+                    .and_then(|(_, theirs)| ours.collision(theirs, &column)),
             );
         }
     }
@@ -182,11 +184,17 @@ async fn query(
     sql: &Sql,
     select: &str,
     tables: &[&Published],
+    is_subscriber: bool,
 ) -> Result<Vec<tokio_postgres::Row>, Failure> {
     let encoded = |name: &str| escaped(sql.server_encoding(), name).into_owned();
     let (schemas, names): (Vec<String>, Vec<String>) = tables
         .iter()
-        .map(|one| (encoded(&one.table.schema), encoded(&one.table.name)))
+        .map(|one| {
+            (
+                encoded(one.schema_on(is_subscriber)),
+                encoded(&one.table.name),
+            )
+        })
         .unzip();
     Ok(sql
         .query(&format!("{TREE} {select}"), &[&schemas, &names])
@@ -200,7 +208,7 @@ async fn identities(
 ) -> Result<(), Failure> {
     const SUBJECT: &str = "publisher: replica identity for last_update_wins";
     const UNIQUE: &str = "conflicts: unique indexes";
-    for row in query(publisher, IDENTITIES, tables).await? {
+    for row in query(publisher, IDENTITIES, tables, false).await? {
         let table: &str = row.try_get(0)?;
         let (is_full, has_toast): (bool, bool) = (row.try_get(1)?, row.try_get(2)?);
         let (keys, unique): (i64, i64) = (row.try_get(3)?, row.try_get(4)?);
@@ -248,12 +256,14 @@ struct SequenceRange {
     range: (i64, i64),
 }
 
+/// Each column's name and sequence, by the table's place in `tables` and the column.
 async fn sequences(
     sql: &Sql,
     tables: &[&Published],
-) -> Result<BTreeMap<String, SequenceRange>, Failure> {
+    is_subscriber: bool,
+) -> Result<BTreeMap<(i64, String), (String, SequenceRange)>, Failure> {
     let mut sequences = BTreeMap::new();
-    for row in query(sql, SEQUENCES, tables).await? {
+    for row in query(sql, SEQUENCES, tables, is_subscriber).await? {
         let name: String = row.try_get(1)?;
         let current = format!("SELECT last_value FROM {name}");
         let value: i64 = match row.try_get(2)? {
@@ -264,15 +274,14 @@ async fn sequences(
             row.try_get::<_, i64>(4)?.into(),
             (row.try_get(5)?, row.try_get(6)?),
         );
-        sequences.insert(
-            row.try_get(0)?,
-            SequenceRange {
-                name,
-                value: value.into(),
-                step,
-                range,
-            },
-        );
+        let sequence = SequenceRange {
+            name,
+            value: value.into(),
+            step,
+            range,
+        };
+        let key = (row.try_get(7)?, row.try_get(8)?);
+        sequences.insert(key, (row.try_get(0)?, sequence));
     }
     Ok(sequences)
 }

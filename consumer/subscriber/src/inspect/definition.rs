@@ -89,7 +89,8 @@ pub(super) fn columns(published: &Published, mapped: &Mapped, options: &Options)
                 .grouped(TABLES, summary, format!("{name}.{column}"))
                 .with_check(CheckId::TableDefinition)
         };
-        let differs = || match sent == kept {
+        let is_same = source.has_type(kept);
+        let differs = || match is_same {
             true => format!("column \"{column}\" has type {sent}, whose definitions differ"),
             false => format!(
                 "column \"{column}\" is {sent} on the publisher and {kept} on the subscriber"
@@ -107,7 +108,7 @@ pub(super) fn columns(published: &Published, mapped: &Mapped, options: &Options)
                  what it changes. If the loss is intended, list the column in \
                  consumer.allow_narrowing.",
             ));
-        } else if sent != kept && !options.allows_narrowing(&table.schema, &table.name, column) {
+        } else if !is_same && !options.allows_narrowing(&table.schema, &table.name, column) {
             findings.push(warning(
                 "columns have a different type than on the publisher",
                 differs(),

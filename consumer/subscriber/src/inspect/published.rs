@@ -7,8 +7,9 @@ use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::{LeafIdentity, ValueType};
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::inventory::PUBLICATION_TABLES;
+use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::{Carrier, Column, Identity, Table, quote};
 use walbraid_wire::fetch_listing;
 
@@ -62,6 +63,11 @@ SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, 
        a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type_sql,
        (SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
         WHERE y.oid = a.atttypid) AS type_name,
+       CASE WHEN a.atttypid >= 16384 THEN (
+           SELECT n.nspname::text FROM pg_type y JOIN pg_namespace n ON n.oid = y.typnamespace
+           WHERE y.oid = a.atttypid AND NOT EXISTS (
+               SELECT FROM pg_depend WHERE classid = 'pg_type'::regclass
+                  AND objid IN (y.oid, y.typelem) AND deptype = 'e')) END AS type_schema,
        c.relreplident = 'f' OR EXISTS (
            SELECT FROM pg_index i
            WHERE i.indrelid = c.oid AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
@@ -93,6 +99,7 @@ pub struct Published {
     pub is_filtered: bool,
     /// The row filters of the publications that have one, joined with OR.
     row_filters: Option<String>,
+    publisher_name: OnPublisher<TableName>,
 }
 
 /// What the publisher's catalog adds to the topic's description of a column.
@@ -100,9 +107,60 @@ pub struct Published {
 pub struct PublishedColumn {
     pub(super) type_sql: String,
     pub value_type: ValueType,
+    /// The type's schema, unless the type is built in or a member of an extension.
+    type_schema: Option<String>,
+}
+
+impl PublishedColumn {
+    /// The part of `type_sql` after `schema`, which PostgreSQL quotes only if it must.
+    fn strip_schema<'a>(type_sql: &'a str, schema: &str) -> Option<&'a str> {
+        let spellings = [quote::identifier(schema), schema.to_owned()];
+        (spellings.iter()).find_map(|one| type_sql.strip_prefix(one.as_str())?.strip_prefix('.'))
+    }
+
+    fn rename_type(&mut self, map: &SchemaMap) {
+        if let Some(schema) = &self.type_schema
+            && let Some(target) = map.find_target(schema)
+            && let Some(name) = Self::strip_schema(&self.type_sql, schema)
+        {
+            self.type_sql = format!("{}.{name}", quote::identifier(target));
+            self.type_schema = Some(target.to_owned());
+        }
+    }
+
+    /// Whether the subscriber's `type_sql` names this column's type.
+    pub(super) fn has_type(&self, type_sql: &str) -> bool {
+        let names = self.type_schema.as_ref().and_then(|schema| {
+            Self::strip_schema(&self.type_sql, schema).zip(Self::strip_schema(type_sql, schema))
+        });
+        names.map_or(self.type_sql == type_sql, |(own, other)| own == other)
+    }
 }
 
 impl Published {
+    /// Like [`Self::read`], with the subscriber's names.
+    #[doc(hidden)]
+    pub async fn read_renamed(
+        publisher: &Client,
+        publications: &[String],
+        map: &SchemaMap,
+    ) -> Result<Vec<Self>, Error> {
+        let mut tables = Self::read(publisher, publications).await?;
+        if map.is_empty() {
+            return Ok(tables);
+        }
+        for one in &mut tables {
+            let schema = map.rename_schema(&one.table.schema).into_owned();
+            Arc::make_mut(&mut one.table).schema = schema;
+            for column in &mut one.columns {
+                column.rename_type(map);
+            }
+        }
+        // The sort is stable, so each schema's tables stay in order.
+        tables.sort_by(|one, other| one.table.schema.cmp(&other.table.schema));
+        Ok(tables)
+    }
+
     /// Reads the tables of `publications`, ordered by name, without walbraid's own.
     pub async fn read(publisher: &Client, publications: &[String]) -> Result<Vec<Self>, Error> {
         publisher.batch_execute("SET jit = off").await?;
@@ -142,6 +200,7 @@ impl Published {
             let details = PublishedColumn {
                 type_sql: row.get("type_sql"),
                 value_type: types.resolve(row.get("atttypid"), column.type_modifier),
+                type_schema: row.get("type_schema"),
             };
             Some((column, details))
         };
@@ -153,10 +212,12 @@ impl Published {
             ("TRUNCATE", "truncates"),
         ];
         let operations = operations.into_iter().filter(|(_, flag)| first.get(flag));
+        let (schema, name): (&str, &str) = (first.get("schemaname"), first.get("tablename"));
         Self {
+            publisher_name: OnPublisher::new(TableName::new(schema, name)),
             table: Arc::new(Table {
-                schema: first.get("schemaname"),
-                name: first.get("tablename"),
+                schema: schema.to_owned(),
+                name: name.to_owned(),
                 identity: match first.get("relreplident") {
                     "n" => Identity::Nothing,
                     "f" => Identity::Full,
@@ -208,6 +269,27 @@ impl Published {
         quote::qualified(&self.table.schema, &self.table.name)
     }
 
+    /// The table's name on the publisher.
+    #[doc(hidden)]
+    pub fn publisher_name(&self) -> &OnPublisher<TableName> {
+        &self.publisher_name
+    }
+
+    /// The quoted name, for SQL on the publisher.
+    #[doc(hidden)]
+    pub fn publisher_sql(&self) -> OnPublisher<String> {
+        let name = self.publisher_name.publisher_names();
+        OnPublisher::new(quote::qualified(&name.schema, &name.name))
+    }
+
+    /// The table's schema on one of the servers.
+    pub(super) fn schema_on(&self, is_subscriber: bool) -> &String {
+        match is_subscriber {
+            true => &self.table.schema,
+            false => &self.publisher_name.publisher_names().schema,
+        }
+    }
+
     #[doc(hidden)]
     pub fn subject(&self) -> String {
         format!("subscriber: table {}", self.name())
@@ -234,4 +316,31 @@ pub(super) async fn query_each(
     let rows = subscriber.query(sql, &[&schemas, &names]).await?;
     let keyed = |row: Row| Some((usize::try_from(row.get::<_, i64>(0)).ok()?, row));
     Ok(rows.into_iter().filter_map(keyed).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_type_moves_with_its_schema_unless_an_extension_has_it() {
+        let map = SchemaMap::parse(&["public=user", "\"A.b\"=shop"]).unwrap();
+        for (schema, sent, kept, expected) in [
+            (Some("public"), "public.mood[]", "\"user\".mood[]", true),
+            (Some("public"), "public.mood", "public.mood", false),
+            (Some("public"), "public.mood", "\"user\".color", false),
+            (Some("A.b"), "\"A.b\".\"T\"", "shop.\"T\"", true),
+            (Some("other"), "other.mood", "other.mood", true),
+            (None, "public.citext", "public.citext", true),
+            (None, "integer", "bigint", false),
+        ] {
+            let mut column = PublishedColumn {
+                type_sql: sent.to_owned(),
+                value_type: ValueType::Other,
+                type_schema: schema.map(str::to_owned),
+            };
+            column.rename_type(&map);
+            assert_eq!(column.has_type(kept), expected, "{sent} {kept}");
+        }
+    }
 }

@@ -104,8 +104,8 @@ async fn find_owners(
 ) -> Result<Vec<UntrustedOwner>, Error> {
     let (schemas, names): (Vec<&String>, Vec<&String>) = tables
         .iter()
-        .map(|one| (&one.table.schema, &one.table.name))
-        .filter(|(schema, name)| !options.excludes(schema, name))
+        .filter(|one| !options.excludes(&one.table.schema, &one.table.name))
+        .map(|one| (one.schema_on(is_subscriber), &one.table.name))
         .unzip();
     // The planner overestimates the recursion, and would compile it.
     client.batch_execute("SET jit = off").await?;
