@@ -87,6 +87,7 @@ pub fn undo_statements(
 struct GrantScript<'a> {
     role: &'a str,
     database: &'a str,
+    stream: &'a str,
     /// Its schemas have the names of the script's server.
     request: &'a SqlRequest,
     schema_map: &'a SchemaMap,
@@ -105,6 +106,7 @@ impl<'a> GrantScript<'a> {
         let mut script = Self {
             role: connect.user(),
             database: connect.database(),
+            stream: &config.stream,
             request,
             schema_map: config.schema_map(),
             reverse: reverse.transpose()?,
@@ -171,6 +173,7 @@ impl<'a> GrantScript<'a> {
         self.restore_on_database("CONNECT");
         self.allow_monitoring();
         self.share_state();
+        self.refuse_foreign_targets();
         self.warn_of_shared_owners();
         self.allow_extensions_in_sources();
         let Some(first_owner) = request.owners.first() else {

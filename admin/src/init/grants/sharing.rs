@@ -5,6 +5,7 @@
 
 use walbraid_schemas::quote::{identifier, literal};
 use walbraid_subscriber::store::schema::state_role::{STATE_ROLE_PREFIX, select_state_roles};
+use walbraid_subscriber::store::schema_maps::build_if_foreign_target;
 
 use super::GrantScript;
 use crate::init::undo::select_subscriber_roles;
@@ -78,6 +79,19 @@ END;",
             "{PIN_SEARCH_PATH}\n{}",
             attempt(&statements, NOT_SHARED)
         ));
+    }
+
+    /// `setup` refuses such a target too, but by then the role would have privileges on its tables.
+    pub(super) fn refuse_foreign_targets(&mut self) {
+        for (_, target) in self.schema_map.pairs() {
+            let refusal = format!(
+                "RAISE EXCEPTION 'schema \"%\" belongs to another stream', {}
+        USING HINT = 'Choose another target in subscriber.schemas, or tear that stream down.';",
+                literal(target)
+            );
+            let check = build_if_foreign_target(self.stream, &[target.to_owned()], &refusal);
+            self.sql += &do_block(&attempt(&check, "NULL;"));
+        }
     }
 
     /// Owners are not mapped, so an owner's name that two publishers use is one role here.

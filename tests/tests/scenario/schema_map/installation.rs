@@ -7,6 +7,7 @@ mod long {
     use walbraid_tests::session::Session;
 
     use crate::backups::bed_for;
+    use crate::ddl_commands::assert_has;
     use crate::leaving::InitializedStream;
     use crate::schema_map::{create_bed_beside, quote};
 
@@ -110,6 +111,9 @@ mod long {
             service.stream.run_script("subscriber", &[]).await.expect(0);
         }
         assert_eq!(subscriber.value(schema_owner).await, state_role);
+        let taken = ["--set=subscriber.schemas=public=billing"];
+        let refused = orders.stream.run_script("subscriber", &taken).await;
+        assert_has(&refused.expect(3).stderr, &["belongs to another stream"]);
         let orders_process = orders.start(&programs).await;
         for (own, other) in [(&billing, &orders), (&orders, &billing)] {
             own.migrate(&subscriber, "second").await;
