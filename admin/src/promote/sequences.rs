@@ -8,6 +8,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::sequences::SequenceName;
 use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::sequences::next_value::SequenceUses;
@@ -68,10 +69,10 @@ impl SequenceMargins {
         let (survey, newest) = (stream.survey_topic(lanes.count()), lanes.find_newest());
         let end_lsn = newest.map(|lane| lane.applied_lsn).unwrap_or_default();
         let read = async {
-            margins.rates = survey
-                .measure_sequence_rates(stream.config.schema_map())
-                .await
-                .ok()?;
+            for (name, rate) in survey.measure_sequence_rates().await.ok()? {
+                let name = OnPublisher::new(name).rename(stream.config.schema_map());
+                margins.rates.insert(name, rate);
+            }
             margins.unpolled_changes = Some(survey.count_unpolled_changes(end_lsn).await.ok()?);
             Some(())
         };

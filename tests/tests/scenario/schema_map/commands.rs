@@ -1,0 +1,120 @@
+//! The commands use the subscriber's names, and leave decoys and the other stream alone.
+
+mod long {
+    use serde_json::{Value, json};
+    use walbraid_tests::bed::Pipeline;
+    use walbraid_tests::clients::Client;
+
+    use crate::create_schema::long::create;
+    use crate::promotion::await_topic;
+    use crate::schema_map::{MappedStream, SharedSubscriber};
+
+    const OBJECTS: &str = "
+        CREATE TYPE mood AS ENUM ('good');
+        CREATE FUNCTION twice(n int) RETURNS int IMMUTABLE RETURN n * 2;
+        CREATE SEQUENCE ticket;
+        CREATE TABLE t (id serial PRIMARY KEY, mood mood DEFAULT 'good', note text,
+            doubled int GENERATED ALWAYS AS (twice(id)) STORED);
+        CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
+        CREATE TABLE leaf PARTITION OF parted DEFAULT;
+        CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t;
+        INSERT INTO t (note) VALUES ('a'), ('b'); INSERT INTO parted VALUES (1)";
+
+    const CUTOVER: [&str; 4] = ["cutover", "--verify", "--quiet-period", "0"];
+
+    async fn start(stream: &MappedStream, sequences: &str) -> Pipeline {
+        stream.bed.publisher().await.run(OBJECTS).await;
+        let mut config = stream.replicating();
+        config.text("sequences", "mode", sequences);
+        let mut pipeline = stream.bed.not_set_up(&config);
+        let programs = Client::find("pg_dump").await;
+        create(&programs, &pipeline).await.expect(0);
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline
+    }
+
+    async fn inspect_and_repair(billing: &MappedStream, pipeline: &Pipeline) {
+        let status = pipeline.run(&["status", "--json"]).await.stdout;
+        let status: Value = serde_json::from_str(&status).unwrap();
+        assert_eq!(status["schema_map"], json!({"public": "billing"}));
+        let checked = pipeline.run(&["check"]).await.expect(0).stdout;
+        assert!(!checked.contains("mood"), "{checked}");
+        for command in [
+            &["verify", "--table", "public.t"][..],
+            &["resync", "--yes", "public.t"],
+            &["mark-synced", "public.t"],
+            &["conflicts", "--table", "public.t"],
+        ] {
+            let refusal = pipeline.run(command).await.stops(2);
+            assert!(refusal.contains("name: billing.t"), "{refusal}");
+        }
+
+        let subscriber = billing.bed.subscriber().await;
+        let damage = "UPDATE billing.t SET note = 'x' WHERE id = 1; DELETE FROM billing.parted";
+        subscriber.run(damage).await;
+        let verify = ["verify", "--table", "billing.t"];
+        let found = pipeline.run(&verify).await.expect(7).stdout;
+        assert!(!found.contains("were not compared"), "{found}");
+        let repair = [&verify[..], &["--repair", "--yes"]].concat();
+        pipeline.run(&repair).await.expect(0);
+        let resync = ["resync", "--yes", "billing.parted"];
+        let requested = pipeline.run(&resync).await.expect(0).stdout;
+        assert!(requested.contains("billing.leaf"), "{requested}");
+        pipeline.catch_up().await;
+    }
+
+    #[tokio::test]
+    async fn one_stream_is_repaired_and_cut_over_and_the_other_is_promoted() {
+        let subscriber = SharedSubscriber::new(OBJECTS).await;
+        let billing = subscriber.add_stream(&[("public", "billing")]).await;
+        let orders = subscriber.add_stream(&[("public", "orders")]).await;
+        let first = start(&billing, "off").await;
+        let mut second = start(&orders, "replicate").await;
+        first.catch_up().await;
+        second.catch_up().await;
+        inspect_and_repair(&billing, &first).await;
+
+        let (source, target) = (
+            billing.bed.publisher().await,
+            billing.bed.subscriber().await,
+        );
+        source
+            .run("INSERT INTO t (note) VALUES ('c'); SELECT setval('ticket', 70)")
+            .await;
+        let refusal = first.run(&["cutover", "--reverse"]).await.stops(2);
+        assert!(refusal.contains("subscriber.schemas"), "{refusal}");
+        source.run("BEGIN; INSERT INTO parted VALUES (2)").await;
+        let refused = first.run(&CUTOVER).await.expect(8).stdout;
+        assert!(refused.contains("still takes writes"), "{refused}");
+        source.run("COMMIT").await;
+        let report = first.run(&CUTOVER).await.expect(0).stdout;
+        assert!(report.contains("search_path"), "{report}");
+        assert!(!report.contains("orders"), "{report}");
+        let state = "SELECT (s.last_value, k.last_value, (TABLE billing.total))
+                     FROM billing.t_id_seq s, billing.ticket k";
+        assert_eq!(target.value(state).await, "(3,70,3)");
+
+        let insert = "INSERT INTO t (note) VALUES ('d'), ('e')";
+        orders.bed.publisher().await.run(insert).await;
+        await_topic(&orders.bed).await;
+        second.producer.take().unwrap().terminate().await;
+        second.consumer.take().unwrap().terminate().await;
+        let promote = ["promote", &orders.bed.lose_publisher()];
+        let report = second.run(&promote).await.expect(0).stdout;
+        assert!(report.contains("search_path"), "{report}");
+        assert!(!report.contains("billing"), "{report}");
+        let is_advanced = "SELECT nextval('orders.t_id_seq') > 1000
+            AND nextval('orders.ticket') > 1000 AND (TABLE orders.total) = 4";
+        assert!(target.holds(is_advanced).await);
+        assert_eq!(target.value(state).await, "(3,70,3)");
+
+        source.run("INSERT INTO parted VALUES (3)").await;
+        first.catch_up().await;
+        assert_eq!(
+            target.value("SELECT sum(id) FROM billing.parted").await,
+            "6"
+        );
+        subscriber.assert_decoys_unchanged().await;
+    }
+}
