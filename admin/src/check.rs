@@ -13,6 +13,7 @@ mod delay;
 mod differences;
 mod export;
 mod routing;
+mod schema_map;
 mod sequences;
 mod size;
 mod write_gate;
@@ -27,6 +28,7 @@ use walbraid_schemas::finding::{CheckId, Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::inspect::trust;
+use walbraid_subscriber::store::schema_maps;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
@@ -257,7 +259,7 @@ async fn subscriber(
     probe: &mut Option<PendingProbe>,
     findings: &mut Vec<Finding>,
 ) -> SetUp {
-    let session = match session::subscriber(config, "walbraid check").await {
+    let session = match session::subscriber_with_any_map(config, "walbraid check").await {
         Ok(session) => session,
         Err(stop) => {
             findings.push(CheckId::SubscriberConnection.report(stop));
@@ -265,6 +267,12 @@ async fn subscriber(
         }
     };
     findings.push(CheckId::SubscriberConnection.report(None));
+    // The next step reports a schema that cannot be read.
+    let change = schema_maps::find_change(&session, &config.stream, config.schema_map()).await;
+    if let Ok(Some(stop)) = change {
+        findings.push(CheckId::SchemaMap.report(stop));
+        return SetUp::Unknown;
+    }
     let set_up = match subscriber::look(config, &session, findings).await {
         Ok(set_up) => set_up,
         Err(stop) => {
@@ -290,6 +298,14 @@ async fn subscriber(
             findings.push(Finding::error("subscriber: database", stop));
         }
         findings.extend(locale::check(&publisher, &session).await);
+        let (sessions, is_ready) = ((&publisher, &session), set_up == SetUp::Yes);
+        let of_map = Box::pin(schema_map::findings(config, sessions, is_ready)).await;
+        let is_unfit = of_map.iter().any(|one| one.stop().is_some());
+        findings.extend(of_map);
+        // The checks of the tables would repeat that error, or look at the wrong tables.
+        if is_unfit {
+            return set_up;
+        }
         if set_up == SetUp::Yes && delay::postpones_schema(config) {
             findings.push(delay::describe_uncompared());
             return set_up;

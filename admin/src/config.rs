@@ -10,7 +10,7 @@
 pub(crate) mod draft;
 mod kafka;
 mod key;
-mod nearest;
+pub(crate) mod nearest;
 mod property;
 mod raw;
 mod sides;

@@ -13,6 +13,7 @@ use tokio_postgres::types::ToSql;
 use walbraid_producer::PRODUCER_APPLICATION_NAME;
 use walbraid_producer::source::facts::{self, LOCK_LIMIT};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::schema_maps;
 use walbraid_wire::replication::SystemIdentity;
 use walbraid_wire::{ConnectOptions, Connection, Error, Replication, ServerRole, Sql, Startup};
 
@@ -165,8 +166,20 @@ pub(crate) async fn primary(config: &Config, application: &str) -> Result<Sessio
     Ok(session)
 }
 
-/// A session with the subscriber.
+/// A session with the subscriber. Fails if the stream was set up with another schema map, so that
+/// no command takes other tables for the stream's.
 pub async fn subscriber(config: &Config, application: &str) -> Result<Session, Stop> {
+    let session = subscriber_with_any_map(config, application).await?;
+    let (stream, map) = (&config.stream, config.schema_map());
+    Box::pin(schema_maps::refuse_changed(&session, stream, map)).await?;
+    Ok(session)
+}
+
+/// Like [`subscriber`], for a caller that uses no table's name or compares the maps itself.
+pub(crate) async fn subscriber_with_any_map(
+    config: &Config,
+    application: &str,
+) -> Result<Session, Stop> {
     configured(config.sides.subscriber, "subscriber")?;
     let options = config
         .consumer

@@ -52,6 +52,7 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, Installed};
+use walbraid_subscriber::store::schema_maps::SchemaClaim;
 use walbraid_subscriber::store::streams::{self, Announced, Stream};
 use walbraid_wire::replication::SystemIdentity;
 
@@ -146,6 +147,11 @@ async fn set_up(
     ))
     .await?;
     export::create_topics(config, &mut made).await?;
+    for (source, target) in config.schema_map().pairs() {
+        operator.report(&format!(
+            "the publisher's schema \"{source}\" is \"{target}\" on the subscriber"
+        ));
+    }
     made.conclude();
     if !made.nothing {
         operator.report(BACKUP_NOTE);
@@ -232,6 +238,7 @@ impl SetupRun<'_> {
         if is_new && !self.is_reversal {
             reversed::refuse_loop(config, subscriber).await?;
         }
+        let claim = Box::pin(self.claim_schemas(made.operator)).await?;
         let joinable = self.look_before(&stream).await?;
         self.warn_of_locale(made.operator).await;
         let mut plan = self.plan_schema().await?;
@@ -239,19 +246,23 @@ impl SetupRun<'_> {
             plan = self.plan_schema().await?;
         }
         match joinable {
-            Some(joinable) => self.join(stream, &joinable, plan.as_mut(), made).await,
-            None => self.run(stream, plan.as_mut(), made).await,
+            Some(joinable) => {
+                self.join(stream, &claim, &joinable, plan.as_mut(), made)
+                    .await
+            }
+            None => self.run(stream, &claim, plan.as_mut(), made).await,
         }
     }
 
     async fn run(
         &self,
         stream: Stream,
+        claim: &SchemaClaim,
         plan: Option<&mut SchemaCreation>,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         self.install(made).await?;
-        let announcement = self.announce(stream).await?;
+        let announcement = self.announce(stream, claim).await?;
         self.create_schema(plan, made).await?;
         match announcement {
             Ready(stream) => self.look(&stream, made).await,
@@ -284,8 +295,12 @@ impl SetupRun<'_> {
         Ok(())
     }
 
-    async fn announce(&self, mut stream: Stream) -> Result<AnnouncementOutcome, Stop> {
-        match streams::announce(self.subscriber, &stream).await? {
+    async fn announce(
+        &self,
+        mut stream: Stream,
+        claim: &SchemaClaim,
+    ) -> Result<AnnouncementOutcome, Stop> {
+        match streams::announce_mapped(self.subscriber, &stream, claim).await? {
             Announced::New => Ok(Unfinished(stream)),
             Announced::Unfinished(incarnation) => {
                 stream.incarnation = incarnation;

@@ -99,7 +99,7 @@ async fn follow_stream(
 ) -> Result<(), Stop> {
     metrics.set_delay(options.delay);
     let (config, options) = (Arc::new(config), Arc::new(options));
-    while let Some(known) = prepare(&config, &shutdown).await? {
+    while let Some(known) = prepare(&config, &options.schema_map, &shutdown).await? {
         let generation = known.generation;
         let (shared, options) = (Arc::clone(&config), Arc::clone(&options));
         let Err(stop) = consume(shared, options, known, &metrics, &shutdown).await else {

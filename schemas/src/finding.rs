@@ -96,6 +96,7 @@ pub enum CheckId {
     SequenceLag,
     StandbyConnection,
     StandbyReplay,
+    SchemaMap,
 }
 
 impl CheckId {
@@ -117,6 +118,7 @@ impl CheckId {
             Self::SequenceExistence | Self::SequenceLag => "subscriber: sequences",
             Self::StandbyConnection => "standby: server",
             Self::StandbyReplay => "standby: replay",
+            Self::SchemaMap => "subscriber: schema map",
         }
     }
 

@@ -4,12 +4,15 @@
 //! and the topic. Makes nothing. What changes between the look and the making is found again there.
 
 use walbraid_producer::log::{reader, topic};
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, VERSION};
+use walbraid_subscriber::store::schema_maps::SchemaClaim;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupRun, copy};
 use crate::operator::Operator;
+use crate::schema_map::SchemaMapSurvey;
 use crate::startup::same_database;
 use crate::stream_slot;
 use crate::subscriber;
@@ -52,6 +55,23 @@ impl SetupRun<'_> {
         self.refuse_foreign_topic(incarnation).await?;
         self.check_copy_targets().await?;
         Ok(None)
+    }
+
+    /// The subscriber's schemas that the stream will use. Fails if the schema map does not fit the
+    /// publisher or the other streams. The announcement compares the streams again, under a lock.
+    pub(super) async fn claim_schemas(&self, operator: &dyn Operator) -> Result<SchemaClaim, Stop> {
+        let survey = SchemaMapSurvey::read(self.config, self.publisher, self.subscriber).await?;
+        let is_mapped = !self.config.schema_map().is_empty();
+        let findings = survey.judge(is_mapped && self.is_stream_ready().await?);
+        if let Some(stop) = findings.iter().find_map(Finding::stop) {
+            return Err(stop.clone());
+        }
+        for warning in findings {
+            for line in warning.text().lines() {
+                operator.report(line);
+            }
+        }
+        Ok(survey.claim)
     }
 
     /// Only a new database can match another encoding or locale, so this comes before the copy. The

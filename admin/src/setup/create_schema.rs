@@ -21,6 +21,7 @@ use walbraid_catalog::{CreationBatch, TableCreation};
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::table_sync::list_requested;
 
@@ -70,6 +71,10 @@ impl SetupRun<'_> {
         let (mut tables, mut whole) = (TableCreation::default(), None);
         let late_keys = late_keys::choose_tables(self.config, &servers, &missing).await?;
         if extent == SchemaExtent::All {
+            if !servers.schema_map.is_empty() && !missing.is_empty() {
+                // This fails if a replicated table could not be created.
+                self.select_objects(&mut servers, &missing).await?;
+            }
             whole
                 .insert(WholeSchemaPlan::read(self.config, &mut servers).await?)
                 .late_keys = late_keys;
@@ -78,9 +83,8 @@ impl SetupRun<'_> {
             tables.late_keys = late_keys;
         }
         let wanted = whole.as_ref().map_or(&tables.dumped, |whole| &whole.dumped);
-        let connect = &self.config.producer.publisher.connect;
         let sessions = (self.publisher, self.subscriber);
-        let mut dumped = pg_dump::plan_batch(connect, sessions, wanted).await?;
+        let mut dumped = pg_dump::plan_batch(self.config, sessions, wanted).await?;
         dumped.tables.retain(|table| missing.contains(table));
         Ok(Some(SchemaCreation {
             servers,
@@ -102,17 +106,32 @@ impl SetupRun<'_> {
         let publisher = self.publisher;
         for row in publisher.fetch_listing(&select, &[publications]).await? {
             let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+            let name = OnPublisher::new(name).rename(&servers.schema_map);
             if let Some(table) = scope.tables.get_mut(&name) {
                 table.generated_columns.push(row.get(2));
             }
         }
         let (source, target) = servers.describe().await?;
         let defers = self.copies_through_kafka();
-        TableCreation::new(source, &target, scope, missing, defers).map_err(|table| {
+        let creation = TableCreation::new(source, &target, scope, missing, defers);
+        let creation = creation.map_err(|table| {
             let message = format!("cannot create table {table}, which belongs to an extension");
             Stop::new(StopKind::MissingRight, message)
                 .hint("Create the extension on the subscriber.")
-        })
+        })?;
+        let Some((object, doubt)) = creation.untranslated.first() else {
+            return Ok(creation);
+        };
+        let objects = Vec::from_iter(creation.untranslated.iter().map(|(id, _)| id));
+        let message = format!(
+            "the tables need objects that \"subscriber.schemas\" cannot translate: {}; nothing was \
+             changed",
+            list(&objects)
+        );
+        let remedy = doubt.describe_remedy();
+        Err(Stop::new(StopKind::SubscriberShape, message).hint(format!(
+            "The first is {object}. {remedy} Then repeat the command."
+        )))
     }
 
     async fn create_whole(
@@ -131,6 +150,15 @@ impl SetupRun<'_> {
                 let what = format!("{objects} objects on the subscriber, with {tables}: {names}");
                 made.say(true, what.trim_end_matches(": "));
             }
+        }
+        for object in &outcome.untranslated {
+            tracing::warn!(
+                event = "objects_not_created",
+                hint = object.hint,
+                "did not create or change {}, because {}",
+                object.object,
+                object.reason
+            );
         }
         if !outcome.differing.is_empty() {
             tracing::warn!(

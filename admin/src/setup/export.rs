@@ -5,6 +5,7 @@
 use walbraid_export::{ExportConfig, check_state_topic, check_topic_collisions, create_export};
 use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::log::growth;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::SetupProgress;
@@ -25,7 +26,7 @@ pub(super) async fn check_tables(config: &Config, publisher: &Session) -> Result
     };
     let tables = list_tables(config, export).await?;
     if export.exports_existing_rows {
-        copy_targets::require_readable(publisher, &tables).await?;
+        copy_targets::require_readable(publisher, &OnPublisher::new(tables.clone())).await?;
     }
     if export.hides_values() {
         let described = walbraid_producer::describe_tables(&config.producer.publisher, &tables);

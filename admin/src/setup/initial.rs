@@ -9,6 +9,7 @@ use walbraid_subscriber::inspect::conflicts::is_two_way;
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets;
+use crate::published::locate_tables;
 
 impl SourceSetup<'_> {
     pub(super) async fn create_side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {
@@ -45,7 +46,7 @@ impl SetupRun<'_> {
         if self.schema_extent.is_none() {
             copy_targets::require_existing(self.subscriber, &tables).await?;
         }
-        copy_targets::require_readable(self.publisher, &tables).await
+        copy_targets::require_readable(self.publisher, &locate_tables(self.config, &tables)).await
     }
 
     /// Rows that a command loads get its commit time, and would beat a third node's older changes.

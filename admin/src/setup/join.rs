@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use walbraid_producer::join;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::fan_out as local;
+use walbraid_subscriber::store::schema_maps::SchemaClaim;
 use walbraid_subscriber::store::streams::Stream;
 
 use super::create_schema::SchemaCreation;
@@ -71,6 +72,7 @@ impl SetupRun<'_> {
     pub(super) async fn join(
         &self,
         mut stream: Stream,
+        claim: &SchemaClaim,
         joinable: &JoinableStream,
         schema: Option<&mut SchemaCreation>,
         made: &mut SetupProgress,
@@ -80,7 +82,7 @@ impl SetupRun<'_> {
         stream.start_lsn = joinable.start_lsn;
         self.install(made).await?;
         subscriber.run(BEGIN).await?;
-        let id = local::announce(subscriber, &stream).await?;
+        let id = local::announce_mapped(subscriber, &stream, claim).await?;
         subscriber.run("COMMIT").await?;
         self.create_schema(schema, made).await?;
         made.say(

@@ -10,8 +10,9 @@ use walbraid_subscriber::conflicts;
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
+use crate::published::read_published;
 use crate::script::locks::LockRetry;
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, Session};
 
 const LOCK_TIMEOUT_MS: u32 = 300;
 
@@ -34,8 +35,7 @@ pub(super) async fn track_deletes(config: &Config) -> Result<bool, Stop> {
     }
     // The subscriber's list of published tables is only as new as its stream.
     let publisher = session::publisher(config, "walbraid setup").await?;
-    let published = Published::read(&publisher, &config.producer.publisher.publications).await;
-    let published = published.or_stop("publisher")?;
+    let published = read_published(config, &publisher).await?;
     let tables = Vec::from_iter(published.iter().map(Published::table));
     let subscriber = session::subscriber(config, "walbraid setup").await?;
     let limit = format!("SET lock_timeout = {LOCK_TIMEOUT_MS}");

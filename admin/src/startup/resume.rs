@@ -32,7 +32,7 @@ impl ResumeSource for SubscriberResumeSource {
 }
 
 async fn read(config: &Config, lane: i32) -> Result<ResumePoint, Stop> {
-    let subscriber = session::subscriber(config, "walbraid produce").await?;
+    let subscriber = session::subscriber_with_any_map(config, "walbraid produce").await?;
     let stream = streams::require(&subscriber, &config.stream).await?;
     let stored = queries::stored_position(&subscriber, &stream.name, lane).await;
     let stored = stored.or_stop("subscriber")?;

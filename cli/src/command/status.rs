@@ -8,6 +8,7 @@ mod view;
 
 use walbraid_admin::config::Config;
 use walbraid_admin::drift::DriftFallback;
+use walbraid_admin::schema_map::adopt_stored;
 use walbraid_admin::status::read_report;
 use walbraid_admin::status::verdict::StreamVerdict;
 use walbraid_schemas::Stop;
@@ -18,6 +19,8 @@ use crate::report::output::json as print_json;
 
 /// Prints the status once or repeatedly, or serves it.
 pub(crate) async fn run(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
+    let adopted = Box::pin(adopt_stored(config)).await;
+    let config = adopted.as_ref().unwrap_or(config);
     let fallback = DriftFallback::default();
     let print = async || print_report(config, options, &fallback).await;
     match (options.listen, options.watch) {

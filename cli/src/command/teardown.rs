@@ -4,6 +4,7 @@
 
 use walbraid_admin::config::Config;
 use walbraid_admin::options::TeardownArgs;
+use walbraid_admin::schema_map::adopt_stored;
 use walbraid_admin::teardown::report::TeardownReport;
 use walbraid_admin::teardown::{self, OnLoss};
 use walbraid_schemas::Stop;
@@ -14,6 +15,8 @@ use crate::report::terminal::Terminal;
 
 /// Removes the stream, and reports what was removed and what remains.
 pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), Stop> {
+    let adopted = Box::pin(adopt_stored(config)).await;
+    let config = adopted.as_ref().unwrap_or(config);
     let on_loss = if options.yes {
         OnLoss::Warn
     } else {

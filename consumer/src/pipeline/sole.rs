@@ -48,7 +48,7 @@ impl SoleConsumer {
         let (config, mut options) = (config.clone(), options.clone());
         (options.delay, options.waits_on_error) = (Duration::ZERO, false);
         Ok(Self {
-            known: stream_setup::read(&config).await?,
+            known: stream_setup::read(&config, &options.schema_map).await?,
             config: Arc::new(config),
             options: Arc::new(options),
             metrics,

@@ -1,16 +1,17 @@
 //! Reads what `setup` has stored about the stream, before a consumer takes any lane.
 
-use futures_util::future::join4;
+use futures_util::future::join5;
 use tokio_util::sync::CancellationToken;
 use walbraid_reader::config::Config;
 use walbraid_reader::error::{Failure, Retry, in_time};
 use walbraid_reader::log::fetch::Reader;
 use walbraid_reader::log::topic;
 use walbraid_schemas::Stop;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
 use walbraid_subscriber::store::streams::{self, Stream};
-use walbraid_subscriber::store::{renamed, schema};
+use walbraid_subscriber::store::{renamed, schema, schema_maps};
 
 use crate::lane::context::clients;
 use crate::table_sync::restart::StreamGeneration;
@@ -26,12 +27,13 @@ pub(super) struct StreamSetup {
 /// Waits for servers that are out of reach; `None` if `shutdown` came first.
 pub(super) async fn prepare(
     config: &Config,
+    map: &SchemaMap,
     shutdown: &CancellationToken,
 ) -> Result<Option<StreamSetup>, Stop> {
     let mut retry = Retry::new("reading the stream's setup");
     loop {
         let known = tokio::select! {
-            known = look(config) => known,
+            known = look(config, map) => known,
             () = shutdown.cancelled() => return Ok(None),
         };
         match known {
@@ -52,8 +54,8 @@ pub(super) async fn prepare(
 }
 
 /// Reads, and only reads, what setup has made.
-async fn look(config: &Config) -> Result<StreamSetup, Failure> {
-    let mut known = in_time(config.subscriber.answer_limit(), read(config)).await?;
+async fn look(config: &Config, map: &SchemaMap) -> Result<StreamSetup, Failure> {
+    let mut known = in_time(config.subscriber.answer_limit(), read(config, map)).await?;
     renamed::follow(config, &clients(config), &mut known.stream).await?;
     let topic = &known.stream.topic;
     let partitions = partitions(config, topic).await?;
@@ -61,19 +63,22 @@ async fn look(config: &Config) -> Result<StreamSetup, Failure> {
     Ok(known)
 }
 
-pub(super) async fn read(config: &Config) -> Result<StreamSetup, Failure> {
+/// Fails if the stream was set up with another map than `map`.
+pub(super) async fn read(config: &Config, map: &SchemaMap) -> Result<StreamSetup, Failure> {
     let name = format!("walbraid {} start", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     schema::upgrade(&sql).await?;
-    let (generation, stream, layout, database_oid) = join4(
+    let (generation, stream, layout, database_oid, same_map) = join5(
         StreamGeneration::read(&sql, &config.stream),
         streams::require(&sql, &config.stream),
         layout::read(&sql, &config.stream),
         streams::database_oid(&sql),
+        schema_maps::refuse_changed(&sql, &config.stream, map),
     )
     .await;
     // Nothing was asked that could fail at its end.
     let _ = sql.close().await;
+    same_map?;
     Ok(StreamSetup {
         generation: generation?,
         stream: stream?,

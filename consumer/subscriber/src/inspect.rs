@@ -16,4 +16,4 @@ pub mod tail;
 pub mod trust;
 
 pub use published::Published;
-pub use walbraid_apply::mapping::{Narrowing, ValueType};
+pub use walbraid_apply::mapping::{Narrowing, OBJECT_REFERENCE_HINT, ValueType};

@@ -17,6 +17,7 @@ pub mod queries;
 pub mod renamed;
 pub mod reports;
 pub mod schema;
+pub mod schema_maps;
 pub mod streams;
 pub mod switches;
 pub mod table_sync;

@@ -20,11 +20,17 @@ JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE p.pubname = ANY ($1)
   AND coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL";
 
-/// Fails if the stream is two-way, or publishes only a part of a replicated table.
+/// Fails if the stream is two-way, has a schema map, or publishes only a part of a table.
 pub(super) async fn refuse_unsuitable(config: &Config, publisher: &Session) -> Result<(), Stop> {
     if is_two_way(&config.consumer_options) {
         let message = "a two-way stream cannot start from a clone";
         return Err(Stop::new(StopKind::Usage, message).hint(COPY_HINT));
+    }
+    if !config.schema_map().is_empty() {
+        let message = "a stream with \"subscriber.schemas\" cannot start from a clone";
+        return Err(Stop::new(StopKind::Usage, message)
+            .detail("A clone has the publisher's schema names.")
+            .hint(COPY_HINT));
     }
     let publications = &config.producer.publisher.publications;
     let rows = publisher.fetch_all(PARTIAL_TABLES, &[publications]).await?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::schema_map::OnPublisher;
 
 use crate::config::Config;
 use crate::schema_diff::SchemaComparer;
@@ -36,7 +37,8 @@ pub(super) async fn choose_tables(
     let rows = servers.publisher.fetch_all(LARGE_TABLES, &[]).await?;
     let large = rows
         .iter()
-        .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)));
+        .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)))
+        .map(|table| OnPublisher::new(table).rename(config.schema_map()));
     let missing = BTreeSet::from_iter(missing);
     Ok(large.filter(|table| missing.contains(table)).collect())
 }

@@ -9,10 +9,13 @@ use tokio::process::Command;
 use tokio_postgres::Row;
 use walbraid_catalog::CreationBatch;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::ConnectOptions;
 
 use super::archive::{self, ArchiveEntry, ObjectAddress};
+use crate::config::Config;
+use crate::copies::copy_targets::list;
 use crate::session::Session;
 
 const ARGUMENTS: [&str; 12] = [
@@ -49,9 +52,10 @@ FROM (SELECT classid, objid FROM pg_depend WHERE objid >= 16384
 /// The entries that complete a foreign table. The planner completes the other objects.
 const PARTS: [&str; 3] = ["TABLE ATTACH", "DEFAULT", "CHECK CONSTRAINT"];
 
-/// Plans the `wanted` objects, and whatever they need that the subscriber lacks.
+/// Plans the `wanted` objects, and whatever they need that the subscriber lacks. Fails if one of
+/// them is in a mapped schema or uses one, because pg_dump's statements are not translated.
 pub(super) async fn plan_batch(
-    connect: &ConnectOptions,
+    config: &Config,
     (publisher, subscriber): (&Session, &Session),
     wanted: &[ObjectAddress],
 ) -> Result<CreationBatch, Stop> {
@@ -59,7 +63,7 @@ pub(super) async fn plan_batch(
     if wanted.is_empty() {
         return Ok(batch);
     }
-    let mut entries = run(connect, publisher).await?;
+    let mut entries = run(&config.producer.publisher.connect, publisher).await?;
     let identity = |row: &Row| -> (u32, Option<String>) { (row.get(0), row.get(2)) };
     let present = subscriber.fetch_all(OBJECTS, &[]).await?;
     let present: HashSet<_> = present.iter().map(identity).collect();
@@ -68,7 +72,13 @@ pub(super) async fn plan_batch(
         .iter()
         .filter(|row| present.contains(&identity(row)));
     let existing: HashSet<ObjectAddress> = existing.map(|row| (row.get(0), row.get(1))).collect();
-    entries.retain(|entry| !existing.contains(&entry.address));
+    let map = config.schema_map();
+    // With a map, the subscriber's object of the same name may be an unrelated one.
+    let is_missing = |entry: &ArchiveEntry| !map.is_empty() && wanted.contains(&entry.address);
+    entries.retain(|entry| {
+        is_mapped(entry, map) || is_missing(entry) || !existing.contains(&entry.address)
+    });
+    refuse_mapped(&entries, wanted, map)?;
     let by_id: HashMap<_, _> = entries.iter().map(|entry| (entry.id, entry)).collect();
     let mut queue = Vec::from_iter(entries.iter().filter(|one| wanted.contains(&one.address)));
     let mut chosen = BTreeSet::new();
@@ -90,13 +100,58 @@ pub(super) async fn plan_batch(
             "SCHEMA" => format!("CREATE SCHEMA {}", quote::identifier(&entry.name)),
             _ => entry.sql.clone(),
         };
-        let object = format!("{} {}", entry.kind.to_lowercase(), entry.name);
-        batch.statements.push((object, sql));
+        batch.statements.push((describe_entry(entry), sql));
         // An operator or an aggregate can need a table.
         let table = (entry.kind == "TABLE").then(|| TableName::new(&entry.schema, &entry.name));
         batch.tables.extend(table);
     }
     Ok(batch)
+}
+
+/// Whether the subscriber has another name for the entry's schema. Extensions keep theirs.
+fn is_mapped(entry: &ArchiveEntry, map: &SchemaMap) -> bool {
+    entry.kind != "EXTENSION" && map.to_subscriber(&entry.schema) != Some(entry.schema.as_str())
+}
+
+/// Fails if a wanted entry is mapped, or needs one that is.
+fn refuse_mapped(
+    entries: &[ArchiveEntry],
+    wanted: &[ObjectAddress],
+    map: &SchemaMap,
+) -> Result<(), Stop> {
+    let mapped = entries.iter().filter(|entry| is_mapped(entry, map));
+    let mut affected: HashSet<i64> = mapped.map(|entry| entry.id).collect();
+    let mut known = 0;
+    while affected.len() > known {
+        known = affected.len();
+        for entry in entries {
+            if entry.dependencies.iter().any(|id| affected.contains(id)) {
+                affected.insert(entry.id);
+            }
+        }
+    }
+    let refused = entries
+        .iter()
+        .filter(|entry| affected.contains(&entry.id) && wanted.contains(&entry.address));
+    let refused = Vec::from_iter(refused.map(describe_entry));
+    if refused.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot create objects that are in a mapped schema or use one: {}; nothing was changed",
+        list(&refused)
+    );
+    Err(Stop::new(StopKind::SubscriberShape, message)
+        .detail("Only pg_dump can write their statements, and it uses the publisher's names.")
+        .hint(
+            "Create them and what they need on the subscriber yourself, with the subscriber's \
+             schema names, and repeat the command. Plain --create-schema needs only those that \
+             the tables use.",
+        ))
+}
+
+fn describe_entry(entry: &ArchiveEntry) -> String {
+    format!("{} {}", entry.kind.to_lowercase(), entry.name)
 }
 
 /// The pg_dump in `PATH` that has the publisher's major version, or else the first newer one.
@@ -179,5 +234,38 @@ async fn output(command: &mut Command) -> Result<Vec<u8>, Stop> {
         Ok(output) => Err(failed(format!("pg_dump failed ({})", output.status))
             .detail(String::from_utf8_lossy(&output.stderr).trim())),
         Err(error) => Err(failed(format!("cannot run pg_dump: {error}"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_that_is_in_a_mapped_schema_or_uses_one_is_refused() {
+        let rows: [(&str, &str, &[i64], bool); 8] = [
+            ("OPERATOR", "other", &[1], true),
+            ("FUNCTION", "other", &[2], true),
+            ("AGGREGATE", "app", &[], true),
+            ("CAST", "", &[2], true),
+            ("AGGREGATE", "billing", &[], true),
+            ("SCHEMA", "", &[], false),
+            ("EXTENSION", "", &[5], false),
+            ("AGGREGATE", "other", &[6], false),
+        ];
+        let entries = Vec::from_iter((0_u32..).zip(rows).map(|(id, row)| ArchiveEntry {
+            id: id.into(),
+            address: (1, id),
+            kind: row.0.to_owned(),
+            schema: row.1.to_owned(),
+            dependencies: row.2.to_vec(),
+            ..ArchiveEntry::default()
+        }));
+        let map = SchemaMap::parse(&["app=billing"]).unwrap();
+        for (entry, (.., is_refused)) in entries.iter().zip(rows) {
+            let refuses = |map: &SchemaMap| refuse_mapped(&entries, &[entry.address], map).is_err();
+            assert_eq!(refuses(&map), is_refused, "{entry:?}");
+            assert!(!refuses(&SchemaMap::default()), "{entry:?}");
+        }
     }
 }

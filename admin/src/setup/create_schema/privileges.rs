@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use tokio_postgres::Row;
+use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::schema_diff::SchemaComparer;
@@ -47,7 +48,15 @@ impl PrivilegeGuard {
     pub(super) async fn read(servers: &SchemaComparer) -> Result<Self, Stop> {
         let select = format!("SELECT key, kind = 'TYPE' FROM ({RESTRICTIONS}) r WHERE is_needed");
         let needed = servers.publisher.fetch_all(&select, &[]).await?;
-        let mut pending: BTreeSet<String> = needed.iter().map(|row| row.get(0)).collect();
+        let translator = servers.read_translator().await?;
+        let mut pending = BTreeSet::new();
+        for row in &needed {
+            // Of the objects with an uncertain name, only an extension's members are created. They
+            // keep their names.
+            let key: &str = row.get(0);
+            let translated = translator.translate_expression(OnPublisher::new(key));
+            pending.insert(translated.unwrap_or_else(|_| key.to_owned()));
+        }
         for row in servers.subscriber.fetch_all(RESTRICTIONS, &[]).await? {
             pending.remove(row.get::<_, &str>("key"));
         }

@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::schema_diff::{
     CopyPolicy, OwnerPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
+    UntranslatedObject,
 };
 
 /// Plans after which the remaining differences are left to `schema apply`.
@@ -40,6 +41,8 @@ pub(super) struct WholeSchemaOutcome {
     pub(super) tables: Vec<TableName>,
     pub(super) objects: usize,
     pub(super) differing: Vec<ObjectId>,
+    /// These are not among `differing`.
+    pub(super) untranslated: Vec<UntranslatedObject>,
 }
 
 impl WholeSchemaPlan {
@@ -123,6 +126,8 @@ impl WholeSchemaPlan {
             .objects
             .values()
             .filter(|one| self.before.get(&one.id).is_none());
+        let untranslated = comparison.list_untranslated();
+        deferred.extend(untranslated.iter().map(|one| one.object.clone()));
         let differing = comparison.differences().into_iter().map(|one| one.object);
         Ok(WholeSchemaOutcome {
             tables: created
@@ -131,6 +136,7 @@ impl WholeSchemaPlan {
                 .collect(),
             objects: created.filter(|one| one.parent.is_none()).count(),
             differing: differing.filter(|id| !deferred.contains(id)).collect(),
+            untranslated,
         })
     }
 

@@ -8,6 +8,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Body, Envelope, Lsn};
 
+use crate::store::schema_maps::SchemaClaim;
 use crate::store::streams::{self, Stream};
 
 /// The id under which this subscriber joined. `None` if its own setup created the slot.
@@ -22,7 +23,17 @@ pub async fn subscriber_id(client: &Client, stream: &str) -> Result<Option<Strin
 
 /// Announces the stream as one whose slot this subscriber does not own, and returns its id.
 pub async fn announce(client: &Client, stream: &Stream) -> Result<String, Failure> {
-    streams::announce_in_transaction(client, stream).await?;
+    announce_mapped(client, stream, &SchemaClaim::default()).await
+}
+
+/// Like [`announce`], with the checks of [`streams::announce_mapped`].
+#[doc(hidden)]
+pub async fn announce_mapped(
+    client: &Client,
+    stream: &Stream,
+    claim: &SchemaClaim,
+) -> Result<String, Failure> {
+    streams::announce_in_transaction(client, stream, claim).await?;
     let sql = "UPDATE walbraid.streams
                SET subscriber_id = coalesce(subscriber_id, gen_random_uuid()), incarnation = $2
                WHERE stream = $1 AND state = 'creating' RETURNING subscriber_id::text";

@@ -28,10 +28,15 @@ pub use self::ends::{
 };
 use crate::database::origin::LaneOrigins;
 use crate::store::schema::finish;
+use crate::store::schema_maps::{self, SchemaClaim};
 
 /// What helps where a stream is configured otherwise than it was set up.
 const PUT_BACK: &str = "Restore the previous setting. A change requires a new stream, and \
     \"walbraid teardown\" must run with the previous configuration.";
+
+/// The remedy for a second publisher whose configuration has the first one's stream name.
+pub(super) const SECOND_STREAM_HINT: &str =
+    "A second stream needs its own name, slot and topic (init --stream).";
 
 /// An SQL condition that holds if the database has no stream. The schema must exist.
 pub const HAS_NO_STREAM: &str = "NOT EXISTS (SELECT FROM walbraid.streams)";
@@ -68,10 +73,21 @@ pub enum Announced {
 
 /// Announces a stream in a synchronous commit; its start is not known yet and not read.
 pub async fn announce(client: &Client, stream: &Stream) -> Result<Announced, Failure> {
+    announce_mapped(client, stream, &SchemaClaim::default()).await
+}
+
+/// Like [`announce`], and stores the stream's schema map. Fails if the stream has another map, or
+/// if its schemas conflict with another stream's.
+#[doc(hidden)]
+pub async fn announce_mapped(
+    client: &Client,
+    stream: &Stream,
+    claim: &SchemaClaim,
+) -> Result<Announced, Failure> {
     client
         .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
         .await?;
-    let outcome = announce_in_transaction(client, stream).await;
+    let outcome = announce_in_transaction(client, stream, claim).await;
     finish(client, outcome).await
 }
 
@@ -98,7 +114,9 @@ async fn expect_own_slot(client: &Client, stream: &Stream) -> Result<(), Failure
 pub(super) async fn announce_in_transaction(
     client: &Client,
     stream: &Stream,
+    claim: &SchemaClaim,
 ) -> Result<Announced, Failure> {
+    schema_maps::lock_and_check(client, &stream.name, claim).await?;
     expect_own_slot(client, stream).await?;
     let insert = "INSERT INTO walbraid.streams (stream, incarnation, state, \
                       publisher_system_identifier, publisher_database, slot, topic, start_lsn) \
@@ -118,6 +136,7 @@ pub(super) async fn announce_in_transaction(
         )
         .await?;
     if made > 0 {
+        schema_maps::record(client, &stream.name, claim).await?;
         return Ok(Announced::New);
     }
     match find_any(client, &stream.name).await? {
@@ -254,7 +273,10 @@ impl Stream {
         let (first, others) = differences.split_first()?;
         let message = format!("stream \"{}\" reads {first}", self.name);
         let hint = match self.topic == configured.topic && self.slot == configured.slot {
-            true => format!("Check \"publisher.url\". If it is correct: {RECREATE_STREAM}"),
+            true => format!(
+                "{SECOND_STREAM_HINT} Otherwise check \"publisher.url\". If it is \
+                 correct: {RECREATE_STREAM}"
+            ),
             false => PUT_BACK.to_owned(),
         };
         let mut stop = Stop::new(StopKind::Usage, message).hint(hint);

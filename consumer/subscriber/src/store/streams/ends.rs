@@ -4,6 +4,7 @@
 //! while the fence stands: a command can fail before it, and `resync --all` removes it.
 
 use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -165,7 +166,9 @@ pub(in crate::store) async fn may_read(
     client: &Client,
     table: &str,
 ) -> Result<Option<bool>, Failure> {
-    let row = client.query_opt(MAY_READ, &[&table]).await?;
+    let row = client
+        .query_typed_opt(MAY_READ, &[(&table, Type::TEXT)])
+        .await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
