@@ -122,8 +122,7 @@ impl ForeignSchemas {
         tables: &[TableName],
     ) -> Result<Self, Stop> {
         let (map, stream) = (config.schema_map(), &config.stream);
-        let targets = schema_maps::read_foreign_targets(subscriber, stream).await?;
-        let mut schemas = BTreeSet::from_iter(targets.into_keys());
+        let mut schemas = BTreeSet::new();
         if !map.is_empty() {
             for other in streams::copies::list_others(subscriber, stream).await? {
                 let written = written_tables(subscriber, &other).await?.into_iter();
@@ -131,8 +130,12 @@ impl ForeignSchemas {
             }
         }
         for table in tables {
-            schemas.remove(&table.schema);
+            if !config.consumer_options.excludes(&table.schema, &table.name) {
+                schemas.remove(&table.schema);
+            }
         }
+        let targets = schema_maps::read_foreign_targets(subscriber, stream).await?;
+        schemas.extend(targets.into_keys());
         schemas.extend(map.pairs().map(|(source, _)| source.to_owned()));
         schemas.retain(|schema| map.find_source(schema).is_none());
         Ok(Self(schemas.into_iter().collect()))

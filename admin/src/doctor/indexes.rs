@@ -2,6 +2,7 @@
 
 use tokio_postgres::{Client, Error, Row};
 use walbraid_schemas::Stop;
+use walbraid_subscriber::out_of_sync::published_tables;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::ResourceHolder;
@@ -93,7 +94,9 @@ pub(super) async fn fold_pending(
     }
     let subscriber = session::subscriber(config, "walbraid doctor").await?;
     // The role may be unable to read the other streams, and still know this one's work.
-    if let Ok(foreign) = ForeignSchemas::read(config, &subscriber, &[]).await {
+    let own = published_tables(&subscriber, &config.stream).await;
+    let own = own.ok().flatten().unwrap_or_default();
+    if let Ok(foreign) = ForeignSchemas::read(config, &subscriber, &own).await {
         let rows = subscriber
             .fetch_all(INVALID_IN_SCHEMAS, &[&foreign.names()])
             .await?;
