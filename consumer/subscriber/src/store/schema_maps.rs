@@ -15,8 +15,8 @@ use walbraid_schemas::{Stop, StopKind};
 use super::inventories::Baseline;
 use super::streams::{SECOND_STREAM_HINT, may_read};
 
-const SHARING_DETAIL: &str = "A target of \"subscriber.schemas\" belongs to one stream, which may change or drop anything \
-     in it.";
+const SHARING_DETAIL: &str = "A target of \"subscriber.schemas\" belongs to one stream, which may \
+    change or drop anything in it.";
 
 /// A stream of the subscriber, ready or not, with its map.
 #[derive(Clone, Debug)]

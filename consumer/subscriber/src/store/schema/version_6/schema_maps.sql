@@ -1,4 +1,4 @@
--- Version 6: each stream's schema map. All three columns are null for a stream of an earlier release.
+-- Version 6: each stream's schema map. The columns are null for a stream of an earlier release.
 
 ALTER TABLE walbraid.streams
     ADD COLUMN source_schemas    text[],
