@@ -155,9 +155,8 @@ impl SetupRun<'_> {
             tracing::warn!(
                 event = "objects_not_created",
                 hint = object.hint,
-                "did not create or change {}, because {}",
-                object.object,
-                object.reason
+                "did not create or change {}",
+                object.object
             );
         }
         if !outcome.differing.is_empty() {
