@@ -4,12 +4,15 @@
 //! publisher after `ALTER SCHEMA … RENAME`, and the subscriber's other schemas are unchanged.
 
 mod boundaries;
+mod commands;
 mod comparison;
 mod dump;
 mod guide;
 mod installation;
 mod migrations;
 mod names;
+mod refusals;
+mod rows;
 
 use std::collections::BTreeSet;
 
@@ -39,6 +42,11 @@ impl SharedSubscriber {
     /// Runs `decoys`. Schema `public` and the schemas that they create must then stay as they are.
     async fn new(decoys: &str) -> Self {
         let bed = crate::create_schema::long::bed(&Client::find("pg_dump").await).await;
+        Self::in_bed(bed, decoys).await
+    }
+
+    /// Like [`Self::new`], on the servers of `bed`.
+    async fn in_bed(bed: Bed, decoys: &str) -> Self {
         bed.subscriber().await.run(decoys).await;
         let mut decoys = DatabaseDump::read(&bed.subscriber_url, "").await;
         let mut decoy_schemas = decoys.list_schemas();

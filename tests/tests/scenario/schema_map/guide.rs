@@ -6,6 +6,7 @@ mod long {
     use walbraid_tests::process::Process;
     use walbraid_tests::workspace::{root, walbraid};
 
+    use crate::backups::bed_for;
     use crate::schema_map::{MappedStream, SharedSubscriber};
 
     const PAGE: &str = "docs/guides/several-databases.md";
@@ -68,7 +69,9 @@ mod long {
         let blocks = page.split("```sh\n").skip(1);
         let blocks = Vec::from_iter(blocks.map(|rest| rest.split_once("```").unwrap().0));
         let [prepare, start, check, remove] = <[_; 4]>::try_from(blocks).unwrap();
-        let subscriber = SharedSubscriber::new(TABLES).await;
+        // The scripts create and drop roles, so they get servers of their own.
+        let bed = bed_for(&Client::find("pg_dump").await).await;
+        let subscriber = SharedSubscriber::in_bed(bed, TABLES).await;
         let mut streams = Vec::new();
         for _ in SERVICES {
             streams.push(add_service(&subscriber).await);
