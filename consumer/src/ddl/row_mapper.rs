@@ -19,7 +19,7 @@ use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
 use super::context::DdlContext;
 use super::copies::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
-use super::schema_map::translate_type_name;
+use super::schema_map::{create_missing_schema, translate_type_name};
 use crate::table_sync::gate::read_parked;
 use crate::table_sync::loader::mark_narrowed;
 
@@ -177,6 +177,9 @@ impl RowMapper {
         name: &TableName,
     ) -> Result<(), Failure> {
         if find_table(session, name).await?.is_none() {
+            if map.find_target("public") == Some(name.schema.as_str()) {
+                create_missing_schema(session, &name.schema).await?;
+            }
             let columns = table.columns.iter();
             let (types, modifiers): (Vec<_>, Vec<_>) = columns
                 .map(|one| (translate_type_name(map, &one.type_name), one.type_modifier))

@@ -56,7 +56,8 @@ pub(super) async fn create_public_target(
     };
     let mut subjects = change.subjects.iter();
     let is_needed = subjects.any(|one| {
-        let may_be_first = one.is_new || one.moves.is_some() || !one.renames.is_empty();
+        let may_be_first =
+            one.is_new || one.is_needed || one.moves.is_some() || !one.renames.is_empty();
         may_be_first && one.schema == target && one.kind != "SCHEMA"
     });
     if is_needed {
@@ -66,7 +67,7 @@ pub(super) async fn create_public_target(
 }
 
 /// If the subscriber refuses, the statement that needs the schema says so.
-async fn create_missing_schema(session: &Session, schema: &str) -> Result<(), Failure> {
+pub(super) async fn create_missing_schema(session: &Session, schema: &str) -> Result<(), Failure> {
     if !has_schema(session, schema).await? {
         attempt(session, &format!("CREATE SCHEMA {}", identifier(schema))).await?;
     }

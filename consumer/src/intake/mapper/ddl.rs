@@ -469,9 +469,7 @@ impl RecordMapper {
         let mut tables = Vec::new();
         for reference in &part.tables {
             let metrics = &self.catalog.session.metrics;
-            let map = &ddl.context.options.schema_map;
-            let table = self.tables.resolve(reference, map, &outlet.stop, metrics);
-            tables.push(table.await?);
+            tables.push(self.tables.get(reference, &outlet.stop, metrics).await?);
         }
         let size_bytes = record.payload.len();
         transaction
