@@ -1,13 +1,15 @@
 //! Keeps a stream's changes out of the subscriber's schemas that are not its own.
 //!
 //! The targets of the stream's schema map are its own. Any other schema is examined before its
-//! first table is used.
+//! first table or sequence is used. It stays admitted, because `setup` refuses a target in which
+//! another stream has tables.
 
 use std::collections::HashSet;
 
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::sequences::SequenceBatch;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::out_of_sync;
 use walbraid_subscriber::store::schema_maps;
@@ -71,6 +73,34 @@ impl SchemaGuard {
         }
         self.admitted.insert(schema.clone());
         Ok(None)
+    }
+
+    /// The schemas whose sequences in `batch` the stream must not set.
+    pub(super) async fn refuse_sequences(
+        &mut self,
+        sql: &Sql,
+        batch: &SequenceBatch,
+        options: &Options,
+    ) -> Result<HashSet<String>, Failure> {
+        let foreign = schema_maps::read_foreign_targets(sql, &self.stream).await?;
+        let mut refused: HashSet<String> = foreign.into_keys().collect();
+        for value in &batch.values {
+            let schema = &value.sequence.schema;
+            if refused.contains(schema) || self.admits(schema, options) {
+                continue;
+            }
+            let is_refused = match &value.sequence.owner {
+                Some((owner, _)) => {
+                    let table = TableName::new(schema, owner);
+                    self.refuse_table(sql, &table, options).await?.is_some()
+                }
+                None => options.schema_map.find_displaced(schema).is_some(),
+            };
+            if is_refused {
+                refused.insert(schema.clone());
+            }
+        }
+        Ok(refused)
     }
 
     /// Rows can precede the inventory that tells whether `table` is new or was `namesake` before.

@@ -16,9 +16,8 @@ use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::record::FetchedRecord;
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_reader::metrics::LaneMetrics;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
+use walbraid_schemas::sequences::{SequenceBatch, SequenceValue};
 use walbraid_schemas::{Body, Envelope, Part, Table, TableRef};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::sequences::catalog;
@@ -116,9 +115,7 @@ impl SequenceWriter {
                 continue;
             };
             let mut batch = OnPublisher::new(batch).rename(&self.options.schema_map);
-            if !self.options.schema_map.is_empty() {
-                omit_refused(&mut batch, &self.options, session, schemas, stop).await;
-            }
+            omit_refused(&mut batch, &self.options, session, schemas, stop).await;
             if batch.starts_round {
                 self.rows.forget_values();
             }
@@ -282,8 +279,7 @@ impl Drop for SequenceWriter {
     }
 }
 
-/// Removes the values of the sequences whose table the stream must not write to, or cannot examine
-/// now. The next round repeats them.
+/// Removes the values of the sequences that are not the stream's to set.
 async fn omit_refused(
     batch: &mut SequenceBatch,
     options: &Options,
@@ -291,29 +287,16 @@ async fn omit_refused(
     schemas: &mut SchemaGuard,
     stop: &CancellationToken,
 ) {
-    let mut doubted = Vec::new();
-    for value in std::mem::take(&mut batch.values) {
-        let SequenceName { schema, owner, .. } = &value.sequence;
-        match owner.as_ref().filter(|_| !schemas.admits(schema, options)) {
-            Some((table, _)) => doubted.push((TableName::new(schema, table), value)),
-            None => batch.values.push(value),
-        }
-    }
-    if doubted.is_empty() {
+    let is_admitted = |value: &SequenceValue| schemas.admits(&value.sequence.schema, options);
+    if batch.values.iter().all(is_admitted) {
         return;
     }
     let limit = session.answer_limit;
     let examine = async {
         let open = session.take().await?;
-        for (table, value) in doubted {
-            if schemas
-                .refuse_table(&open, &table, options)
-                .await?
-                .is_none()
-            {
-                batch.values.push(value);
-            }
-        }
+        let refused = schemas.refuse_sequences(&open, batch, options).await?;
+        let values = &mut batch.values;
+        values.retain(|value| !refused.contains(&value.sequence.schema));
         session.put_back(open);
         Ok(())
     };

@@ -67,7 +67,7 @@ mod long {
         drop(blocker);
         pipeline.catch_up().await;
 
-        let (rows, gid) = (insert_rows(), &stream.bed.name);
+        let (rows, gid) = (insert_rows(), format!("{} swap", stream.bed.name));
         let prepare = format!("BEGIN; {rows} PREPARE TRANSACTION '{gid}'");
         publisher.run(&prepare).await;
         publisher.run("UPDATE a.t SET note = 'changed'").await;
