@@ -21,6 +21,7 @@ mod scope;
 mod spelling;
 #[cfg(test)]
 mod tests;
+mod translation;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
 #[doc(hidden)]
@@ -45,3 +46,5 @@ pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};
 pub use query::{ALL_OBJECTS, listed_objects, listed_parts, objects_without_queries, pair_values};
 pub use scope::{ReplicatedTable, SchemaScope};
 pub use spelling::{SpellingProbe, find_respellings};
+#[doc(hidden)]
+pub use translation::{SchemaTranslator, TranslationDoubt};

@@ -196,20 +196,8 @@ impl<T> OnPublisher<T> {
         Self(value)
     }
 
-    /// The value with the subscriber's names.
-    pub fn translate(self, map: &SchemaMap) -> Result<T, Stop>
-    where
-        T: SchemaNames,
-    {
-        let mut value = self.0;
-        if !map.is_empty() {
-            value.rename_schemas(map)?;
-        }
-        Ok(value)
-    }
-
     /// The value for a use that needs the publisher's names: SQL for the publisher, a request to
-    /// the producer, the export, `tail`, or a translation that [`SchemaNames`] cannot express.
+    /// the producer, the export, `tail`, or a translation that [`Self::rename`] cannot express.
     pub fn publisher_names(&self) -> &T {
         &self.0
     }
@@ -217,31 +205,5 @@ impl<T> OnPublisher<T> {
     /// Like [`Self::publisher_names`], by value.
     pub fn into_publisher_names(self) -> T {
         self.0
-    }
-}
-
-/// A value whose schema names can be translated without a catalog.
-pub trait SchemaNames {
-    /// Replaces the publisher's names. Call [`OnPublisher::translate`] instead, which makes sure
-    /// that this happens once.
-    fn rename_schemas(&mut self, map: &SchemaMap) -> Result<(), Stop>;
-}
-
-impl SchemaNames for TableName {
-    fn rename_schemas(&mut self, map: &SchemaMap) -> Result<(), Stop> {
-        self.schema = map.translate_schema(&self.schema)?.to_owned();
-        Ok(())
-    }
-}
-
-impl<T: SchemaNames> SchemaNames for Option<T> {
-    fn rename_schemas(&mut self, map: &SchemaMap) -> Result<(), Stop> {
-        self.iter_mut().try_for_each(|one| one.rename_schemas(map))
-    }
-}
-
-impl<T: SchemaNames> SchemaNames for Vec<T> {
-    fn rename_schemas(&mut self, map: &SchemaMap) -> Result<(), Stop> {
-        self.iter_mut().try_for_each(|one| one.rename_schemas(map))
     }
 }

@@ -50,9 +50,9 @@ fn all_entries_apply_at_once() {
         assert_eq!(map.to_subscriber(schema), on_subscriber, "{schema}");
         assert_eq!(map.to_publisher(schema), on_publisher, "{schema}");
     }
-    let translate = |schema| OnPublisher::new(TableName::new(schema, "t")).translate(&map);
-    assert_eq!(translate("a").unwrap(), TableName::new("b", "t"));
-    assert_eq!(translate("c").unwrap_err().kind, StopKind::SubscriberShape);
+    assert_eq!(map.translate_schema("a").unwrap(), "b");
+    let refusal = map.translate_schema("c").unwrap_err();
+    assert_eq!(refusal.kind, StopKind::SubscriberShape);
 }
 
 #[test]

@@ -65,6 +65,7 @@ mod refused_input;
 mod reports;
 mod routing;
 mod schema_changes;
+mod schema_map;
 mod schemas;
 mod scripts;
 mod sequences;

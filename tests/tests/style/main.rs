@@ -5,6 +5,7 @@
 mod events;
 mod kafka;
 mod messages;
+mod schema_map;
 mod selection;
 mod store;
 mod text;

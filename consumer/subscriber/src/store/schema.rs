@@ -8,6 +8,9 @@
 //! only read also accept older ones. A consumer of the previous release may keep running during an
 //! upgrade. It stops when it is restarted.
 
+#[doc(hidden)]
+pub mod state_role;
+
 use tokio_postgres::{Client, Error};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -86,6 +89,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_6/stream_ends.sql"),
         include_str!("schema/version_6/switches.sql"),
         include_str!("schema/version_6/clones.sql"),
+        include_str!("schema/version_6/schema_maps.sql"),
         include_str!("schema/version_6/reports.sql"),
         include_str!("schema/version_6/table_sync.sql"),
         include_str!("schema/version_6/deferred.sql"),
@@ -137,6 +141,7 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
     let (from, installed) = match found {
         None => {
             drop_if_unused(client).await?;
+            state_role::assume_state_role(client).await?;
             (0, Installed::Made)
         }
         Some(VERSION) => return Ok(Installed::Found),

@@ -43,9 +43,10 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "config shell signals text < options < operator < session < write_gate < switch_state \
+        "config shell signals text < options < operator < session < published write_gate \
+         < switch_state \
          < copies script startup subscriber < pending_clone stream_slot \
-         < export publisher recovery < schema_diff stream_state < ddl writers < drift \
+         < export publisher recovery < schema_diff stream_state < ddl schema_map writers < drift \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
     ),

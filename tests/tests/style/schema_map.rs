@@ -1,0 +1,55 @@
+//! The consumer and the commands read the publisher's names only where they translate them.
+
+use crate::messages::product_sources;
+use crate::text::check;
+
+/// The released functions that return the publisher's names without the type `OnPublisher`, each
+/// with the files that wrap its result or need those names.
+const UNTYPED_ENTRIES: [(&str, &[&str]); 6] = [
+    (
+        ".push_update(",
+        &[
+            "consumer/reader/src/log/transactions/lane.rs",
+            "consumer/subscriber/src/out_of_sync/marker.rs",
+        ],
+    ),
+    (
+        "Published::read(",
+        &["consumer/subscriber/src/inspect/conflicts/publications.rs"],
+    ),
+    ("SchemaChange::of(", &[]),
+    (
+        "SequenceBatch::decode(",
+        &[
+            "consumer/reader/src/log/transactions/survey.rs",
+            "consumer/src/intake/sequence_writer.rs",
+        ],
+    ),
+    (" Tables::new(", &[]),
+    (
+        "TransactionReader::open(",
+        &[
+            "admin/src/cutover/writes/topic.rs",
+            "admin/src/promote/history.rs",
+            "consumer/subscriber/src/inspect/tail.rs",
+        ],
+    ),
+];
+
+#[test]
+fn untranslated_names_enter_only_at_the_listed_places() {
+    let sources = product_sources();
+    let mut findings = Vec::new();
+    for (entry, allowed) in UNTYPED_ENTRIES {
+        for (path, text) in &sources {
+            let maps_names = path.starts_with("admin/") || path.starts_with("consumer/");
+            if maps_names && text.contains(entry) != allowed.contains(&path.as_str()) {
+                findings.push(format!("{path}: {entry}"));
+            }
+        }
+    }
+    check(
+        "wrap the result in OnPublisher, and list exactly the files that do",
+        &findings,
+    );
+}
