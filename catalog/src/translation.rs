@@ -26,9 +26,9 @@ use crate::object::{CatalogObject, ObjectId, ObjectKind};
 /// The note of an extension whose schema the subscriber may lack.
 pub(crate) const KEEPS_SCHEMA: &str = "keeps schema";
 
-/// The note of a default that must not fill existing rows. It can use an object under its former
-/// name, which on the subscriber is someone else's.
-pub(crate) const NOT_EVALUATED: &str = "not evaluated";
+/// The note of a default that must not fill existing rows, or of a column whose domain has one. It
+/// can use an object under its former name, which on the subscriber is someone else's.
+pub const NOT_EVALUATED: &str = "not evaluated";
 
 /// The note that holds the result of [`CatalogObject::former_schema`].
 const FORMER_SCHEMA: &str = "former schema";

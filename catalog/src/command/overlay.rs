@@ -381,6 +381,7 @@ impl<'a> SchemaOverlay<'a> {
                 )
             }
             (None, _, Some(_)) if is_rewritten => " GENERATED".to_owned(),
+            _ if column.notes.contains_key(NOT_EVALUATED) => " DEFAULT NULL".to_owned(),
             _ if column.notes.contains_key("domain") && !is_rewritten => " DEFAULT NULL".to_owned(),
             _ => String::new(),
         };
