@@ -16,6 +16,7 @@ use walbraid_subscriber::database::catalog::Session;
 
 pub(super) use self::boundary::StreamBoundary;
 pub(super) use self::extensions::take_extensions;
+use self::former_names::withhold_domain_defaults;
 use super::steps::attempt;
 
 /// The change with the subscriber's names. Its extensions must have been taken out.
@@ -30,7 +31,11 @@ pub(super) async fn translate_change(
         members = session.query_typed_one(&select, &[]).await?.try_get(0)?;
     }
     let translator = SchemaTranslator::new(map, &members).map_err(Failure::Definite)?;
-    Ok(translator.translate_change(change))
+    let mut change = translator.translate_change(change);
+    if !map.is_empty() {
+        withhold_domain_defaults(session, &mut change).await?;
+    }
+    Ok(change)
 }
 
 /// Whether the change can name a member of an extension.

@@ -1,14 +1,44 @@
-//! Reports code that the subscriber evaluates although it has a schema's former name.
+//! Guards against code that still has a schema's former name, where the subscriber evaluates it.
 //!
 //! A routine's text keeps the publisher's names, as after a real rename. If the subscriber has
 //! objects under those names, the routine uses them without an error.
 
+use walbraid_catalog::NOT_EVALUATED;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::ChangeSubject;
+use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription, SchemaChange};
+use walbraid_schemas::quote::qualified;
+use walbraid_subscriber::database::catalog::Session;
 
 use crate::ddl::schema_change::ChangeApplier;
 
 const EVALUATED: &str = include_str!("former_names.sql");
+
+/// The domains whose default calls a user's routine, or casts text to `regclass` (function 1079).
+const UNCERTAIN_DOMAINS: &str = r"
+SELECT nspname::text, typname::text FROM pg_type JOIN pg_namespace n ON n.oid = typnamespace
+WHERE typtype = 'd' AND typdefaultbin::text ~ ':funcid (1079|\d{5,}) '";
+
+/// Keeps such a domain's default from filling a new column. The table is copied instead.
+pub(super) async fn withhold_domain_defaults(
+    session: &Session,
+    change: &mut SchemaChange,
+) -> Result<(), Failure> {
+    let has_domain = |one: &&mut ObjectDescription| one.notes.contains_key("domain");
+    let tables = change.subjects.iter_mut().filter(|one| !one.is_new);
+    let mut columns = Vec::from_iter(tables.flat_map(|one| &mut one.objects).filter(has_domain));
+    if columns.is_empty() {
+        return Ok(());
+    }
+    for row in session.query(UNCERTAIN_DOMAINS, &[]).await? {
+        let domain = qualified(row.try_get(0)?, row.try_get(1)?);
+        for column in &mut columns {
+            if (column.facts.get("type")).is_some_and(|one| one.starts_with(&domain)) {
+                (column.notes).insert(NOT_EVALUATED.to_owned(), "true".to_owned());
+            }
+        }
+    }
+    Ok(())
+}
 
 impl ChangeApplier<'_> {
     /// Reports such routines, if the change has replaced them or has added a use of them.

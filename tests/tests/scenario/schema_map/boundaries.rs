@@ -17,6 +17,8 @@ mod long {
         INSERT INTO t VALUES (1, 'A')
         CREATE TYPE mood AS ENUM ('a'); CREATE TABLE early AS SELECT 'a'::mood AS mood
         CREATE SEQUENCE s; ALTER TABLE t ADD n bigint DEFAULT nextval('public.s'::text)
+        CREATE DOMAIN ticket AS bigint DEFAULT nextval('public.s'::text)
+        ALTER TABLE early ADD k ticket
         CREATE TABLE rates (rate int PRIMARY KEY); INSERT INTO rates VALUES (1)
         CREATE FUNCTION rate() RETURNS int LANGUAGE sql AS 'SELECT max(rate) FROM public.rates'
         ALTER TABLE t ADD CONSTRAINT has_rate CHECK (rate() > 0)
