@@ -94,6 +94,10 @@ impl SchemaGuard {
                     let table = TableName::new(schema, owner);
                     self.refuse_table(sql, &table, options).await?.is_some()
                 }
+                None if options.schema_map.is_empty() => {
+                    self.admitted.insert(schema.clone());
+                    false
+                }
                 None => options.schema_map.find_displaced(schema).is_some(),
             };
             if is_refused {
