@@ -65,7 +65,7 @@ pub async fn adopt_stored(config: &Config) -> Option<Config> {
         let session = session::subscriber_with_any_map(config, "walbraid").await;
         let session = session.ok()?;
         let stored = schema_maps::read(&session, &config.stream).await;
-        session.close().await.ok()?;
+        let _ = session.close().await;
         stored.ok()?
     };
     let stored = tokio::time::timeout(PATIENCE, Box::pin(read))
