@@ -16,7 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 ENVIRONMENTS = {
     "avro": ["fastavro==1.13.1"],
     "clickhouse": ["chdb-core==26.11.1"],
-    "django": ["django~=5.2.0", "wagtail~=7.0.0", "psycopg[binary]==3.3.11"],
+    "django": ["django==5.2.20", "wagtail==7.0.10", "psycopg[binary]==3.3.11"],
     "kafka": ["confluent-kafka[avro]==2.16.2"],
     "lint": ["ruff==0.17.8", "mypy==2.5.0"],
     "patroni": ["patroni[etcd3]==4.1.5", "psycopg[binary]==3.3.11"],
