@@ -47,4 +47,4 @@ pub use query::{ALL_OBJECTS, listed_objects, listed_parts, objects_without_queri
 pub use scope::{ReplicatedTable, SchemaScope};
 pub use spelling::{SpellingProbe, find_respellings};
 #[doc(hidden)]
-pub use translation::{SchemaTranslator, TranslationDoubt};
+pub use translation::{NOT_EVALUATED, SchemaTranslator, TranslationDoubt};

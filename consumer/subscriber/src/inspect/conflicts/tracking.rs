@@ -28,7 +28,7 @@ pub async fn delete_tracking(
     }
     let mut tracked = Vec::from_iter(published);
     tracked.retain(|one| options.tracks_deletes(&one.table.schema, &one.table.name));
-    let roots = super::query(sql, "SELECT DISTINCT root FROM tree", &tracked).await?;
+    let roots = super::query(sql, "SELECT DISTINCT root FROM tree", &tracked, true).await?;
     let oids: Vec<u32> = roots.iter().map(|row| row.get(0)).collect();
     let mut findings = unmatched_keys(sql, &oids).await?;
     if options.is_two_way() {
