@@ -98,9 +98,12 @@ class RowWriter:
             pass
         self.filled.clear()
 
-    def truncate_tables(self) -> None:
-        tables = ", ".join(columns[0].table for columns in self.list_tables().values())
-        self.connection.execute(f"TRUNCATE {tables}")
+    def truncate_table(self, error: Exception) -> None:
+        """Empties the table that the error names. Others have rows that later migrations need."""
+        cause: Any = error.__cause__
+        if not isinstance(cause, self.psycopg.DatabaseError):
+            raise error
+        self.connection.execute(f"TRUNCATE {cause.diag.table_name} CASCADE")
 
 
 def create_executor(url: str) -> Any:
@@ -119,13 +122,16 @@ def create_executor(url: str) -> Any:
 
 def apply_migration(executor: Any, state: Any, migration: Any, writer: RowWriter) -> Any:
     """Returns the project's state after the migration."""
-    for remove_rows in (writer.delete_rows, writer.truncate_tables):
+    for is_first_attempt in (True, False):
         try:
             return executor.apply_migration(state.clone(), migration)
         except Exception as error:  # A data migration can raise anything.
             print(f"{migration} is repeated with fewer rows: {error!r}", file=sys.stderr)
             executor.connection.close()
-            remove_rows()
+            if is_first_attempt:
+                writer.delete_rows()
+            else:
+                writer.truncate_table(error)
     return executor.apply_migration(state, migration)
 
 
