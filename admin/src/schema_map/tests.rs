@@ -1,3 +1,5 @@
+//! Tests of the findings about a schema map.
+
 use walbraid_schemas::finding::Standing;
 
 use super::*;

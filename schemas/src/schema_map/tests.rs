@@ -1,3 +1,5 @@
+//! Tests of reading a schema map and of looking names up in it.
+
 #![allow(clippy::unwrap_used)]
 
 use super::*;

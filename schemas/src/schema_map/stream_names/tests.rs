@@ -1,3 +1,5 @@
+//! Tests of translating the names in a stream's records.
+
 use super::*;
 use crate::inventory::{InventoryDelta, Member};
 use crate::pattern::Pattern;
