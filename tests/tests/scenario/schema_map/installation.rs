@@ -20,6 +20,11 @@ mod long {
         WHERE nspname = 'public' AND c.oid = 'public.items'::regclass
             AND datname = current_database()";
 
+    /// The roles and schemas that may be walbraid's.
+    const OWN_NAMES: &str = "SELECT * FROM (SELECT rolname FROM pg_roles
+        UNION SELECT nspname FROM pg_namespace) found
+        WHERE rolname ~ '^(walbraid|test_)' ORDER BY 1";
+
     /// A stream whose role has its bed's name.
     struct InstalledService<'a> {
         bed: &'a Bed,
@@ -87,6 +92,7 @@ mod long {
         let subscriber = first.subscriber().await;
         subscriber.run(ITEMS).await;
         let decoys = subscriber.value(DECOYS).await;
+        let names = subscriber.rows(OWN_NAMES).await;
         let billing = InstalledService::new(&first, &programs, "billing_app", "billing").await;
         let odd_name = "Or\"ders, $$ 2.0 '\\";
         let orders = InstalledService::new(&second, &programs, "orders_app", odd_name).await;
@@ -127,9 +133,7 @@ mod long {
         billing.remove(billing_process).await;
         orders.migrate(&subscriber, "third").await;
         orders.remove(orders_process).await;
-        let remains = "SELECT count(*) FROM (SELECT rolname FROM pg_roles
-            UNION SELECT nspname FROM pg_namespace) found WHERE rolname ~ '^(walbraid|test_)'";
-        assert_eq!(subscriber.value(remains).await, "0");
+        assert_eq!(subscriber.rows(OWN_NAMES).await, names);
         let rows = format!("SELECT count(*) FROM {}", billing.items);
         assert_eq!(subscriber.value(&rows).await, "3");
         assert_eq!(subscriber.value(DECOYS).await, decoys);
