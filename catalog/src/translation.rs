@@ -147,17 +147,8 @@ impl SchemaTranslator {
 
     /// Translates an expression over one table, without subqueries.
     pub fn translate_expression(&self, sql: OnPublisher<&str>) -> Result<String, TranslationDoubt> {
-        self.translate_text(sql.into_publisher_names(), TextForm::Expression)
-    }
-
-    /// Translates a type, or a list of types.
-    pub fn translate_type(&self, sql: OnPublisher<&str>) -> Result<String, TranslationDoubt> {
-        self.translate_text(sql.into_publisher_names(), TextForm::TYPES)
-    }
-
-    fn translate_text(&self, sql: &str, form: TextForm) -> Result<String, TranslationDoubt> {
         let mut scanner = self.start_scanner("");
-        let translated = scanner.translate(sql, form);
+        let translated = scanner.translate(sql.into_publisher_names(), TextForm::Expression);
         scanner.doubt.map_or(Ok(translated), Err)
     }
 

@@ -336,7 +336,10 @@ impl<'a> QualifierScanner<'a> {
         let value = literal.read_literal();
         let Some(form) = read_form(1) else {
             // As in `nextval(('public.s'::text)::regclass)`, which looks the name up at run time.
-            if cursor.text(3) == ")" && read_form(4).is_some() {
+            let is_looked_up = cursor.text(3) == ")" && read_form(4).is_some();
+            // A composite, or an array of a domain, can hold a `regclass`.
+            let has_user_type = (cursor.text(1), cursor.text(3)) == ("::", ".");
+            if is_looked_up || has_user_type {
                 self.find_former_schema(&value);
             } else if self.map.find_target(&value).is_some() && cursor.is_in_search_path() {
                 self.former_schema.get_or_insert(value);

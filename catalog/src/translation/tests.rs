@@ -126,6 +126,8 @@ fn strings_keep_the_former_schema_and_are_listed() {
         ("AS $f$ EXECUTE 'TABLE PUBLIC.t' $$ $f$", true),
         ("AS $f$ republic.t, t.public.x, public.citext(1) $f$", false),
         (r#"SET "search_path" TO 'a', 'public' AS $$ 1 $$"#, true),
+        (r#"RETURN '(1,public.t)'::"@"."t""#, true),
+        (r#"RETURN '(1,t)'::"@"."t""#, false),
         (r#"SET "a.b" TO 'public' RETURN "@"."g"()"#, false),
         (
             r#"RETURN "nextval"(('public.s'::"text")::"regclass")"#,
