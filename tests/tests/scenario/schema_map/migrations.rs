@@ -10,6 +10,7 @@ mod long {
     use tokio::io::{AsyncBufReadExt, BufReader};
     use tokio::process::Command;
     use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::config::Config;
     use walbraid_tests::soak;
     use walbraid_tests::wait::moment;
     use walbraid_tests::workspace::root;
@@ -37,6 +38,13 @@ mod long {
         "UPDATE django_session SET expire_date = now() WHERE session_key < '01'",
         "INSERT INTO auth_group (name) VALUES (md5(random()::text))",
     ];
+
+    /// Gives the target the comment and the privileges that schema `public` has from the start.
+    async fn create_schema(bed: &Bed, config: &Config) {
+        let pipeline = bed.not_set_up(config);
+        let setup = ["setup", "--create-schema=all"];
+        pipeline.run(&setup).await.expect(0);
+    }
 
     /// A write fails until a migration has created its table.
     async fn write_rows(bed: &Bed, is_done: &AtomicBool) {
@@ -85,6 +93,7 @@ mod long {
 
         let mut config = with_lanes(site.replicating(), "total");
         config.text("publisher", "keyless_tables", "full");
+        create_schema(&site.bed, &config).await;
         let mut site_pipeline = site.bed.pipeline_with(&config).await;
         let is_done = AtomicBool::new(false);
         let migrating = async {
@@ -92,6 +101,7 @@ mod long {
             is_done.store(true, Ordering::Relaxed);
         };
         let config = with_lanes(random.replicating(), "dependency");
+        create_schema(&random.bed, &config).await;
         let (mut random_pipeline, (), ()) = tokio::join!(
             play_random_ddl(&random.bed, &config, 3),
             migrating,
