@@ -3,10 +3,8 @@
 mod long {
     use serde_json::{Value, json};
     use walbraid_tests::bed::Pipeline;
-    use walbraid_tests::clients::Client;
 
-    use crate::create_schema::long::create;
-    use crate::promotion::await_topic;
+    use crate::promotion::{self, await_topic};
     use crate::schema_map::{MappedStream, SharedSubscriber};
 
     const OBJECTS: &str = "
@@ -26,12 +24,7 @@ mod long {
         stream.bed.publisher().await.run(OBJECTS).await;
         let mut config = stream.replicating();
         config.text("sequences", "mode", sequences);
-        let mut pipeline = stream.bed.not_set_up(&config);
-        let programs = Client::find("pg_dump").await;
-        create(&programs, &pipeline).await.expect(0);
-        pipeline.start_producer();
-        pipeline.start_consumer();
-        pipeline
+        promotion::start(&stream.bed, &config).await
     }
 
     async fn inspect_and_repair(billing: &MappedStream, pipeline: &Pipeline) {
@@ -69,10 +62,7 @@ mod long {
         let subscriber = SharedSubscriber::new(OBJECTS).await;
         let billing = subscriber.add_stream(&[("public", "billing")]).await;
         let orders = subscriber.add_stream(&[("public", "orders")]).await;
-        let first = start(&billing, "off").await;
-        let mut second = start(&orders, "replicate").await;
-        first.catch_up().await;
-        second.catch_up().await;
+        let (first, mut second) = tokio::join!(start(&billing, "off"), start(&orders, "replicate"));
         inspect_and_repair(&billing, &first).await;
 
         let (source, target) = (
