@@ -48,8 +48,8 @@ impl SchemaClaim {
             );
             let stop = Stop::new(StopKind::SubscriberShape, message).detail(SHARING_DETAIL);
             return Some(stop.hint(format!(
-                "Choose another target. If stream \"{stream}\" is no longer needed, run \
-                 \"walbraid teardown\" with its configuration first."
+                "Choose another target. If stream \"{stream}\" is no longer needed, tear it down \
+                 first, with its own configuration file."
             )));
         }
         let schema = self.published.iter().map(String::as_str).find(is_foreign)?;
