@@ -138,14 +138,16 @@ impl CommandPlanner<'_> {
         };
         let part = renamed.schema.is_none().then_some(renamed.from.as_str());
         let mut step = CommandStep::new(label(subject, kind, part), sql, failure);
+        let may_stay = renamed.from == renamed.to || self.has_joining_table();
         step.condition = match kind {
             "VALUE" => Some(format!(
                 "SELECT FROM pg_enum WHERE enumtypid = to_regtype({}) AND enumlabel = {}",
                 literal(&whole),
                 literal(&renamed.from)
             )),
-            // A joining table's namesake can stay in the former schema, with its sequences.
-            "SEQUENCE" if self.has_joining_table() => renamed.schema.as_ref().map(|schema| {
+            // A table can stay in the former schema, with its sequences: one that is excluded, or a
+            // joining table's namesake.
+            "SEQUENCE" if may_stay => renamed.schema.as_ref().map(|schema| {
                 format!(
                     "SELECT WHERE NOT EXISTS (SELECT FROM pg_depend \
                      WHERE classid = 'pg_class'::regclass AND objid = to_regclass({}) \
