@@ -13,6 +13,7 @@ mod enum_labels;
 mod foreign_keys;
 mod index_builder;
 mod index_builds;
+mod moves;
 mod needed_enums;
 mod row_mapper;
 mod row_worker;

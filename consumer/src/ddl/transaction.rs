@@ -19,6 +19,7 @@ use super::context::{DdlContext, DdlSession};
 use super::copies::CopyLedger;
 use super::enum_labels::replace_former_labels;
 use super::index_builds::{defer_attachment, defer_comments, find_awaited};
+use super::moves::omit_impossible_moves;
 use super::needed_enums::keep_newer_labels;
 use super::reports::{DdlReport, follow_change};
 use super::row_mapper::{RowBatch, RowMapper};
@@ -183,6 +184,7 @@ impl DdlTransaction {
             .confine((sql, context), &mut self.copies, &mut change, is_first)
             .await?;
         create_public_target(sql, &context.options.schema_map, &change).await?;
+        omit_impossible_moves(sql, &mut change).await?;
         admit_renamed(sql, &mut change, &context.options).await?;
         admit_returning(sql, &mut change, context).await?;
         let mut pending = read_pending_indexes(sql, &context.config.stream).await?;

@@ -186,6 +186,17 @@ mod long {
             INSERT INTO t DEFAULT VALUES";
         migrate(&bed.publisher().await, script).await;
         assert_same(&bed, &pipeline).await;
+
+        // The subscriber has no schema `stage`, so its table stays where it is.
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
+        let leave = "ALTER TABLE t SET SCHEMA stage";
+        bed.publisher().await.run(leave).await;
+        pipeline
+            .consumer()
+            .wait_for_log(event("table_out_of_sync").with("table public.t "))
+            .await;
         pipeline.terminate().await;
     }
 }
