@@ -8,6 +8,7 @@ mod extensions;
 mod former_names;
 
 use walbraid_catalog::SchemaTranslator;
+use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{CommandReport, SchemaChange};
 use walbraid_schemas::quote::identifier;
@@ -51,22 +52,31 @@ fn has_sql_text(change: &SchemaChange) -> bool {
 
 /// Creates the target of `public` for its first object. The capture describes every other schema
 /// that an object needs, but expects each database to have that one.
+///
+/// A trusted owner of that object gets the schema, because a role can be given only objects in a
+/// schema in which it may create them.
 pub(super) async fn create_public_target(
     session: &Session,
-    map: &SchemaMap,
+    options: &Options,
     change: &SchemaChange,
 ) -> Result<(), Failure> {
-    let Some(target) = map.find_target("public") else {
+    let Some(target) = options.schema_map.find_target("public") else {
         return Ok(());
     };
     let mut subjects = change.subjects.iter();
-    let is_needed = subjects.any(|one| {
+    let first = subjects.find(|one| {
         let may_be_first =
             one.is_new || one.is_needed || one.moves.is_some() || !one.renames.is_empty();
         may_be_first && one.schema == target && one.kind != "SCHEMA"
     });
-    if is_needed {
+    if let Some(first) = first
+        && !has_schema(session, target).await?
+    {
         create_missing_schema(session, target).await?;
+        if first.is_superuser || options.trusted_roles.contains(&first.owner) {
+            let (schema, owner) = (identifier(target), identifier(&first.owner));
+            attempt(session, &format!("ALTER SCHEMA {schema} OWNER TO {owner}")).await?;
+        }
     }
     Ok(())
 }

@@ -183,7 +183,7 @@ impl DdlTransaction {
         (self.boundary)
             .confine((sql, context), &mut self.copies, &mut change, is_first)
             .await?;
-        create_public_target(sql, &context.options.schema_map, &change).await?;
+        create_public_target(sql, &context.options, &change).await?;
         omit_impossible_moves(sql, &mut change).await?;
         admit_renamed(sql, &mut change, &context.options).await?;
         admit_returning(sql, &mut change, context).await?;
