@@ -5,6 +5,7 @@
 
 use walbraid_catalog::parse_labels;
 use walbraid_reader::error::Failure;
+use walbraid_schemas::StopKind;
 use walbraid_schemas::ddl::{DescriptionReason, ObjectDescription, SchemaChange};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::store::former_labels;
@@ -22,6 +23,20 @@ fn is_needed_enum(object: &ObjectDescription) -> bool {
     object.kind == "enum" && object.reason == DescriptionReason::Needed
 }
 
+/// The enum's schema can be someone else's on the subscriber.
+fn explain_missing_right(failure: Failure, name: &str) -> Failure {
+    match failure {
+        Failure::Definite(stop) if stop.kind == StopKind::MissingRight => {
+            let detail = format!("The schema change needs enum {name}.");
+            Failure::Definite(stop.detail(detail).hint(
+                "On the subscriber, grant the apply role USAGE and CREATE on the enum's schema, or \
+                 rename that schema if it has another purpose.",
+            ))
+        }
+        other => other,
+    }
+}
+
 /// Gives each outdated description the subscriber's labels.
 pub(super) async fn keep_newer_labels(
     session: &Session,
@@ -30,7 +45,8 @@ pub(super) async fn keep_newer_labels(
     let subjects = change.subjects.iter_mut().filter(|one| one.is_needed);
     for object in Vec::from_iter(subjects.flat_map(|one| &mut one.objects)) {
         if is_needed_enum(object)
-            && let Some(present) = former_labels::find_enum(session, &object.name).await?
+            && let Some(present) = (former_labels::find_enum(session, &object.name).await)
+                .map_err(|failure| explain_missing_right(failure, &object.name))?
         {
             let described = object.facts.get(LABELS).and_then(|one| parse_labels(one));
             let described = described.unwrap_or_default();
