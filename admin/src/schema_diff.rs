@@ -138,6 +138,11 @@ impl SchemaComparison {
         differences
     }
 
+    /// Fails if the stream needs an object that another stream uses with another definition.
+    pub(crate) fn refuse_collision(&self) -> Result<(), Stop> {
+        self.common.refuse_collision(&self.source)
+    }
+
     /// Once no statement is left to run, the plan names every difference that remains.
     pub fn plan(&self, allows_drop: bool) -> MigrationPlan {
         let mut plan = MigrationPlan::new(&self.source, &self.target, allows_drop);
@@ -222,6 +227,14 @@ impl SchemaComparer {
         self.reduce(config, source, target).await
     }
 
+    /// Like [`SchemaComparison::refuse_collision`]. It compares only if that can fail.
+    pub(crate) async fn refuse_collision(&mut self, config: &Config) -> Result<(), Stop> {
+        if !self.sharing.has_maps() || !self.sharing.has_other_streams() {
+            return Ok(());
+        }
+        self.compare(config).await?.refuse_collision()
+    }
+
     fn majors(&self) -> [i32; 2] {
         [&self.publisher, &self.subscriber].map(|one| one.server_version().major.cast_signed())
     }
@@ -288,9 +301,13 @@ impl SchemaComparer {
                         || is_skipped_work_table(&config.consumer_options, schema, name)
                 }));
         }
+        let mut replicated = BTreeSet::new();
         if let Some(writers) = &rules.writers {
             self.omit_foreign(config, writers, &source, &target);
+            let tables = writers.list_replicated(&config.consumer_options);
+            replicated.extend(tables.into_iter().map(|(table, _)| table));
         }
+        let used = self.sharing.list_used(&target, &replicated);
         self.sharing.place_extensions(&mut source);
         translation::compare_dependencies(&mut source, &mut target);
         self.scope.restrict(&mut source, &mut target);
@@ -300,7 +317,7 @@ impl SchemaComparer {
         self.unify_spelling(&source, &mut target).await?;
         translation::confirm_translations(&self.schema_map, &mut source, &target);
         let owners = rules.owners.substitute(&mut source, &mut target);
-        let common = self.sharing.list_common(&target);
+        let common = self.sharing.list_common(&source, &target, &used);
         Ok(SchemaComparison {
             source,
             target,

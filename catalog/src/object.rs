@@ -214,6 +214,15 @@ impl CatalogObject {
         ))
     }
 
+    /// Whether both have the same definition, whatever their owners and comments are.
+    #[doc(hidden)]
+    pub fn is_defined_as(&self, other: &Self) -> bool {
+        let mut facts = self.facts.keys().chain(other.facts.keys());
+        facts.all(|fact| {
+            matches!(fact.as_str(), "owner" | "comment") || self.fact(fact) == other.fact(fact)
+        })
+    }
+
     /// The unquoted name of a table.
     pub fn table_name(&self) -> Option<TableName> {
         let is_table = self.id.kind == ObjectKind::Table;
@@ -291,7 +300,8 @@ impl CatalogSchema {
     }
 
     /// For each object, the objects that are part of it.
-    pub(crate) fn parts(&self) -> BTreeMap<&ObjectId, Vec<&CatalogObject>> {
+    #[doc(hidden)]
+    pub fn parts(&self) -> BTreeMap<&ObjectId, Vec<&CatalogObject>> {
         let mut parts: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for object in self.objects.values() {
             if let Some(parent) = &object.parent {

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_catalog::{CatalogObject, CatalogSchema, MigrationPlan, ObjectId, ObjectKind};
-use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::schema_maps;
 
 use crate::config::Config;
@@ -24,6 +25,10 @@ SELECT nspname::text FROM pg_namespace n WHERE nspname::text = ANY ($1) AND EXIS
 
 const COMMON_OBJECT_REMEDY: &str =
     "It belongs to the whole database, so others may use it. Change it on the subscriber yourself.";
+
+const USED_OBJECT_REMEDY: &str = "Another stream uses the subscriber's object of that name. Give \
+    its schema an entry in \"subscriber.schemas\" or rename it on one publisher, before you set \
+    the stream up. If a change suits all streams, make it on the subscriber yourself.";
 
 /// Whose objects a schema of the subscriber holds.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
@@ -46,9 +51,14 @@ pub(super) struct SubscriberSharing {
     is_public_unused: bool,
 }
 
-/// The objects that both servers have, and that a database has only once. No statement changes them
-/// on a subscriber with mapped streams.
-pub(super) struct CommonObjects(BTreeSet<ObjectId>);
+/// The objects that no statement changes on a subscriber with mapped streams.
+pub(super) struct CommonObjects {
+    /// Those that both servers have, and that a database has only once.
+    global: BTreeSet<ObjectId>,
+    /// Those that other streams use in an unmapped schema, and that the publisher defines in
+    /// another way, with their parts.
+    colliding: BTreeSet<ObjectId>,
+}
 
 /// Those of the publisher's schemas that hold more than extensions.
 pub(super) async fn list_occupied(
@@ -94,6 +104,10 @@ impl SubscriberSharing {
         !self.own_map.is_empty() || !self.foreign_targets.is_empty()
     }
 
+    pub(super) fn has_other_streams(&self) -> bool {
+        !self.other_maps.is_empty()
+    }
+
     /// The facts besides [`Self::find_holder`] that a comparison depends on.
     pub(super) fn summarize(&self) -> [bool; 2] {
         [self.has_maps(), self.other_maps.is_empty()]
@@ -136,12 +150,63 @@ impl SubscriberSharing {
         }
     }
 
-    pub(super) fn list_common(&self, target: &CatalogSchema) -> CommonObjects {
+    /// The objects in unmapped schemas on which other streams' targets or the `replicated` tables
+    /// of other streams depend. Call it before the description is restricted.
+    pub(super) fn list_used(
+        &self,
+        target: &CatalogSchema,
+        replicated: &BTreeSet<&TableName>,
+    ) -> BTreeSet<ObjectId> {
+        let mut used = BTreeSet::new();
+        if !self.has_maps() {
+            return used;
+        }
+        let find_table = |one: &CatalogObject| target.find_whole(&one.id)?.table_name();
+        let mut pending = Vec::from_iter(target.objects.values().filter(|one| {
+            self.foreign_targets.contains_key(&one.schema)
+                || find_table(one).is_some_and(|table| replicated.contains(&table))
+        }));
+        let parts = target.parts();
+        while let Some(user) = pending.pop() {
+            for needed in user.needs.iter().filter_map(|id| target.get(id)) {
+                let is_helper = needed.id.kind != ObjectKind::Schema
+                    && find_table(needed).is_none()
+                    && needed.fact("owned by").is_none()
+                    && self.own_map.find_source(&needed.schema).is_none();
+                if is_helper && used.insert(needed.id.clone()) {
+                    pending.push(needed);
+                    pending.extend(parts.get(&needed.id).into_iter().flatten());
+                }
+            }
+        }
+        used
+    }
+
+    /// `used` is the result of [`Self::list_used`].
+    pub(super) fn list_common(
+        &self,
+        source: &CatalogSchema,
+        target: &CatalogSchema,
+        used: &BTreeSet<ObjectId>,
+    ) -> CommonObjects {
+        let mut colliding = BTreeSet::new();
+        for (one, other) in [(source, target), (target, source)] {
+            for object in one.objects.values() {
+                let whole = object.parent.as_ref().unwrap_or(&object.id);
+                if used.contains(whole)
+                    && whole.kind != ObjectKind::Extension
+                    && !(other.get(&object.id)).is_some_and(|other| other.is_defined_as(object))
+                {
+                    colliding.extend([whole.clone(), object.id.clone()]);
+                }
+            }
+        }
         let others = target.of_kind(ObjectKind::Other);
         let common = (target.of_kind(ObjectKind::Extension))
             .chain(others.filter(|one| one.schema.is_empty()))
             .filter(|_| self.has_maps());
-        CommonObjects(common.map(|one| one.id.clone()).collect())
+        let global = common.map(|one| one.id.clone()).collect();
+        CommonObjects { global, colliding }
     }
 
     /// Removes from the restricted descriptions what is not the stream's. `published` are the
@@ -230,10 +295,25 @@ impl SubscriberSharing {
 impl CommonObjects {
     /// Replaces their steps by a remedy.
     pub(super) fn withhold(&self, plan: &mut MigrationPlan) {
-        let withheld = (plan.steps).extract_if(.., |step| self.0.contains(&step.object));
-        for id in BTreeSet::from_iter(withheld.map(|step| step.object)) {
-            plan.left.push((id, COMMON_OBJECT_REMEDY.to_owned()));
+        for (objects, remedy) in [
+            (&self.global, COMMON_OBJECT_REMEDY),
+            (&self.colliding, USED_OBJECT_REMEDY),
+        ] {
+            let withheld = (plan.steps).extract_if(.., |step| objects.contains(&step.object));
+            for id in BTreeSet::from_iter(withheld.map(|step| step.object)) {
+                plan.left.push((id, remedy.to_owned()));
+            }
         }
+    }
+
+    /// Fails if new objects would use another stream's object instead of the publisher's.
+    pub(super) fn refuse_collision(&self, source: &CatalogSchema) -> Result<(), Stop> {
+        let mut needs = source.objects.values().flat_map(|one| &one.needs);
+        let Some(id) = needs.find(|id| self.colliding.contains(id)) else {
+            return Ok(());
+        };
+        let message = format!("the subscriber has {id} with another definition");
+        Err(Stop::new(StopKind::SubscriberShape, message).hint(USED_OBJECT_REMEDY))
     }
 }
 
@@ -282,6 +362,38 @@ mod tests {
         ] {
             let found = sharing.find_holder(schema, is_on_publisher);
             assert_eq!(found, expected, "{schema} in {sharing:?}");
+        }
+    }
+
+    #[test]
+    fn an_object_that_another_stream_uses_is_not_replaced() {
+        use ObjectKind::{Routine, View};
+        let function = ObjectId::new(Routine, "priv.tax()");
+        let build = |schema: &str, body: &str| {
+            let mut all = describe(&[(Routine, "priv", "priv.tax()"), (View, schema, "v")]);
+            for object in all.objects.values_mut() {
+                if object.id == function {
+                    (object.facts).insert("definition".to_owned(), body.to_owned());
+                } else {
+                    object.needs.insert(function.clone());
+                }
+            }
+            all
+        };
+        let sharing = share(&["public=billing"], Some(&["public=shop"]));
+        for (user, body, collides) in [
+            ("shop", "other", true),
+            ("shop", "same", false),
+            ("billing", "other", false),
+        ] {
+            let (source, target) = (build("billing", "same"), build(user, body));
+            let used = sharing.list_used(&target, &BTreeSet::new());
+            let common = sharing.list_common(&source, &target, &used);
+            let mut plan = MigrationPlan::new(&source, &target, true);
+            common.withhold(&mut plan);
+            let is_replaced = plan.steps.iter().any(|step| step.object == function);
+            assert_eq!(is_replaced, user == "billing", "{user} {body}");
+            assert_eq!(common.refuse_collision(&source).is_err(), collides);
         }
     }
 

@@ -111,6 +111,7 @@ impl SetupRun<'_> {
                 table.generated_columns.push(row.get(2));
             }
         }
+        servers.refuse_collision(self.config).await?;
         let (source, target) = servers.describe().await?;
         let defers = self.copies_through_kafka();
         let creation = TableCreation::new(source, &target, scope, missing, defers);

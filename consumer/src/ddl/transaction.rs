@@ -215,6 +215,9 @@ impl DdlTransaction {
         }
         replace_former_labels(sql, &mut change).await?;
         keep_newer_labels(sql, &mut change).await?;
+        (self.boundary)
+            .protect_common_objects((sql, context), &mut self.copies, &mut change)
+            .await?;
         let earlier = self.reports.len();
         let mut applier = ChangeApplier {
             session: &self.session.sql,

@@ -50,6 +50,7 @@ impl WholeSchemaPlan {
     pub(super) async fn read(config: &Config, servers: &mut SchemaComparer) -> Result<Self, Stop> {
         servers.owner_policy = OwnerPolicy::Substitute;
         let comparison = servers.compare(config).await?;
+        comparison.refuse_collision()?;
         let mut roles = comparison.plan(true).roles;
         let SchemaComparison { source, target, .. } = comparison;
         let mut dumped = Vec::new();

@@ -4,6 +4,8 @@
 //! schema of the publisher whose name one of the stream's own targets has taken. A table there
 //! stops the stream, and any other object is reported.
 
+mod common_objects;
+
 use std::collections::BTreeMap;
 
 use walbraid_catalog::{former_name, label_subject};

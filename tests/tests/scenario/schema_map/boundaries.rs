@@ -88,4 +88,51 @@ mod long {
         first.terminate().await;
         second.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_helper_that_another_stream_uses_is_adopted_but_not_replaced() {
+        const HELPERS: &str = "
+            CREATE SCHEMA priv; CREATE TYPE priv.kind AS ENUM ('a')
+            CREATE DOMAIN priv.amount AS int CHECK (VALUE > 0)
+            CREATE FUNCTION priv.tax(n priv.amount) RETURNS int IMMUTABLE RETURN n * 2
+            CREATE TABLE t (id priv.amount PRIMARY KEY, kind priv.kind)
+            ALTER TABLE t ADD tax int GENERATED ALWAYS AS (priv.tax(id)) STORED";
+        const REPLACE: &str = "CREATE OR REPLACE FUNCTION priv.tax(n priv.amount) RETURNS int \
+                               IMMUTABLE RETURN n * 100";
+        let shared = SharedSubscriber::new(DECOYS).await;
+        let billing = shared.add_stream(&[("public", "billing")]).await;
+        let orders = shared.add_stream(&[("public", "orders")]).await;
+        let (mut first, mut second) = (start(&billing).await, start(&orders).await);
+        let (publisher, other) = (billing.bed.publisher().await, orders.bed.publisher().await);
+        migrate(&publisher, HELPERS).await;
+        first.catch_up().await;
+        migrate(&other, HELPERS).await;
+        second.catch_up().await;
+
+        other.run(REPLACE).await;
+        let message = second.consumer().stops(SUBSCRIBER_SHAPE).await;
+        for part in [
+            "function priv.tax",
+            "in schema billing",
+            "subscriber.schemas",
+        ] {
+            assert!(message.contains(part), "{message}");
+        }
+        publisher.run("INSERT INTO t VALUES (2)").await;
+        first.catch_up().await;
+        let subscriber = shared.bed.subscriber().await;
+        assert!(subscriber.holds("SELECT tax = 4 FROM billing.t").await);
+
+        subscriber.run(REPLACE).await;
+        second.start_consumer();
+        second.catch_up().await;
+
+        let typed = "CREATE TYPE priv.state AS ENUM ('b'); CREATE TABLE u (state priv.state)";
+        publisher.run(typed).await;
+        first.catch_up().await;
+        other.run(&typed.replace("'b'", "'o'")).await;
+        let message = second.consumer().stops(SUBSCRIBER_SHAPE).await;
+        assert!(message.contains("type priv.state, because"), "{message}");
+        first.terminate().await;
+    }
 }
