@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::ddl::catch_up::DDL_SCHEMA_VERSION;
 use crate::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork, await_schema_changes};
-use crate::schema_diff::{SchemaComparer, UncomparedObject};
+use crate::schema_diff::{SchemaComparer, SchemaComparison, UncomparedObject};
 use crate::session::{self, Session};
 use crate::stream_state::StreamState;
 
@@ -35,10 +35,10 @@ pub(super) async fn check(config: &Config, probe: PendingProbe, findings: &mut V
     let Ok(subscriber) = session::subscriber(config, APPLICATION).await else {
         return;
     };
-    let mut differences = Vec::new();
+    let (mut differences, mut comparison) = (Vec::new(), None);
     if config.consumer_options.replicates_ddl && !postpones_schema(config) {
         match compare(config, &subscriber, findings).await {
-            Ok(found) => differences = found,
+            Ok(found) => (differences, comparison) = found,
             Err(cause) => findings.push(unchecked(SCHEMA, &cause)),
         }
     }
@@ -62,7 +62,8 @@ pub(super) async fn check(config: &Config, probe: PendingProbe, findings: &mut V
         findings.push(Finding::warning(PENDING, message, PENDING_HINT));
     }
     if !differences.is_empty() {
-        findings.push(report_differences(&differences, work.is_caught_up));
+        let remedy = comparison.and_then(|one| one.find_translation_remedy(&differences));
+        findings.push(report_differences(&differences, work.is_caught_up, remedy));
     }
 }
 
@@ -87,17 +88,17 @@ fn is_pending(config: &Config, work: &PendingWork, finding: &Finding) -> bool {
     }
 }
 
-/// Returns the differences, and adds the other results to `findings`.
+/// Returns the differences with their comparison, and adds the other results to `findings`.
 async fn compare(
     config: &Config,
     subscriber: &Session,
     findings: &mut Vec<Finding>,
-) -> Result<Vec<SchemaDifference>, Stop> {
+) -> Result<(Vec<SchemaDifference>, Option<SchemaComparison>), Stop> {
     if schema::version(subscriber).await? < Some(DDL_SCHEMA_VERSION) {
         let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
         let stop = Stop::new(StopKind::SubscriberShape, message).hint(UPGRADE_HINT);
         findings.push(Finding::error(SCHEMA, stop));
-        return Ok(Vec::new());
+        return Ok((Vec::new(), None));
     }
     let mut servers = SchemaComparer::open(config, APPLICATION).await?;
     let comparison = servers.compare_once(config).await?;
@@ -112,18 +113,26 @@ async fn compare(
         findings.push(Finding::good(SCHEMA, verdict));
     }
     findings.extend(uncompared);
-    Ok(differences)
+    Ok((differences, Some(comparison)))
 }
 
-fn report_differences(differences: &[SchemaDifference], is_caught_up: bool) -> Finding {
+fn report_differences(
+    differences: &[SchemaDifference],
+    is_caught_up: bool,
+    translation_remedy: Option<&str>,
+) -> Finding {
     let state = if is_caught_up {
         "although the stream is caught up"
     } else {
         "and the stream will not change that"
     };
     let objects = list(&Vec::from_iter(differences.iter().map(|one| &one.object)));
-    let hint = "A command was not replicated, or the subscriber was changed. `walbraid schema \
-                diff` shows how, and `walbraid schema apply` repairs it.";
+    let hint = match translation_remedy {
+        Some(remedy) => format!("`walbraid schema diff` shows how. {remedy}"),
+        None => "A command was not replicated, or the subscriber was changed. `walbraid schema \
+                 diff` shows how, and `walbraid schema apply` repairs it."
+            .to_owned(),
+    };
     let message = format!("the schemas differ, {state}: {objects}");
     Finding::warning(SCHEMA, message, hint)
 }

@@ -65,6 +65,23 @@ impl SchemaComparison {
         };
         self.source.objects.values().filter_map(describe).collect()
     }
+
+    /// The remedy for `differences`, if `schema apply` has no statement for some of them.
+    pub fn find_translation_remedy<'a>(
+        &self,
+        differences: impl IntoIterator<Item = &'a SchemaDifference>,
+    ) -> Option<&'static str> {
+        let (untranslated, others): (Vec<_>, Vec<_>) = differences.into_iter().partition(|one| {
+            let object = self.source.get(&one.object);
+            object.is_some_and(|object| object.translation_doubt().is_some())
+        });
+        (!untranslated.is_empty()).then_some(if others.is_empty() {
+            "Create or change the objects that are not translated on the subscriber yourself."
+        } else {
+            "Create or change the objects that are not translated on the subscriber yourself. \
+             `walbraid schema apply` changes only the others."
+        })
+    }
 }
 
 /// The publisher's name for a relation or type of the translated description.

@@ -22,6 +22,8 @@ use crate::report::output::{block, json as print_json, line, statement};
 use crate::report::terminal::Terminal;
 use crate::report::verdict::NegativeVerdict;
 
+const APPLY_HINT: &str = "`walbraid schema apply` changes it, and --sql prints the statements.";
+
 pub(crate) async fn run(config: &Config, command: &SchemaCommand) -> Result<ExitCode, Stop> {
     let is_settled = match command {
         SchemaCommand::Diff(options) => diff(config, options).await,
@@ -99,9 +101,11 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
             0 if reports.is_empty() && !uncompared.is_empty() => line(PARTLY_EQUAL),
             0 => line(describe_equality(&reports)),
             count => advice(format_args!(
-                "The subscriber differs in {count} object{}. `walbraid schema apply` changes it, \
-                 and --sql prints the statements.",
-                if count == 1 { "" } else { "s" }
+                "The subscriber differs in {count} object{}. {}",
+                if count == 1 { "" } else { "s" },
+                comparison
+                    .find_translation_remedy(differences.iter().filter(|one| !work.explains(one)))
+                    .unwrap_or(APPLY_HINT)
             )),
         }
     }

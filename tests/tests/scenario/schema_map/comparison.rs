@@ -63,6 +63,7 @@ mod long {
         let text = second.run(&["schema", "diff"]).await.expect(7).stdout;
         let expected = ["table orders.orders", "not translated: view shop.pairs"];
         assert_has(&text, &expected);
+        assert!(!text.contains("schema apply` changes"), "{text}");
         subscriber.run(&write_view("shop", "shop")).await;
         let text = second.run(&["schema", "diff"]).await.expect(0).stdout;
         assert_has(&text, &["The schemas are equal."]);
