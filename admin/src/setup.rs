@@ -428,7 +428,13 @@ impl SetupRun<'_> {
         let slot = self.publisher.inspect_slot(&stream.slot).await?;
         self.source()
             .usable(slot.as_ref(), &stream.slot)
-            .map_err(|stop| stop.hint(BEGIN_ANEW))?;
+            .map_err(|stop| match (stop.kind, stop.hint.clone()) {
+                // The configuration may be a second stream's, with the first one's name.
+                (StopKind::SlotForeign, Some(hint)) => stop.hint(format!(
+                    "{hint} Only if this stream has lost its own slot: {BEGIN_ANEW}"
+                )),
+                _ => stop.hint(BEGIN_ANEW),
+            })?;
         made.say(false, &format!("slot \"{}\"", stream.slot));
         let options = resume::producer_options(self.config);
         let producer = fan_out::producer_config(self.config).await;

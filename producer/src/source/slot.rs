@@ -37,6 +37,10 @@ pub const AWAITED_SLOTS: &str = "awaited (name) as (
 /// Precedes [`BEGIN_ANEW`] where the configuration may name another's slot.
 const IS_IT_OURS: &str = "Is \"publisher.slot\" correct?";
 
+/// The remedy for a second database whose configuration has the first one's names.
+const OTHER_DATABASE: &str = "A second stream needs its own name, slot and topic (init --stream). \
+    Otherwise check \"publisher.url\" and \"publisher.slot\".";
+
 /// A slot's row.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Slot {
@@ -240,7 +244,8 @@ pub fn unfit(slot: Option<&Slot>, name: &str, database: &str) -> Option<Stop> {
             return foreign(
                 format!("slot \"{name}\" belongs to database \"{of}\""),
                 format!("The connection is to database \"{database}\"."),
-            );
+            )
+            .map(|stop| stop.hint(OTHER_DATABASE));
         }
         _ => {}
     }
