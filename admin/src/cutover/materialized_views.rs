@@ -11,6 +11,7 @@ use walbraid_schemas::{Stop, quote};
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
+use crate::copies::copy_targets::list;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::published::ForeignSchemas;
@@ -53,6 +54,20 @@ SELECT DISTINCT n.nspname, c.relname FROM pg_locks l
 JOIN pg_class c ON c.oid = l.relation JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE l.pid = pg_backend_pid() AND c.relkind = 'm' AND c.oid <> $1::text::regclass";
 
+/// The relations in schemas `$1` that the open transaction has read, without extensions' members.
+const READ_FOREIGN: &str = "
+SELECT DISTINCT n.nspname, c.relname FROM pg_locks l
+JOIN pg_class c ON c.oid = l.relation JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE l.pid = pg_backend_pid() AND l.mode IN ('AccessShareLock', 'RowShareLock')
+  AND c.relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND n.nspname::text = ANY ($1::text[])
+  AND NOT EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_class'::regclass
+                  AND d.objid = c.oid AND d.deptype = 'e')
+ORDER BY 1, 2";
+
+/// The remedy for a view whose function looks in a schema that is not the stream's.
+const USE_OWN_SCHEMAS: &str = "Make the view's functions use this stream's schemas: give them a \
+    BEGIN ATOMIC body on the publisher, which is translated, or change them on the subscriber.";
+
 /// A view's rows can depend on the time zone and the search path, so those keep their defaults.
 const SETTINGS: &[(&str, &str)] = &[
     ("client_encoding", "UTF8"),
@@ -67,6 +82,7 @@ struct ListedView {
     schema: String,
     name: String,
     is_in_scope: bool,
+    is_from_publisher: bool,
 }
 
 impl ListedView {
@@ -76,7 +92,10 @@ impl ListedView {
 }
 
 /// The views to refresh, in dependency order.
-pub(crate) struct ViewList(Vec<ListedView>);
+pub(crate) struct ViewList {
+    views: Vec<ListedView>,
+    foreign_schemas: Vec<String>,
+}
 
 impl ViewList {
     /// The publisher's populated views.
@@ -87,7 +106,7 @@ impl ViewList {
         let rows = publisher
             .fetch_all(VIEWS, &[&scope.on_publisher, &false])
             .await?;
-        Ok(Self::from_rows(&rows, scope.map, &scope.foreign))
+        Ok(Self::from_rows(&rows, Some(scope.map), &scope.foreign))
     }
 
     /// All of the subscriber's views. It is not known which were populated on the publisher.
@@ -97,27 +116,43 @@ impl ViewList {
         foreign: &ForeignSchemas,
     ) -> Result<Self, Stop> {
         let rows = subscriber.fetch_all(VIEWS, &[&scope, &true]).await?;
-        Ok(Self::from_rows(&rows, &SchemaMap::default(), foreign))
+        Ok(Self::from_rows(&rows, None, foreign))
     }
 
-    fn from_rows(rows: &[Row], map: &SchemaMap, foreign: &ForeignSchemas) -> Self {
+    /// The publisher's rows come with the map that translates them.
+    fn from_rows(rows: &[Row], map: Option<&SchemaMap>, foreign: &ForeignSchemas) -> Self {
         let views = rows.iter().map(|row| ListedView {
-            schema: map.rename_schema(row.get(0)).into_owned(),
+            schema: map.map_or_else(
+                || row.get(0),
+                |map| map.rename_schema(row.get(0)).into_owned(),
+            ),
             name: row.get(1),
             is_in_scope: row.get(2),
+            is_from_publisher: map.is_some(),
         });
-        Self(
-            views
+        Self {
+            views: views
                 .filter(|view| !foreign.contains(&view.schema))
                 .collect(),
-        )
+            foreign_schemas: foreign.names().to_vec(),
+        }
+    }
+
+    /// The schemas that a view must not read. The subscriber's own views may combine streams.
+    fn list_forbidden_schemas(&self, map: &SchemaMap, view: &ListedView) -> &[String] {
+        let is_in_target = map.find_source(&view.schema).is_some();
+        if !map.is_empty() && (view.is_from_publisher || is_in_target) {
+            &self.foreign_schemas
+        } else {
+            &[]
+        }
     }
 
     /// Whether it has the view with this type and identity, as an event trigger gives them.
     pub(crate) fn includes(&self, object: &str) -> bool {
         // PostgreSQL quotes a name only if it must.
         let spell = |name: &str| [quote::identifier(name), name.to_owned()];
-        self.0.iter().any(|view| {
+        self.views.iter().any(|view| {
             spell(&view.schema).iter().any(|schema| {
                 let identify = |name: &String| format!("materialized view {schema}.{name}");
                 spell(&view.name)
@@ -132,7 +167,7 @@ impl ViewList {
 enum RefreshOutcome {
     /// It has read these other views.
     Done(Vec<String>),
-    /// The server's reason, and whether that was a view without data.
+    /// The reason, and whether that was a view without data.
     Refused(String, bool),
 }
 
@@ -145,7 +180,7 @@ pub(crate) async fn refresh(
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let (mut problems, mut due) = (Vec::new(), Vec::new());
-    for view in &views.0 {
+    for view in &views.views {
         let (schema, name) = (view.schema.as_str(), view.name.as_str());
         if config.consumer_options.excludes(schema, name) {
             continue;
@@ -169,7 +204,7 @@ pub(crate) async fn refresh(
         };
         problems.extend(problem.map(|problem| (view, problem)));
     }
-    for (view, outcome) in due.iter().zip(refresh_all(config, &due).await?) {
+    for (view, outcome) in due.iter().zip(refresh_all(config, &views, &due).await?) {
         match outcome {
             RefreshOutcome::Done(_) => {
                 operator.report(&format!(
@@ -190,7 +225,11 @@ pub(crate) async fn refresh(
 
 /// The catalog does not show what a function reads. So a view is refreshed again if it has read one
 /// that was refreshed later. Only a cycle needs more passes than there are views.
-async fn refresh_all(config: &Config, views: &[&ListedView]) -> Result<Vec<RefreshOutcome>, Stop> {
+async fn refresh_all(
+    config: &Config,
+    all: &ViewList,
+    views: &[&ListedView],
+) -> Result<Vec<RefreshOutcome>, Stop> {
     let (mut outcomes, mut attempted_at) = (Vec::new(), vec![0; views.len()]);
     let (mut clock, mut refreshed_at) = (0, HashMap::<String, usize>::new());
     for _ in 0..views.len() {
@@ -207,7 +246,8 @@ async fn refresh_all(config: &Config, views: &[&ListedView]) -> Result<Vec<Refre
             if !is_due {
                 continue;
             }
-            let outcome = execute(config, view).await?;
+            let forbidden = all.list_forbidden_schemas(config.schema_map(), view);
+            let outcome = execute(config, view, forbidden).await?;
             if matches!(outcome, RefreshOutcome::Done(_)) {
                 clock += 1;
                 refreshed_at.insert(view.sql(), clock);
@@ -225,8 +265,12 @@ async fn refresh_all(config: &Config, views: &[&ListedView]) -> Result<Vec<Refre
     Ok(outcomes)
 }
 
-/// Refreshes one view, or describes why the server refused.
-async fn execute(config: &Config, view: &ListedView) -> Result<RefreshOutcome, Stop> {
+/// Refreshes one view, unless the server refuses or the view reads a `forbidden` schema.
+async fn execute(
+    config: &Config,
+    view: &ListedView,
+    forbidden: &[String],
+) -> Result<RefreshOutcome, Stop> {
     let connect = config.consumer.subscriber.connect.clone();
     let connect = connect.with_default_application_name("walbraid refresh");
     let session = Session::connect("subscriber", &connect, SETTINGS).await?;
@@ -243,14 +287,38 @@ async fn execute(config: &Config, view: &ListedView) -> Result<RefreshOutcome, S
             }
             _ => error.message().to_owned(),
         };
-        let problem = format!(
-            "could not be refreshed: {reason}. Fix the cause, so that this succeeds on the \
-             subscriber: {refresh};"
-        );
+        let may_be_foreign = [SqlState::INSUFFICIENT_PRIVILEGE, SqlState::UNDEFINED_TABLE];
+        let problem = if !forbidden.is_empty() && may_be_foreign.contains(error.code()) {
+            format!(
+                "could not be refreshed: {reason}. Do not grant or create anything in a schema \
+                 that is not this stream's ({}). {USE_OWN_SCHEMAS} If the cause is another, fix \
+                 it, so that this succeeds on the subscriber: {refresh};",
+                list(forbidden)
+            )
+        } else {
+            format!(
+                "could not be refreshed: {reason}. Fix the cause, so that this succeeds on the \
+                 subscriber: {refresh};"
+            )
+        };
         let lacks_data = *error.code() == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         return Ok(RefreshOutcome::Refused(problem, lacks_data));
     }
     result.or_stop("subscriber")?;
+    if !forbidden.is_empty() {
+        let foreign = session.fetch_all(READ_FOREIGN, &[&forbidden]).await?;
+        if !foreign.is_empty() {
+            session.run("ROLLBACK").await?;
+            session.close().await?;
+            let describe = |row: &Row| quote::readable(row.get(0), row.get(1));
+            let problem = format!(
+                "was not refreshed, because it reads data that is not this stream's: {}. \
+                 {USE_OWN_SCHEMAS}",
+                list(&Vec::from_iter(foreign.iter().map(describe)))
+            );
+            return Ok(RefreshOutcome::Refused(problem, false));
+        }
+    }
     let read = session.fetch_all(READ_VIEWS, &[&name]).await?;
     session.run("COMMIT").await?;
     session.close().await?;

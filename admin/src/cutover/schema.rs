@@ -78,6 +78,16 @@ pub(super) async fn obstacles(
             operator.report(&format!("note      {object}"));
         }
     }
+    for object in comparison.source.objects.values() {
+        if let Some(schema) = object.former_schema() {
+            operator.report(&format!(
+                "warning   {} keeps the publisher's schema name \"{schema}\". On the subscriber \
+                 it fails, or uses the schema of that name. Change it before the applications \
+                 use it.",
+                object.id
+            ));
+        }
+    }
     let rows = servers
         .publisher
         .fetch_all(OTHER_TABLES, &[&scope.on_publisher])

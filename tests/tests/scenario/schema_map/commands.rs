@@ -57,6 +57,23 @@ mod long {
         pipeline.catch_up().await;
     }
 
+    /// A function's body in a string keeps the schema name, and so reads the decoy.
+    async fn refuse_view_of_decoy(billing: &MappedStream, pipeline: &Pipeline) {
+        let publisher = billing.bed.publisher().await;
+        let create = "
+            CREATE FUNCTION tally() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM public.t';
+            CREATE MATERIALIZED VIEW tallied AS SELECT tally()";
+        publisher.run(create).await;
+        let report = pipeline.run(&CUTOVER).await.expect(8).stdout;
+        assert!(report.contains("this stream's: public.t."), "{report}");
+        assert!(report.contains("tally() keeps the publisher's"), "{report}");
+        let is_filled = "SELECT ispopulated FROM pg_matviews WHERE matviewname = 'tallied'";
+        assert!(!billing.bed.subscriber().await.holds(is_filled).await);
+        let repair = "
+            CREATE OR REPLACE FUNCTION tally() RETURNS bigint RETURN (SELECT count(*) FROM t)";
+        publisher.run(repair).await;
+    }
+
     #[tokio::test]
     async fn one_stream_is_repaired_and_cut_over_and_the_other_is_promoted() {
         let subscriber = SharedSubscriber::new(OBJECTS).await;
@@ -78,6 +95,7 @@ mod long {
         let refused = first.run(&CUTOVER).await.expect(8).stdout;
         assert!(refused.contains("still takes writes"), "{refused}");
         source.run("COMMIT").await;
+        refuse_view_of_decoy(&billing, &first).await;
         let report = first.run(&CUTOVER).await.expect(0).stdout;
         assert!(report.contains("search_path"), "{report}");
         assert!(!report.contains("orders"), "{report}");
