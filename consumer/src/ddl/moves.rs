@@ -21,8 +21,8 @@ WHERE nspname = $2 AND has_schema_privilege(oid, 'USAGE') AND (
     OR has_schema_privilege(oid, 'CREATE')
         AND NOT EXISTS (SELECT FROM pg_class WHERE relname = $3 AND relnamespace = target.oid))";
 
-/// A leaving table that cannot follow stays where it is, and the next inventory marks it. An object
-/// that comes from a schema which the role cannot use is not the subscriber's object of that name.
+/// A leaving table that cannot follow stays where it is, and is marked there. An object that comes
+/// from a schema which the role cannot use is not the subscriber's object of that name.
 pub(super) async fn omit_impossible_moves(
     session: &Session,
     change: &mut SchemaChange,
@@ -40,7 +40,13 @@ pub(super) async fn omit_impossible_moves(
                     .await?;
                 if rows.is_empty() {
                     has_staying_table = true;
-                    continue;
+                    if subject.former_target != Some(subject.table_name()) {
+                        continue;
+                    }
+                    // The table now moves to its own schema, which changes nothing.
+                    subject.schema = former;
+                    subject.former_target = Some(subject.table_name());
+                    subject.objects.clear();
                 }
             }
             Some(former) if joining.is_some() || !subject.is_table() => {

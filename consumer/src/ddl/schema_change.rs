@@ -159,7 +159,7 @@ impl ChangeApplier<'_> {
         let (name, former) = (subject.table_name(), former_name(subject));
         match (subject.kind.as_str(), &former) {
             ("SCHEMA", Some(former)) => self.copies.rename_schema(&former.name, &subject.name),
-            ("TABLE", Some(former)) => self.copies.rename_table(former, &name),
+            ("TABLE", Some(former)) if *former != name => self.copies.rename_table(former, &name),
             // Values that were copied or parked have the former labels or attributes.
             ("TYPE", None) if !subject.is_new && !subject.is_needed && !subject.is_dropped() => {
                 let is_enum = subject.objects.iter().any(|one| one.kind == "enum");
