@@ -1,8 +1,8 @@
 //! Keeps a stream from changing an object that another stream uses in an unmapped schema.
 //!
 //! Two publishers can each have a function or type of the same name there, but the subscriber has
-//! only one. An equal definition is adopted. Another one stops the stream if one of its tables
-//! needs the object, and is reported otherwise.
+//! only one. An equal definition is adopted. Another one stops the stream, because a later table
+//! would use the wrong object. Another view, a drop and a rename alone are reported.
 
 use walbraid_catalog::{CatalogObject, CatalogSchema, former_name, label_subject};
 use walbraid_reader::error::Failure;
@@ -15,21 +15,12 @@ use super::{StreamBoundary, build_report};
 use crate::ddl::context::DdlContext;
 use crate::ddl::copies::CopyLedger;
 use crate::ddl::describe::describe_subjects;
-use crate::table_sync::writers::written_by;
 
 const USERS: &str = include_str!("common_objects.sql");
 
 const REMEDY: &str = "If the change suits all streams, make it on the subscriber yourself, and \
     restart the consumer. Otherwise set this stream up again, after you have given the schema an \
     entry in \"subscriber.schemas\" or renamed it on the publisher.";
-
-/// Who depends on an object that another stream uses.
-struct ObjectUsers {
-    /// A phrase for one user that is another stream's.
-    other: String,
-    /// The tables of all streams.
-    tables: Vec<TableName>,
-}
 
 impl StreamBoundary {
     /// Removes from the change the objects that other streams use, or fails.
@@ -44,8 +35,8 @@ impl StreamBoundary {
         }
         let mut common = Vec::new();
         for (at, subject) in change.subjects.iter().enumerate() {
-            let users = self.find_users(session, context, copies, subject).await?;
-            common.extend(users.map(|users| (at, users)));
+            let user = self.find_user(session, context, copies, subject).await?;
+            common.extend(user.map(|user| (at, user)));
         }
         if common.is_empty() {
             return Ok(());
@@ -57,23 +48,20 @@ impl StreamBoundary {
         let settings = format!("{}; SET LOCAL TimeZone TO DEFAULT", quoting("off"));
         session.batch_execute(&settings).await?;
 
-        let written = written_by(session, &context.config.stream).await?;
-        let is_own = |table| written.as_ref().is_none_or(|all| all.contains(table));
-        let has_table = (change.subjects.iter()).any(|one| one.is_table() && !one.is_dropped());
-        for (at, users) in common.iter().rev() {
+        for (at, user) in common.iter().rev() {
             let subject = change.subjects.remove(*at);
             let differs = !subject.objects.iter().all(|one| is_present(one, &present));
             if !differs && subject.drops.is_empty() && subject.renames.is_empty() {
                 continue;
             }
             let object = label_subject(&subject);
-            let reason = format!("{} uses the subscriber's object of that name", users.other);
-            if differs && (has_table || users.tables.iter().any(is_own)) {
+            let reason = format!("{user} uses the subscriber's object of that name");
+            if differs && !matches!(subject.kind.as_str(), "VIEW" | "MATERIALIZED VIEW") {
                 let message = format!("cannot change {object}, because {reason}");
                 let stop = Stop::new(StopKind::SubscriberShape, message).hint(REMEDY);
                 return Err(Failure::Definite(stop.detail(
                     "The streams share each schema that has no entry in \"subscriber.schemas\", \
-                     and a table of this stream needs another definition.",
+                     and the publisher has another definition.",
                 )));
             }
             if let Some(access) = &mut change.access {
@@ -85,14 +73,14 @@ impl StreamBoundary {
         Ok(())
     }
 
-    /// `None` unless the subject is in an unmapped schema, and another stream depends on it.
-    async fn find_users(
+    /// A phrase for another stream that depends on the subject, if that is in an unmapped schema.
+    async fn find_user(
         &self,
         session: &Session,
         context: &DdlContext,
         copies: &mut CopyLedger,
         subject: &ChangeSubject,
-    ) -> Result<Option<ObjectUsers>, Failure> {
+    ) -> Result<Option<String>, Failure> {
         let name = former_name(subject).unwrap_or_else(|| subject.table_name());
         if subject.is_table() || self.map.find_source(&name.schema).is_some() {
             return Ok(None);
@@ -114,7 +102,7 @@ impl StreamBoundary {
             let found = shared.find(|(table, _)| tables.contains(table));
             other = found.map(|(table, _)| format!("table {table} of another stream"));
         }
-        Ok(other.map(|other| ObjectUsers { other, tables }))
+        Ok(other)
     }
 }
 
