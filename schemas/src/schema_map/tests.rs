@@ -29,7 +29,7 @@ fn invalid_maps_are_refused() {
     }
     let long = "é".repeat(32);
     for (entries, error) in [
-        (&[&*format!("a={long}")][..], TooLong(long.clone())),
+        (&[&*format!("a={long}")][..], TooLong(long)),
         (&["pg_catalog=a"], Reserved("pg_catalog".into())),
         (&["a=walbraid"], Reserved("walbraid".into())),
         (&["a=a"], Unchanged("a".into())),

@@ -1,5 +1,7 @@
 //! Tests of translating the names in a stream's records.
 
+#![allow(clippy::unwrap_used)]
+
 use super::*;
 use crate::inventory::{InventoryDelta, Member};
 use crate::pattern::Pattern;
