@@ -339,9 +339,20 @@ mod tests {
             },
         };
         let flights = FlightSender::start(Arc::new(producer.unwrap()), config, drop).unwrap();
+        let mut flight = RecordFlight::default();
         for sequence in 0..4 {
-            flights.push((sequence, 0), OwnedHeaders::new(), (b"key", b"payload"));
+            let record = QueuedRecord {
+                sequence,
+                partition: 0,
+                headers: OwnedHeaders::new(),
+                key: flight.append(b"key"),
+                payload: flight.append(b"payload"),
+            };
+            flight.records.push(record);
         }
+        // With `push`, the thread could take the first record as a flight of its own.
+        flights.queue.lock().flights.push_back(flight);
+        flights.queue.changed.notify_one();
         while flights.producer().in_flight_count() < 2 {
             std::thread::yield_now();
         }
