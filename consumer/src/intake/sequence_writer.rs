@@ -4,6 +4,7 @@
 //! are spread. That attempt may fail. The guarantee comes from the check of each record, which
 //! waits until it succeeds, or stops the lane.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -38,6 +39,8 @@ pub(crate) struct SequenceWriter {
     options: Arc<Options>,
     rows: RowTracker,
     polled: PolledValues,
+    /// The polled values that may be in another stream's schema, in the order of the topic.
+    unexamined: VecDeque<SequenceBatch>,
     /// The catalog version that `rows` is valid for.
     version: String,
     version_due_at: Instant,
@@ -78,6 +81,7 @@ impl SequenceWriter {
             options: Arc::clone(options),
             rows: RowTracker::default(),
             polled: PolledValues::default(),
+            unexamined: VecDeque::new(),
             version: String::new(),
             version_due_at: Instant::now(),
             update_count: metrics.sequence_updates(),
@@ -114,8 +118,18 @@ impl SequenceWriter {
                 );
                 continue;
             };
-            let mut batch = OnPublisher::new(batch).rename(&self.options.schema_map);
-            omit_refused(&mut batch, &self.options, session, schemas, stop).await;
+            let batch = OnPublisher::new(batch).rename(&self.options.schema_map);
+            // A round repeats every value.
+            if batch.starts_round {
+                self.unexamined.clear();
+            }
+            self.unexamined.push_back(batch);
+        }
+        while let Some(mut batch) = self.unexamined.pop_front() {
+            if !omit_refused(&mut batch, &self.options, session, schemas, stop).await {
+                self.unexamined.push_front(batch);
+                break;
+            }
             if batch.starts_round {
                 self.rows.forget_values();
             }
@@ -279,17 +293,18 @@ impl Drop for SequenceWriter {
     }
 }
 
-/// Removes the values of the sequences that are not the stream's to set.
+/// Removes the values of the sequences that are not the stream's to set. Returns false if the
+/// subscriber could not be asked.
 async fn omit_refused(
     batch: &mut SequenceBatch,
     options: &Options,
     session: &mut CatalogSession,
     schemas: &mut SchemaGuard,
     stop: &CancellationToken,
-) {
+) -> bool {
     let is_admitted = |value: &SequenceValue| schemas.admits(&value.sequence.schema, options);
     if batch.values.iter().all(is_admitted) {
-        return;
+        return true;
     }
     let limit = session.answer_limit;
     let examine = async {
@@ -300,13 +315,19 @@ async fn omit_refused(
         session.put_back(open);
         Ok(())
     };
-    attempt(stop, in_time(limit, examine)).await;
+    attempt(stop, in_time(limit, examine)).await
 }
 
-/// Runs work that a later call repeats if it fails.
-async fn attempt(stop: &CancellationToken, work: impl Future<Output = Result<(), Failure>>) {
-    if let Some(Err(failure)) = stop.run_until_cancelled(work).await {
+/// Runs work that a later call repeats if it fails. Returns whether it has succeeded.
+async fn attempt(
+    stop: &CancellationToken,
+    work: impl Future<Output = Result<(), Failure>>,
+) -> bool {
+    let outcome = stop.run_until_cancelled(work).await;
+    if let Some(Err(failure)) = outcome {
         let error = failure.into_stop().message;
         tracing::debug!(error, "could not update the subscriber's sequences");
+        return false;
     }
+    outcome.is_some()
 }

@@ -88,6 +88,37 @@ mod long {
         shared.assert_decoys_unchanged().await;
     }
 
+    #[tokio::test]
+    async fn a_sequence_of_another_stream_is_not_set_after_a_failed_lookup() {
+        let shared = SharedSubscriber::new("").await;
+        let billing = shared.add_stream(&[("public", "billing")]).await;
+        let orders = shared.add_stream(&[("public", "orders")]).await;
+        let (publisher, subscriber) = (orders.bed.publisher().await, shared.bed.subscriber().await);
+        subscriber.run(&create_tables(&["billing", "orders"])).await;
+        publisher.run(&create_tables(&["public"])).await;
+        let _neighbor = billing.bed.set_up(&billing.config()).await;
+        let mut config = orders.config();
+        config.text("sequences", "mode", "replicate");
+        let mut pipeline = orders.bed.pipeline_with(&config).await;
+        pipeline.consumer().expect_in_log("");
+        pipeline.catch_up().await;
+
+        let blocker = shared.bed.subscriber().await;
+        blocker.run("BEGIN; LOCK walbraid.streams").await;
+        let values = "CREATE SCHEMA billing; CREATE SEQUENCE billing.ticket;
+                      SELECT setval('billing.ticket', 70), setval('public.ticket', 90)";
+        publisher.run(values).await;
+        let cancels_lookup = "
+            SELECT coalesce(bool_or(pg_cancel_backend(pid) AND query ~ 'ORDER BY stream$'), false)
+            FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
+        until_true(&subscriber, cancels_lookup).await;
+        drop(blocker);
+        until_true(&subscriber, "SELECT last_value = 90 FROM orders.ticket").await;
+        let is_untouched = "SELECT NOT is_called FROM billing.ticket";
+        assert!(subscriber.holds(is_untouched).await);
+        pipeline.terminate().await;
+    }
+
     fn start_consumer(pipeline: &mut Pipeline) {
         pipeline.start_consumer();
         pipeline
