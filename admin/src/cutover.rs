@@ -137,8 +137,11 @@ impl<'a> CutoverProcedure<'a> {
             reverse.refuse_repetition(config, &subscriber).await?;
         }
         Box::pin(unknown_stream::require(config, &subscriber)).await?;
-        if let Some(warning) = describe_search_path(config.schema_map()) {
-            operator.report(&warning);
+        // For a switch, this is an obstacle.
+        if !options.switch
+            && let Some(text) = describe_search_path(config.schema_map())
+        {
+            operator.report(&format!("warning   {text}"));
         }
         Ok(Self {
             config,

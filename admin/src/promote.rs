@@ -297,8 +297,8 @@ impl PromoteCommand<'_> {
         found.extend(prepared::list_obstacles(stream, self.options, self.target.is_some()).await?);
         let (config, sql) = (&stream.config, &stream.sql);
         found.extend(gate::check_target(config).await?);
-        if let Some(warning) = describe_search_path(config.schema_map()) {
-            operator.report(&warning);
+        if let Some(text) = describe_search_path(config.schema_map()) {
+            operator.report(&format!("warning   {text}"));
         }
         let scope = PromotionScope::read(stream).await?;
         found.extend(gate::check_promoted_roles(sql, &scope.foreign, operator).await?);

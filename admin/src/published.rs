@@ -89,9 +89,7 @@ pub(crate) fn locate_tables(config: &Config, tables: &[TableName]) -> OnPublishe
 pub fn explain_publisher_name(map: &SchemaMap, name: &str) -> Option<Stop> {
     let mut sources = (map.pairs()).filter(|(source, _)| map.to_publisher(source).is_none());
     sources.find_map(|(source, target)| {
-        let spellings = [quote::identifier(source), source.to_owned()];
-        let mut rests = spellings.iter().map(|one| name.strip_prefix(one.as_str()));
-        let table = rests.find_map(|rest| rest?.strip_prefix('.'))?;
+        let table = quote::strip_schema(name, source)?;
         let message = format!("{name} is a name on the publisher");
         let stop = Stop::new(StopKind::Usage, message).detail(format!(
             "\"subscriber.schemas\" maps schema \"{source}\" to \"{target}\"."
@@ -100,12 +98,12 @@ pub fn explain_publisher_name(map: &SchemaMap, name: &str) -> Option<Stop> {
     })
 }
 
-/// The warning of a command that lets the applications move to the subscriber.
+/// The change that applications need before they move to the subscriber, if there is a map.
 pub(crate) fn describe_search_path(map: &SchemaMap) -> Option<String> {
     (!map.is_empty()).then(|| {
         format!(
-            "warning   the schemas have other names on the subscriber ({map}). Change the \
-             applications' search_path, and the schema names in their SQL and in function bodies."
+            "the schemas have other names on the subscriber ({map}). Change the applications' \
+             search_path, and the schema names in their SQL and in function bodies."
         )
     })
 }

@@ -150,15 +150,11 @@ impl ViewList {
 
     /// Whether it has the view with this type and identity, as an event trigger gives them.
     pub(crate) fn includes(&self, object: &str) -> bool {
-        // PostgreSQL quotes a name only if it must.
-        let spell = |name: &str| [quote::identifier(name), name.to_owned()];
+        let qualified = object.strip_prefix("materialized view ");
         self.views.iter().any(|view| {
-            spell(&view.schema).iter().any(|schema| {
-                let identify = |name: &String| format!("materialized view {schema}.{name}");
-                spell(&view.name)
-                    .iter()
-                    .any(|name| identify(name) == object)
-            })
+            let name = qualified.and_then(|one| quote::strip_schema(one, &view.schema));
+            // PostgreSQL quotes a name only if it must.
+            name.is_some_and(|name| name == view.name || name == quote::identifier(&view.name))
         })
     }
 }

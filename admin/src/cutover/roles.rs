@@ -71,7 +71,7 @@ pub(super) async fn obstacles(
     let names = comparison.list_compared();
     let mut wanted = settings::read(publisher, database, &names).await?;
     let mut present = settings::read(subscriber, database, &names).await?;
-    // With a map, the publisher's search path would be wrong. The command warns of that instead.
+    // With a map, the publisher's search path would be wrong. The command says that instead.
     for settings in [&mut wanted, &mut present] {
         settings.retain(|one| scope.map.is_empty() || one.name != "search_path");
     }

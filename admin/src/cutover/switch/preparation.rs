@@ -19,7 +19,7 @@ use crate::cutover::{CutoverProcedure, PreparationMode, gate};
 use crate::operator::{Operator, ProgressDisplay};
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
-use crate::published::ForeignSchemas;
+use crate::published::{ForeignSchemas, describe_search_path};
 use crate::publisher::scope::PublishedScope;
 use crate::session::{OrStop, Session};
 use crate::switch_state;
@@ -101,6 +101,12 @@ impl<'a> CutoverProcedure<'a> {
         let has_pause = config.cutover.pause.is_some();
         let plan = gate::rehearse(config, publisher, has_pause, self.operator).await?;
         add_new(found, plan.obstacles);
+        // No check can see the applications' SQL, and a switch gives them no time to change it.
+        let renamed = describe_search_path(config.schema_map()).map(|text| {
+            let text = format!("{text} The switched clients would otherwise use other tables.");
+            CutoverObstacle::new(ObstacleKind::Schema, "map", text)
+        });
+        add_new(found, Vec::from_iter(renamed));
         Ok(plan.closes_publisher)
     }
 

@@ -112,16 +112,10 @@ pub struct PublishedColumn {
 }
 
 impl PublishedColumn {
-    /// The part of `type_sql` after `schema`, which PostgreSQL quotes only if it must.
-    fn strip_schema<'a>(type_sql: &'a str, schema: &str) -> Option<&'a str> {
-        let spellings = [quote::identifier(schema), schema.to_owned()];
-        (spellings.iter()).find_map(|one| type_sql.strip_prefix(one.as_str())?.strip_prefix('.'))
-    }
-
     fn rename_type(&mut self, map: &SchemaMap) {
         if let Some(schema) = &self.type_schema
             && let Some(target) = map.find_target(schema)
-            && let Some(name) = Self::strip_schema(&self.type_sql, schema)
+            && let Some(name) = quote::strip_schema(&self.type_sql, schema)
         {
             self.type_sql = format!("{}.{name}", quote::identifier(target));
             self.type_schema = Some(target.to_owned());
@@ -131,7 +125,7 @@ impl PublishedColumn {
     /// Whether the subscriber's `type_sql` names this column's type.
     pub(super) fn has_type(&self, type_sql: &str) -> bool {
         let names = self.type_schema.as_ref().and_then(|schema| {
-            Self::strip_schema(&self.type_sql, schema).zip(Self::strip_schema(type_sql, schema))
+            quote::strip_schema(&self.type_sql, schema).zip(quote::strip_schema(type_sql, schema))
         });
         names.map_or(self.type_sql == type_sql, |(own, other)| own == other)
     }

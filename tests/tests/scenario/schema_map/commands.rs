@@ -3,6 +3,7 @@
 mod long {
     use serde_json::{Value, json};
     use walbraid_tests::bed::Pipeline;
+    use walbraid_tests::log::event;
 
     use crate::promotion::{self, await_topic};
     use crate::schema_map::{MappedStream, SharedSubscriber};
@@ -72,6 +73,33 @@ mod long {
         let repair = "
             CREATE OR REPLACE FUNCTION tally() RETURNS bigint RETURN (SELECT count(*) FROM t)";
         publisher.run(repair).await;
+    }
+
+    #[tokio::test]
+    async fn clients_are_switched_only_once_the_other_names_are_accepted() {
+        let subscriber = SharedSubscriber::new(OBJECTS).await;
+        let billing = subscriber.add_stream(&[("public", "billing")]).await;
+        let mut pipeline = start(&billing, "replicate").await;
+        pipeline.consumer().expect_in_log(event("retry_started"));
+        let commands = ["pause", "switch", "resume"];
+        let commands = commands.map(|step| format!("--set=cutover.{step}_command=true"));
+        let mut switch = vec!["cutover", "--switch", "--set=cutover.pause_limit=60s"];
+        switch.extend(commands.iter().map(String::as_str));
+        let refused = pipeline.run(&switch).await.expect(8).stdout;
+        assert!(refused.contains("[--accept schema:map]"), "{refused}");
+
+        let insert = "INSERT INTO t (note) VALUES ('c')";
+        billing.bed.publisher().await.run(insert).await;
+        switch.push("--accept=schema:map");
+        pipeline.run(&switch).await.expect(0);
+        let client = billing.bed.subscriber().await;
+        client.run("SET search_path = billing").await;
+        assert_eq!(
+            client.value(&format!("{insert} RETURNING id > 3")).await,
+            "t"
+        );
+        assert_eq!(client.value("SELECT count(*) FROM t").await, "4");
+        subscriber.assert_decoys_unchanged().await;
     }
 
     #[tokio::test]
