@@ -88,9 +88,11 @@ async fn examine_sides(config: &Config, note: Option<Finding>) -> (Vec<Finding>,
     let is_current = set_up == SetUp::Yes && !delay::postpones_schema(config);
     findings.extend(sequences::findings(config, is_current).await);
     findings.extend(ddl::findings(config, set_up == SetUp::Yes).await);
-    if let Some(probe) = probe {
-        Box::pin(differences::check(config, probe, &mut findings)).await;
-    }
+    let comparison = match probe {
+        Some(probe) => Box::pin(differences::check(config, probe, &mut findings)).await,
+        None => None,
+    };
+    Box::pin(schema_map::check_objects(config, comparison, &mut findings)).await;
     findings.extend(delay::findings(config).await);
     findings.extend(note);
     match set_up {

@@ -30,11 +30,14 @@ pub(super) async fn start_probe(config: &Config, subscriber: &Session) -> Pendin
     PendingProbe::start(config, subscriber).await
 }
 
-/// Call it after those checks. Others report a server that cannot be reached.
-pub(super) async fn check(config: &Config, probe: PendingProbe, findings: &mut Vec<Finding>) {
-    let Ok(subscriber) = session::subscriber(config, APPLICATION).await else {
-        return;
-    };
+/// Call it after those checks. Others report a server that cannot be reached. Returns the
+/// comparison, if it has made one.
+pub(super) async fn check(
+    config: &Config,
+    probe: PendingProbe,
+    findings: &mut Vec<Finding>,
+) -> Option<SchemaComparison> {
+    let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
     let (mut differences, mut comparison) = (Vec::new(), None);
     if config.consumer_options.replicates_ddl && !postpones_schema(config) {
         match compare(config, &subscriber, findings).await {
@@ -62,9 +65,11 @@ pub(super) async fn check(config: &Config, probe: PendingProbe, findings: &mut V
         findings.push(Finding::warning(PENDING, message, PENDING_HINT));
     }
     if !differences.is_empty() {
-        let remedy = comparison.and_then(|one| one.find_translation_remedy(&differences));
+        let remedy =
+            (comparison.as_ref()).and_then(|one| one.find_translation_remedy(&differences));
         findings.push(report_differences(&differences, work.is_caught_up, remedy));
     }
+    comparison
 }
 
 fn is_missing_object(finding: &Finding) -> bool {

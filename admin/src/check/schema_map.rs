@@ -5,9 +5,9 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_subscriber::store::schema_maps;
 
-use super::unchecked;
+use super::{has_passed, unchecked};
 use crate::config::Config;
-use crate::schema_diff::SchemaComparer;
+use crate::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::schema_map::SchemaMapSurvey;
 use crate::session::Session;
 
@@ -34,16 +34,34 @@ pub(super) async fn findings(
     if map.is_empty() || findings.iter().any(|one| one.stop().is_some()) {
         return findings;
     }
-    findings.insert(0, Finding::good(SUBJECT, map.to_string()));
-    let objects = Box::pin(check_objects(config)).await;
-    findings.extend(objects.unwrap_or_else(|cause| vec![unchecked(SUBJECT, &cause)]));
+    let accepted = Finding::good(SUBJECT, map.to_string());
+    findings.insert(0, accepted.with_check(CheckId::SchemaMap));
     findings
 }
 
-async fn check_objects(config: &Config) -> Result<Vec<Finding>, Stop> {
+/// Adds the objects that the map does not fully translate, if [`findings`] has accepted the map.
+pub(super) async fn check_objects(
+    config: &Config,
+    comparison: Option<SchemaComparison>,
+    findings: &mut Vec<Finding>,
+) {
+    let is_refusal = |one: &Finding| one.check == Some(CheckId::SchemaMap) && one.stop().is_some();
+    if !has_passed(findings, CheckId::SchemaMap) || findings.iter().any(is_refusal) {
+        return;
+    }
+    let comparison = match comparison {
+        Some(comparison) => Ok(comparison),
+        None => compare_schemas(config).await,
+    };
+    match comparison {
+        Ok(found) => findings.extend(found.source.objects.values().flat_map(judge_object)),
+        Err(cause) => findings.push(unchecked(SUBJECT, &cause)),
+    }
+}
+
+async fn compare_schemas(config: &Config) -> Result<SchemaComparison, Stop> {
     let mut servers = SchemaComparer::open(config, "walbraid check").await?;
-    let source = servers.compare_once(config).await?.source;
-    Ok(source.objects.values().flat_map(judge_object).collect())
+    servers.compare_once(config).await
 }
 
 fn judge_object(object: &CatalogObject) -> Vec<Finding> {
