@@ -41,6 +41,7 @@ use self::sharing::{CommonObjects, SchemaHolder, SubscriberSharing};
 pub use self::survey::DifferenceWatcher;
 use self::translation::QuoteRemover;
 pub use self::translation::UntranslatedObject;
+pub(crate) use self::translation::read_translator;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
 use crate::copies::copy_targets::list;

@@ -40,15 +40,21 @@ impl fmt::Display for UntranslatedObject {
     }
 }
 
+/// The translator knows the members of the extensions that the publisher has now.
+pub(crate) async fn read_translator(
+    publisher: &Session,
+    map: &SchemaMap,
+) -> Result<SchemaTranslator, Stop> {
+    if map.is_empty() {
+        return Ok(SchemaTranslator::default());
+    }
+    let select = SchemaTranslator::select_publisher_members(map);
+    SchemaTranslator::new(map, publisher.fetch_one(&select, &[]).await?.get(0))
+}
+
 impl SchemaComparer {
-    /// It knows the members of the extensions that the publisher has now.
     pub(crate) async fn read_translator(&self) -> Result<SchemaTranslator, Stop> {
-        if self.schema_map.is_empty() {
-            return Ok(SchemaTranslator::default());
-        }
-        let select = SchemaTranslator::select_publisher_members(&self.schema_map);
-        let members: String = self.publisher.fetch_one(&select, &[]).await?.get(0);
-        SchemaTranslator::new(&self.schema_map, &members)
+        read_translator(&self.publisher, &self.schema_map).await
     }
 }
 
@@ -145,20 +151,17 @@ pub(super) fn confirm_translations(
         else {
             continue;
         };
-        let mut facts = new.facts.clone();
+        let mut candidate = new.clone();
         if matches!(doubt, TranslationDoubt::AmbiguousMember(_)) {
-            for (fact, value) in &mut facts {
+            for (fact, value) in &mut candidate.facts {
                 let is_alike = |present: &&str| remove_schemas(present) == remove_schemas(value);
                 if let Some(present) = old.fact(fact).filter(is_alike) {
                     present.clone_into(value);
                 }
             }
         }
-        let is_confirmed = (facts.keys().chain(old.facts.keys())).all(|fact| {
-            ["owner", "comment"].contains(&fact.as_str()) || facts.get(fact) == old.facts.get(fact)
-        });
-        if is_confirmed {
-            new.facts = facts;
+        if candidate.is_defined_as(old) {
+            *new = candidate;
             new.clear_translation_doubt();
         }
     }

@@ -144,3 +144,37 @@ pub(super) fn values(
         _ => converted.map(|value| output(&value)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn describe((exact, oid): (&str, u32)) -> ColumnType<'_> {
+        ColumnType {
+            base: exact,
+            exact,
+            is_array: false,
+            is_builtin: oid < FIRST_USER_OID,
+            name: exact.rsplit('.').next().unwrap_or(exact),
+            oid,
+            modifier: -1,
+            input: "",
+            takes_modifier: false,
+            is_number: false,
+        }
+    }
+
+    #[test]
+    fn only_a_user_defined_type_is_like_its_namesake_in_another_schema() {
+        let user = FIRST_USER_OID;
+        for (source, target, expected) in [
+            (("public.mood", user), ("billing.mood", user + 1), true),
+            (("public.mood", user), ("public.state", user), false),
+            (("public.date", user), ("date", 1082), false),
+            (("date", 1082), ("date", 1082), true),
+        ] {
+            let is_like = describe(source).is_like(&describe(target));
+            assert_eq!(is_like, expected, "{source:?} {target:?}");
+        }
+    }
+}

@@ -20,6 +20,7 @@ use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::side::VerifySide;
 use crate::options::diagnosis::selects;
 use crate::published::{explain_publisher_name, read_applied};
+use crate::schema_diff::read_translator;
 use crate::session::OrStop;
 
 /// One row for each column of a table. `b` is the type below all domains and arrays.
@@ -249,12 +250,7 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
                 .hint("Check \"publisher.publication\" and \"consumer.exclude_tables\"."),
         );
     }
-    let mut translator = SchemaTranslator::default();
-    if !map.is_empty() {
-        let select = SchemaTranslator::select_publisher_members(map);
-        let members = publisher.fetch_one(&select, &[]).await?;
-        translator = SchemaTranslator::new(map, members.get(0))?;
-    }
+    let translator = read_translator(publisher, map).await?;
     let ((source_hash, sources), (target_hash, targets)) = tokio::try_join!(
         describe(&pair.publisher, &tables, 0),
         describe(&pair.subscriber, &tables, 1)
