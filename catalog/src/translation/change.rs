@@ -78,7 +78,8 @@ impl SchemaTranslator {
         let names = (&mut object.schema, &mut object.name);
         self.translate_row(kind, names, &mut object.facts, &mut object.notes);
         let may_use_former = object.notes.contains_key(FORMER_SCHEMA) || !object.calls.is_empty();
-        if kind == ObjectKind::Default && may_use_former {
+        let has_domain_default = kind == ObjectKind::Domain && object.facts.contains_key("default");
+        if (kind == ObjectKind::Default || has_domain_default) && may_use_former {
             (object.notes).insert(NOT_EVALUATED.to_owned(), "true".to_owned());
         }
     }

@@ -10,7 +10,7 @@ mod former_names;
 use walbraid_catalog::SchemaTranslator;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::{CommandReport, SchemaChange};
+use walbraid_schemas::ddl::{ChangeSubject, CommandReport, SchemaChange};
 use walbraid_schemas::quote::identifier;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_subscriber::database::catalog::Session;
@@ -73,7 +73,7 @@ pub(super) async fn create_public_target(
         && !has_schema(session, target).await?
     {
         create_missing_schema(session, target).await?;
-        if first.is_superuser || options.trusted_roles.contains(&first.owner) {
+        if is_trusted(first, options) {
             let (schema, owner) = (identifier(target), identifier(&first.owner));
             attempt(session, &format!("ALTER SCHEMA {schema} OWNER TO {owner}")).await?;
         }
@@ -92,6 +92,10 @@ pub(super) async fn create_missing_schema(session: &Session, schema: &str) -> Re
 async fn has_schema(session: &Session, schema: &str) -> Result<bool, Failure> {
     let select = "SELECT FROM pg_namespace WHERE nspname = $1::text::name";
     Ok(!session.query(select, &[&schema]).await?.is_empty())
+}
+
+fn is_trusted(subject: &ChangeSubject, options: &Options) -> bool {
+    subject.is_superuser || options.trusted_roles.contains(&subject.owner)
 }
 
 fn build_report(object: String, reason: impl Into<String>) -> CommandReport {

@@ -17,7 +17,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::store::schema_maps::{describe_foreign_target, read_foreign_targets};
 
-use super::{build_report, has_schema};
+use super::{build_report, has_schema, is_trusted};
 use crate::ddl::context::DdlContext;
 use crate::ddl::copies::CopyLedger;
 use crate::table_sync::writers::written_by;
@@ -219,8 +219,8 @@ impl StreamBoundary {
         subject: &ChangeSubject,
     ) -> Result<bool, Failure> {
         let (name, options) = (subject.name.as_str(), &context.options);
-        let is_trusted = subject.is_superuser || options.trusted_roles.contains(&subject.owner);
-        let sets_owner = is_trusted && !subject.is_needed && !subject.objects.is_empty();
+        let sets_owner =
+            is_trusted(subject, options) && !subject.is_needed && !subject.objects.is_empty();
         let is_unmapped = !self.map.is_empty() && self.map.to_publisher(name) == Some(name);
         if !sets_owner || !is_unmapped || self.foreign.contains_key(name) {
             return Ok(false);

@@ -13,7 +13,7 @@ use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
 
-use super::{build_report, create_missing_schema};
+use super::{build_report, create_missing_schema, is_trusted};
 
 const INSTALLED: &str = "
 SELECT extname::text, nspname::text, extversion
@@ -79,8 +79,7 @@ pub(in crate::ddl) async fn take_extensions(
                 rest.subjects
                     .extract_if(.., |one| keeps_name && is_home(one)),
             );
-            let is_trusted = subject.is_superuser || options.trusted_roles.contains(&subject.owner);
-            if is_trusted && !first.subjects.iter().any(is_home) {
+            if is_trusted(&subject, options) && !first.subjects.iter().any(is_home) {
                 create_missing_schema(session, schema).await?;
             }
         }

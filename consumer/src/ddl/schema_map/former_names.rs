@@ -23,6 +23,13 @@ pub(super) async fn withhold_domain_defaults(
     session: &Session,
     change: &mut SchemaChange,
 ) -> Result<(), Failure> {
+    // The subscriber may not have the domains that the change describes.
+    let is_uncertain = |one: &&ChangeSubject| {
+        let mut objects = one.objects.iter();
+        one.kind == "DOMAIN" && objects.any(|one| one.notes.contains_key(NOT_EVALUATED))
+    };
+    let described = change.subjects.iter().filter(is_uncertain);
+    let mut domains = Vec::from_iter(described.map(|one| qualified(&one.schema, &one.name)));
     let has_domain = |one: &&mut ObjectDescription| one.notes.contains_key("domain");
     let tables = change.subjects.iter_mut().filter(|one| !one.is_new);
     let mut columns = Vec::from_iter(tables.flat_map(|one| &mut one.objects).filter(has_domain));
@@ -30,7 +37,9 @@ pub(super) async fn withhold_domain_defaults(
         return Ok(());
     }
     for row in session.query(UNCERTAIN_DOMAINS, &[]).await? {
-        let domain = qualified(row.try_get(0)?, row.try_get(1)?);
+        domains.push(qualified(row.try_get(0)?, row.try_get(1)?));
+    }
+    for domain in domains {
         for column in &mut columns {
             if (column.facts.get("type")).is_some_and(|one| one.starts_with(&domain)) {
                 (column.notes).insert(NOT_EVALUATED.to_owned(), "true".to_owned());

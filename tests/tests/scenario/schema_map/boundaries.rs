@@ -135,4 +135,64 @@ mod long {
         assert!(message.contains("type priv.state, because"), "{message}");
         first.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_stream_takes_no_unused_helper_or_decoy_for_its_own_and_renames_no_shared_schema() {
+        const HELPERS: &str = "
+            CREATE SCHEMA priv; CREATE DOMAIN priv.amount AS int CHECK (VALUE > 0)
+            CREATE FUNCTION priv.tax(n int) RETURNS int IMMUTABLE RETURN n * 2";
+        // With such a publication, each domain reaches the subscriber with its first column.
+        const OLDER_DOMAINS: &str = "
+            CREATE SCHEMA priv; CREATE DOMAIN priv.amount AS int CHECK (VALUE > 9);
+            CREATE SEQUENCE s; CREATE DOMAIN ticket AS bigint DEFAULT nextval('public.s'::text);
+            DROP PUBLICATION everything;
+            CREATE PUBLICATION everything FOR TABLES IN SCHEMA public, priv";
+        let shared = SharedSubscriber::new(DECOYS).await;
+        let billing = shared.add_stream(&[("public", "billing")]).await;
+        let orders = shared.add_stream(&[("public", "orders")]).await;
+        let (publisher, other) = (billing.bed.publisher().await, orders.bed.publisher().await);
+        other.run(OLDER_DOMAINS).await;
+        let (mut first, mut second) = (start(&billing).await, start(&orders).await);
+        migrate(&publisher, HELPERS).await;
+        first.catch_up().await;
+
+        let subscriber = shared.bed.subscriber().await;
+        for (change, part, remedy) in [
+            (
+                "CREATE FUNCTION priv.tax(n int) RETURNS int IMMUTABLE RETURN n * 100",
+                "may be another stream's",
+                "DROP FUNCTION priv.tax",
+            ),
+            (
+                "CREATE TABLE t (id priv.amount PRIMARY KEY)",
+                "domain priv.amount, because",
+                "DROP DOMAIN priv.amount",
+            ),
+        ] {
+            other.run(change).await;
+            let message = second.consumer().stops(SUBSCRIBER_SHAPE).await;
+            assert!(message.contains(part), "{message}");
+            subscriber.run(remedy).await;
+            second.start_consumer();
+            second.catch_up().await;
+        }
+
+        let ticket = "INSERT INTO t VALUES (10)\nALTER TABLE t ADD k ticket";
+        migrate(&other, ticket).await;
+        second.catch_up().await;
+        assert!(subscriber.holds("SELECT k = 1 FROM orders.t").await);
+        shared.assert_decoys_unchanged().await;
+
+        let rename = "ALTER SCHEMA priv RENAME TO tools";
+        publisher.run(rename).await;
+        let message = first.consumer().stops(SUBSCRIBER_SHAPE).await;
+        for part in ["cannot rename schema \"priv\"", "in schema orders"] {
+            assert!(message.contains(part), "{message}");
+        }
+        subscriber.run(rename).await;
+        first.start_consumer();
+        first.catch_up().await;
+        first.terminate().await;
+        second.terminate().await;
+    }
 }

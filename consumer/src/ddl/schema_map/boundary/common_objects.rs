@@ -2,7 +2,8 @@
 //!
 //! Two publishers can each have a function or type of the same name there, but the subscriber has
 //! only one. An equal definition is adopted. Another one stops the stream, because a later table
-//! would use the wrong object. Another view, a drop and a rename alone are reported.
+//! would use the wrong object. So does the rename of the schema. Another view, a drop and the
+//! rename of one object are reported.
 
 use walbraid_catalog::{CatalogObject, CatalogSchema, former_name, label_subject};
 use walbraid_reader::error::Failure;
@@ -11,16 +12,26 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
 
-use super::{StreamBoundary, build_report};
+use super::{StreamBoundary, build_report, is_schema};
 use crate::ddl::context::DdlContext;
 use crate::ddl::copies::CopyLedger;
 use crate::ddl::describe::describe_subjects;
 
 const USERS: &str = include_str!("common_objects.sql");
 
+const SHARING: &str = "The streams share each schema that has no entry in \"subscriber.schemas\"";
+
 const REMEDY: &str = "If the change suits all streams, make it on the subscriber yourself, and \
     restart the consumer. Otherwise set this stream up again, after you have given the schema an \
     entry in \"subscriber.schemas\" or renamed it on the publisher.";
+
+/// Why an object of the subscriber is not one stream's to change.
+enum ObjectClaim {
+    /// Another stream depends on it. The text is a phrase for that stream.
+    Used(String),
+    /// No stream depends on it yet, but it was there before this stream created or first needed it.
+    Possible,
+}
 
 impl StreamBoundary {
     /// Removes from the change the objects that other streams use, or fails.
@@ -35,8 +46,8 @@ impl StreamBoundary {
         }
         let mut common = Vec::new();
         for (at, subject) in change.subjects.iter().enumerate() {
-            let user = self.find_user(session, context, copies, subject).await?;
-            common.extend(user.map(|user| (at, user)));
+            let claim = self.find_claim(session, context, copies, subject).await?;
+            common.extend(claim.map(|claim| (at, claim)));
         }
         if common.is_empty() {
             return Ok(());
@@ -48,24 +59,34 @@ impl StreamBoundary {
         let settings = format!("{}; SET LOCAL TimeZone TO DEFAULT", quoting("off"));
         session.batch_execute(&settings).await?;
 
-        for (at, user) in common.iter().rev() {
-            let subject = change.subjects.remove(*at);
+        for (at, claim) in common.iter().rev() {
+            let subject = &change.subjects[*at];
             let differs = !subject.objects.iter().all(|one| is_present(one, &present));
+            let reason = match claim {
+                ObjectClaim::Used(user) => {
+                    format!("{user} uses the subscriber's object of that name")
+                }
+                ObjectClaim::Possible if differs => {
+                    "the subscriber's object of that name may be another stream's".to_owned()
+                }
+                ObjectClaim::Possible => continue,
+            };
+            let subject = change.subjects.remove(*at);
             if !differs && subject.drops.is_empty() && subject.renames.is_empty() {
                 continue;
             }
             let object = label_subject(&subject);
-            let reason = format!("{user} uses the subscriber's object of that name");
+            if is_schema(&subject) {
+                return Err(refuse_rename(&subject, &reason));
+            }
             if differs && !matches!(subject.kind.as_str(), "VIEW" | "MATERIALIZED VIEW") {
                 let message = format!("cannot change {object}, because {reason}");
                 let stop = Stop::new(StopKind::SubscriberShape, message).hint(REMEDY);
-                return Err(Failure::Definite(stop.detail(
-                    "The streams share each schema that has no entry in \"subscriber.schemas\", \
-                     and the publisher has another definition.",
-                )));
+                let detail = format!("{SHARING}, and the publisher has another definition.");
+                return Err(Failure::Definite(stop.detail(detail)));
             }
             if let Some(access) = &mut change.access {
-                access.retain(|entry| !is_same(&entry.subject, &subject));
+                access.retain(|entry| !entry.subject.is_same(&subject));
             }
             let reason = format!("{reason}; give the schema an entry in subscriber.schemas");
             change.reports.push(build_report(object, reason));
@@ -73,15 +94,20 @@ impl StreamBoundary {
         Ok(())
     }
 
-    /// A phrase for another stream that depends on the subject, if that is in an unmapped schema.
-    async fn find_user(
+    /// Another stream's claim to the subject, if that is in an unmapped schema.
+    async fn find_claim(
         &self,
         session: &Session,
         context: &DdlContext,
         copies: &mut CopyLedger,
         subject: &ChangeSubject,
-    ) -> Result<Option<String>, Failure> {
-        let name = former_name(subject).unwrap_or_else(|| subject.table_name());
+    ) -> Result<Option<ObjectClaim>, Failure> {
+        let name = match former_name(subject) {
+            Some(former) if is_schema(subject) => TableName::new(former.name.clone(), former.name),
+            Some(former) => former,
+            None if is_schema(subject) => return Ok(None),
+            None => subject.table_name(),
+        };
         if subject.is_table() || self.map.find_source(&name.schema).is_some() {
             return Ok(None);
         }
@@ -89,21 +115,38 @@ impl StreamBoundary {
         let rows = session
             .query(USERS, &[kind, &name.schema, &name.name, arguments])
             .await?;
-        let (mut other, mut tables) = (None, Vec::new());
+        let (mut tables, mut is_unused) = (Vec::new(), !rows.is_empty());
         for row in rows {
             let (schema, table): (&str, Option<&str>) = (row.try_get(0)?, row.try_get(1)?);
-            let stream = self.foreign.get(schema);
-            other = other.or(stream.map(|one| format!("stream \"{one}\" in schema {schema}")));
+            if let Some(stream) = self.foreign.get(schema) {
+                let user = format!("stream \"{stream}\" in schema {schema}");
+                return Ok(Some(ObjectClaim::Used(user)));
+            }
+            is_unused &= table.is_none() && self.map.find_source(schema).is_none();
             tables.extend(table.map(|table| TableName::new(schema, table)));
         }
-        if other.is_none() && !tables.is_empty() {
+        if !tables.is_empty() {
             let writers = copies.read_writers(session, context).await?;
             let mut shared = writers.list_replicated(&context.options).into_iter();
-            let found = shared.find(|(table, _)| tables.contains(table));
-            other = found.map(|(table, _)| format!("table {table} of another stream"));
+            if let Some((table, _)) = shared.find(|(table, _)| tables.contains(table)) {
+                let user = format!("table {table} of another stream");
+                return Ok(Some(ObjectClaim::Used(user)));
+            }
         }
-        Ok(other)
+        // The planner gives a needed routine this publisher's definition, but not a needed type.
+        let is_adopted = subject.is_needed && matches!(&**kind, "TYPE" | "DOMAIN" | "COLLATION");
+        Ok((is_unused && (subject.is_new || is_adopted)).then_some(ObjectClaim::Possible))
     }
+}
+
+fn refuse_rename(schema: &ChangeSubject, reason: &str) -> Failure {
+    let former = former_name(schema).map(|one| one.name).unwrap_or_default();
+    let message = format!(
+        "cannot rename schema \"{former}\" to \"{}\", because {reason}",
+        schema.name
+    );
+    let stop = Stop::new(StopKind::SubscriberShape, message).hint(REMEDY);
+    Failure::Definite(stop.detail(format!("{SHARING}.")))
 }
 
 /// Whether the subscriber has the object with this definition, whoever owns it.
@@ -115,9 +158,4 @@ fn is_present(described: &ObjectDescription, present: &CatalogSchema) -> bool {
             .get(&new.id)
             .is_some_and(|old| new.is_defined_as(old))
     })
-}
-
-fn is_same(one: &ChangeSubject, other: &ChangeSubject) -> bool {
-    (&one.kind, &one.arguments) == (&other.kind, &other.arguments)
-        && one.table_name() == other.table_name()
 }

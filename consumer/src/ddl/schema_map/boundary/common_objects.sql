@@ -1,5 +1,5 @@
--- The schemas and names of what depends on the object of kind $1, schema $2, name $3 and argument
--- types $4, directly or not. Only a table has a name here, and the search ends at it.
+-- The schemas and names of the object of kind $1, schema $2, name $3 and argument types $4, and of
+-- what depends on it, directly or not. Only a table has a name here, and ends the search.
 WITH RECURSIVE users (class, id) AS (
     SELECT found.* FROM pg_namespace n, LATERAL (
         SELECT tableoid, oid FROM pg_proc
@@ -9,6 +9,7 @@ WITH RECURSIVE users (class, id) AS (
         WHERE $1 IN ('TYPE', 'DOMAIN') AND (typname, typnamespace) = ($3::name, n.oid)
         UNION ALL SELECT tableoid, oid FROM pg_collation
         WHERE $1 = 'COLLATION' AND (collname, collnamespace) = ($3::name, n.oid)
+        UNION ALL SELECT n.tableoid, n.oid WHERE $1 = 'SCHEMA'
         -- A sequence that a column owns follows its table.
         UNION ALL SELECT tableoid, oid FROM pg_class c
         WHERE $1 IN ('SEQUENCE', 'VIEW', 'MATERIALIZED VIEW')
@@ -29,5 +30,6 @@ SELECT DISTINCT nspname::text, name::text FROM users, LATERAL (
     FROM pg_class WHERE (tableoid, oid) = (class, id)
     UNION ALL SELECT typnamespace, NULL FROM pg_type WHERE (tableoid, oid) = (class, id)
     UNION ALL SELECT pronamespace, NULL FROM pg_proc WHERE (tableoid, oid) = (class, id)
+    UNION ALL SELECT collnamespace, NULL FROM pg_collation WHERE (tableoid, oid) = (class, id)
 ) located (namespace, name) JOIN pg_namespace n ON n.oid = namespace
 ORDER BY 1, 2
