@@ -12,6 +12,7 @@ use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::database::catalog::find_mapped_reference;
 use walbraid_subscriber::inspect::{OBJECT_REFERENCE_HINT, Published};
 use walbraid_subscriber::store::schema_maps::{self, SchemaClaim};
 
@@ -121,8 +122,9 @@ impl SchemaMapSurvey {
         if map.is_empty() {
             return Ok(survey);
         }
+        let sources = Vec::from_iter(map.pairs().map(|(source, _)| source));
         for published in read_applied(config, publisher).await? {
-            let columns = list_references(&published, subscriber).await?;
+            let columns = list_references(&published, &sources, (publisher, subscriber)).await?;
             survey.reference_columns.extend(columns);
         }
         let schemas = publisher.fetch_all(SCHEMAS, &[]).await?;
@@ -268,10 +270,15 @@ fn warn(message: String, hint: &str) -> Finding {
 }
 
 /// The table's columns whose values name objects, unless the subscriber stores them as text.
-async fn list_references(published: &Published, subscriber: &Session) -> Result<Vec<String>, Stop> {
+async fn list_references(
+    published: &Published,
+    sources: &[&str],
+    (publisher, subscriber): (&Session, &Session),
+) -> Result<Vec<String>, Stop> {
     let (table, mut found) = (&published.table, Vec::new());
     for (column, described) in table.columns.iter().zip(&published.columns) {
-        let Some(kind) = described.value_type.find_object_reference() else {
+        let reference = find_mapped_reference(publisher, &described.value_type, sources);
+        let Some(kind) = reference.await? else {
             continue;
         };
         let name = TableName::new(&*table.schema, &*table.name);

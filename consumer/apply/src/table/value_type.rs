@@ -3,8 +3,11 @@
 use walbraid_schemas::table::Column;
 
 /// The types whose values are the names of objects that a schema map renames.
-const OBJECT_REFERENCES: [&str; 7] = [
+const OBJECT_REFERENCES: [&str; 10] = [
     "regclass",
+    "regcollation",
+    "regconfig",
+    "regdictionary",
     "regnamespace",
     "regoper",
     "regoperator",
@@ -56,14 +59,18 @@ impl ValueType {
         Self::Range(Box::new(Self::Builtin(bound.to_owned(), -1)))
     }
 
-    /// The first type in this one whose values name objects, such as `regclass`.
+    /// The types in this one whose values name objects, such as `regclass`.
     #[doc(hidden)]
-    pub fn find_object_reference(&self) -> Option<&str> {
+    pub fn list_object_references(&self) -> Vec<&'static str> {
         match self {
-            Self::Builtin(name, _) => OBJECT_REFERENCES.into_iter().find(|one| *one == name),
-            Self::Array(inner) | Self::Range(inner) => inner.find_object_reference(),
-            Self::Composite(fields) => fields.iter().find_map(Self::find_object_reference),
-            Self::Other => None,
+            Self::Builtin(name, _) => {
+                Vec::from_iter(OBJECT_REFERENCES.into_iter().find(|one| one == name))
+            }
+            Self::Array(inner) | Self::Range(inner) => inner.list_object_references(),
+            Self::Composite(fields) => {
+                Vec::from_iter(fields.iter().flat_map(Self::list_object_references))
+            }
+            Self::Other => Vec::new(),
         }
     }
 }
@@ -84,7 +91,10 @@ mod tests {
             (named("text"), None),
             (ValueType::Other, None),
         ] {
-            assert_eq!(value_type.find_object_reference(), expected);
+            assert_eq!(
+                value_type.list_object_references(),
+                Vec::from_iter(expected)
+            );
         }
     }
 }

@@ -195,7 +195,7 @@ impl LoadPlan {
 /// Whether a published column has a type such as `regclass`.
 fn names_objects(table: &Table) -> bool {
     let mut types = table.columns.iter().map(ValueType::published);
-    types.any(|one| one.find_object_reference().is_some())
+    types.any(|one| !one.list_object_references().is_empty())
 }
 
 fn collect_types(rows: &[Row]) -> ColumnTypes {

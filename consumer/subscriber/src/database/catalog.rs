@@ -20,6 +20,7 @@ mod invalidation;
 mod keys;
 mod keys_sql;
 pub(crate) mod leaves;
+mod object_references;
 mod session;
 mod truncation;
 pub(crate) mod value_types;
@@ -42,6 +43,7 @@ use self::fragments::{lookup, referencing, tree};
 
 pub use constant_labels::LabelResolver;
 pub use fingerprint::fingerprints;
+pub use object_references::find_mapped_reference;
 pub use session::Session;
 pub use truncation::TruncateScope;
 pub use versions::{RelationVersion, find_version, read_versions};

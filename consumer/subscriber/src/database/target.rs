@@ -14,7 +14,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::database::catalog::former_labels::{self, RenamedLabels};
 use crate::database::catalog::value_types::ValueTypes;
-use crate::database::catalog::{Session, leaves};
+use crate::database::catalog::{Session, find_mapped_reference, leaves};
 
 /// Maps `table`, whose columns have `published_types`, to the subscriber's relation of that name.
 pub async fn map(
@@ -50,14 +50,15 @@ pub async fn map(
     } else {
         RenamedLabels::new()
     };
+    let targets = Vec::from_iter(options.schema_map.pairs().map(|(_, target)| target));
     let (mut narrowings, mut labels) = (Vec::new(), Vec::new());
     for (place, (mapped, source)) in mapped.columns().iter().zip(published_types).enumerate() {
         let column = &columns[mapped.column];
         let former = types.find_labels(column.type_oid, &renamed);
         labels.extend(former.map(|former| (place, former)));
         let target = types.resolve(column.type_oid, column.type_modifier);
-        if !options.schema_map.is_empty()
-            && let Some(reference) = target.find_object_reference()
+        if !targets.is_empty()
+            && let Some(reference) = find_mapped_reference(session, &target, &targets).await?
         {
             return Ok(refuse(describe_reference(table, &column.name, reference)));
         }

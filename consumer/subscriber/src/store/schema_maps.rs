@@ -215,12 +215,24 @@ pub async fn find_change(
     Ok(stored.and_then(|stored| describe_change(stream, &stored, configured)))
 }
 
-/// Fails if the stream was set up with another map.
+/// Fails if the stream was set up with another map, or if a configured map cannot be checked.
 pub async fn refuse_changed(
     client: &Client,
     stream: &str,
     configured: &SchemaMap,
 ) -> Result<(), Failure> {
+    if !configured.is_empty() && may_read(client, "streams").await? == Some(false) {
+        let message = "the subscriber's role may not read table walbraid.streams";
+        let stop = Stop::new(StopKind::MissingRight, message)
+            .detail(
+                "\"subscriber.schemas\" must be checked against the maps that are stored there.",
+            )
+            .hint(
+                "Run the subscriber's script from \"walbraid init\". Another role than the \
+                 stream's needs USAGE on schema walbraid, and SELECT on that table.",
+            );
+        return Err(Failure::Definite(stop));
+    }
     let change = find_change(client, stream, configured).await?;
     change.map_or(Ok(()), |stop| Err(Failure::Definite(stop)))
 }

@@ -9,17 +9,18 @@ mod long {
     use crate::schema_map::SharedSubscriber;
 
     const USAGE: i32 = 2;
+    const MISSING_RIGHT: i32 = 12;
     const SHAPE: i32 = 26;
 
     /// The trigger's function must not run with the privileges of the subscriber's role.
     const OBJECTS: &str = "
-        CREATE TABLE t (id int PRIMARY KEY);
+        CREATE TABLE t (id int PRIMARY KEY, language regconfig);
         CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
             AS 'BEGIN PERFORM FROM public.t; RETURN NEW; END';
         CREATE TRIGGER touch BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION touch()";
 
     /// SQL for the publisher, the SQL that undoes it, and a part of the refusal.
-    const OBSTACLES: [(&str, &str, &str); 4] = [
+    const OBSTACLES: [(&str, &str, &str); 5] = [
         (
             "CREATE SCHEMA billing; CREATE TABLE billing.u (id int PRIMARY KEY)",
             "DROP SCHEMA billing CASCADE",
@@ -29,6 +30,11 @@ mod long {
             "CREATE DOMAIN names AS regclass[]; ALTER TABLE t ADD source names",
             "DROP DOMAIN names CASCADE",
             "billing.t.source (regclass)",
+        ),
+        (
+            "CREATE TEXT SEARCH CONFIGURATION words (COPY = simple)",
+            "DROP TEXT SEARCH CONFIGURATION words",
+            "billing.t.language (regconfig)",
         ),
         (
             "ALTER EXTENSION plpgsql ADD TABLE t",
@@ -77,6 +83,12 @@ mod long {
         assert_eq!(session.value(is_definer).await, "false");
         let report = pipeline.run(&["check"]).await.expect(0).stdout;
         assert_has(&report, &["touch()", "keeps the publisher's schema name"]);
+
+        session.run("CREATE USER stranger IN ROLE auth_trust").await;
+        let url = (billing.bed.subscriber_url).replace("postgres@", "stranger@");
+        let as_stranger = ["schema", "diff", &format!("--set=subscriber.url={url}")];
+        refuse(&pipeline, &as_stranger, MISSING_RIGHT, "walbraid.streams").await;
+        session.run("DROP ROLE stranger").await;
 
         let other = subscriber.add_stream(&[("public", "billing")]).await;
         let schema = "CREATE SCHEMA billing; CREATE TABLE billing.u (id int PRIMARY KEY)";
