@@ -137,6 +137,41 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_helper_that_another_stream_calls_from_a_text_body_is_not_replaced() {
+        const HELPER: &str = "
+            CREATE SCHEMA priv; CREATE FUNCTION priv.rate() RETURNS int IMMUTABLE RETURN 1";
+        const CALLER: &str = "
+            CREATE FUNCTION tax(n int) RETURNS int LANGUAGE plpgsql IMMUTABLE
+                AS 'BEGIN RETURN n * priv.rate(); END';
+            CREATE TABLE t (id int PRIMARY KEY, tax int GENERATED ALWAYS AS (tax(id)) STORED)";
+        let shared = SharedSubscriber::new(DECOYS).await;
+        let billing = shared.add_stream(&[("public", "billing")]).await;
+        let orders = shared.add_stream(&[("public", "orders")]).await;
+        let (mut first, mut second) = (start(&billing).await, start(&orders).await);
+        let (publisher, other) = (billing.bed.publisher().await, orders.bed.publisher().await);
+        let table = "CREATE TABLE t (id int PRIMARY KEY DEFAULT priv.rate())";
+        publisher.run(&format!("{HELPER}; {table}")).await;
+        first.catch_up().await;
+        other.run(&format!("{HELPER}; {CALLER}")).await;
+        second.catch_up().await;
+
+        let subscriber = shared.bed.subscriber().await;
+        (subscriber.run("ALTER SCHEMA priv OWNER TO pg_monitor")).await;
+        let report = first.run(&["check"]).await.stdout;
+        let warning = r#"uses schema "priv", which is not mapped"#;
+        assert!(report.contains(warning), "{report}");
+
+        let replace = "CREATE OR REPLACE FUNCTION priv.rate() RETURNS int IMMUTABLE RETURN 100";
+        publisher.run(replace).await;
+        let message = first.consumer().stops(SUBSCRIBER_SHAPE).await;
+        assert!(message.contains("in schema orders"), "{message}");
+        other.run("INSERT INTO t VALUES (2)").await;
+        second.catch_up().await;
+        assert!(subscriber.holds("SELECT tax = 2 FROM orders.t").await);
+        second.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_stream_takes_no_unused_helper_or_decoy_for_its_own_and_renames_no_shared_schema() {
         const HELPERS: &str = "
             CREATE SCHEMA priv; CREATE DOMAIN priv.amount AS int CHECK (VALUE > 0)

@@ -22,7 +22,25 @@ WITH RECURSIVE users (class, id) AS (
         SELECT classid, objid FROM pg_depend WHERE (refclassid, refobjid) = (class, id)
         -- A part, such as a default or a view's rule, leads to its whole.
         UNION ALL SELECT refclassid, refobjid FROM pg_depend
-        WHERE (classid, objid) = (class, id) AND deptype IN ('a', 'i')) linked
+        WHERE (classid, objid) = (class, id) AND deptype IN ('a', 'i')
+        -- PostgreSQL records no dependency of a body that is text, so the names in it decide.
+        UNION ALL SELECT p.tableoid, p.oid FROM (
+            SELECT pronamespace, proname FROM pg_proc WHERE (tableoid, oid) = (class, id)
+            UNION ALL SELECT typnamespace, typname FROM pg_type
+            WHERE (tableoid, oid) = (class, id) AND typtype IN ('c', 'd', 'e', 'r')
+            UNION ALL SELECT relnamespace, relname FROM pg_class
+            WHERE (tableoid, oid) = (class, id) AND relkind = 'S') o (space, name)
+        JOIN pg_namespace n ON n.oid = o.space, LATERAL (
+            SELECT tableoid, * FROM pg_proc
+            WHERE oid >= 16384 AND strpos(lower(prosrc), lower(o.name)) > 0 OFFSET 0) p
+        WHERE prosrc ~* ('(^|\W)' || regexp_replace(o.name, '\W', '.+', 'g') || '(\W|$)')
+            AND concat(prosrc, ' ', proconfig)
+                ~* ('(^|\W)' || regexp_replace(nspname, '\W', '.+', 'g') || '(\W|$)')
+            -- In a mapped routine, the name of a source means that stream's own schema.
+            AND NOT EXISTS (
+                SELECT FROM walbraid.streams, pg_namespace home
+                WHERE home.oid = pronamespace AND home.nspname::text = ANY (target_schemas)
+                    AND n.nspname::text = ANY (source_schemas))) linked
     WHERE NOT EXISTS (
         SELECT FROM pg_class c WHERE (c.tableoid, c.oid) = (class, id) AND relkind IN ('r', 'p')))
 SELECT DISTINCT nspname::text, name::text FROM users, LATERAL (
