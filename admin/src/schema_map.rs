@@ -2,6 +2,7 @@
 //!
 //! [`session::subscriber`] refuses a map that differs from the stored one.
 
+mod helper_schemas;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use walbraid_subscriber::database::catalog::find_mapped_reference;
 use walbraid_subscriber::inspect::{OBJECT_REFERENCE_HINT, Published};
 use walbraid_subscriber::store::schema_maps::{self, SchemaClaim};
 
+use self::helper_schemas::HelperSchema;
 use crate::config::Config;
 use crate::config::nearest::nearest;
 use crate::copies::copy_targets::{self, list};
@@ -98,6 +100,7 @@ pub(crate) struct SchemaMapSurvey {
     /// The replicated tables of mapped schemas that belong to an extension.
     extension_tables: Vec<TableName>,
     moved_extensions: Vec<MovedExtension>,
+    helper_schemas: Vec<HelperSchema>,
 }
 
 /// An extension that the stream's objects use, and that the servers have in different schemas.
@@ -136,6 +139,9 @@ impl SchemaMapSurvey {
             survey.extension_tables.extend(replicated);
         }
         survey.moved_extensions = survey.read_moved_extensions(publisher, subscriber).await?;
+        if !survey.others.is_empty() {
+            survey.helper_schemas = HelperSchema::list(&sources, (publisher, subscriber)).await?;
+        }
         Ok(survey)
     }
 
@@ -180,6 +186,7 @@ impl SchemaMapSurvey {
         findings.extend(stops.map(|stop| CheckId::SchemaMap.report(stop)));
         findings.extend(self.moved_extensions.iter().map(MovedExtension::to_finding));
         findings.extend(self.warn_of_shared_schemas());
+        findings.extend(self.helper_schemas.iter().map(HelperSchema::to_finding));
         findings
     }
 

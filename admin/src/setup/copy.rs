@@ -59,6 +59,13 @@ impl SetupRun<'_> {
             if stream_slot::is_on_standby(self.config) {
                 operator.report("the snapshot is on the standby, so the command must read there");
             }
+            let map = self.config.schema_map();
+            if !map.is_empty() {
+                operator.report(&format!(
+                    "the command must write to the mapped schemas ({map}), which pg_restore does \
+                     not do"
+                ));
+            }
             run(command, name, &mut interrupts).await
         }
         .await;

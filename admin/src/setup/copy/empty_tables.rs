@@ -71,10 +71,14 @@ pub(super) async fn mark_empty_tables(
         return Ok(());
     };
     marks::insert_all(subscriber, &config.stream, &new_marks).await?;
+    let misplaced = match config.schema_map().is_empty() {
+        true => "",
+        false => ". Check whether it wrote the rows under the publisher's schema names",
+    };
     tracing::warn!(
         event = "table_out_of_sync",
         hint = first.hint(),
-        "marked {} out of sync, which the --copy command left empty: {}",
+        "marked {} out of sync, which the --copy command left empty: {}{misplaced}",
         count(filled.len()),
         list(&filled)
     );
