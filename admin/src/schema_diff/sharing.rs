@@ -11,6 +11,7 @@ use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::schema_maps;
 
+use super::text_references::TextReferenceIndex;
 use crate::config::Config;
 use crate::session::Session;
 
@@ -166,9 +167,15 @@ impl SubscriberSharing {
             self.foreign_targets.contains_key(&one.schema)
                 || find_table(one).is_some_and(|table| replicated.contains(&table))
         }));
-        let parts = target.parts();
+        let (parts, texts) = (target.parts(), TextReferenceIndex::new(target));
         while let Some(user) = pending.pop() {
-            for needed in user.needs.iter().filter_map(|id| target.get(id)) {
+            // In a mapped routine, the name of a source means that stream's own schema.
+            let mut maps = self.other_maps.iter();
+            let map = maps.find(|map| map.find_source(&user.schema).is_some());
+            let mut named = texts.list_named(user);
+            named.retain(|one| map.is_none_or(|map| map.find_target(&one.schema).is_none()));
+            let recorded = user.needs.iter().filter_map(|id| target.get(id));
+            for needed in recorded.chain(named) {
                 let is_helper = needed.id.kind != ObjectKind::Schema
                     && find_table(needed).is_none()
                     && needed.fact("owned by").is_none()
@@ -394,6 +401,38 @@ mod tests {
             let is_replaced = plan.steps.iter().any(|step| step.object == function);
             assert_eq!(is_replaced, user == "billing", "{user} {body}");
             assert_eq!(common.refuse_collision(&source).is_err(), collides);
+        }
+    }
+
+    #[test]
+    fn a_name_in_another_streams_routine_is_a_use() {
+        let sharing = share(&["app=billing"], Some(&["public=shop"]));
+        for (body, expected) in [
+            ("RETURN PRIV.rate()", vec!["priv.rate()"]),
+            (
+                "RETURN \"priv\".tax(1)",
+                vec!["priv.rate()", "priv.tax(integer)"],
+            ),
+            ("RETURN priv.rates()", vec![]),
+            ("RETURN rate()", vec![]),
+            ("RETURN public.rate() + billing.rate()", vec![]),
+        ] {
+            let mut target = CatalogSchema::default();
+            for (schema, name, text) in [
+                ("shop", "shop.total()", body),
+                ("priv", "priv.tax(integer)", "RETURN priv.rate()"),
+                ("priv", "priv.rate()", ""),
+                ("public", "public.rate()", ""),
+                ("billing", "billing.rate()", ""),
+            ] {
+                let id = ObjectId::new(ObjectKind::Routine, name);
+                let mut routine = CatalogObject::new(id.clone(), schema);
+                (routine.facts).insert("definition".to_owned(), text.to_owned());
+                target.objects.insert(id, routine);
+            }
+            let used = sharing.list_used(&target, &BTreeSet::new());
+            let used = Vec::from_iter(used.iter().map(|id| id.name.as_str()));
+            assert_eq!(used, expected, "{body}");
         }
     }
 

@@ -165,6 +165,8 @@ mod long {
         publisher.run(replace).await;
         let message = first.consumer().stops(SUBSCRIBER_SHAPE).await;
         assert!(message.contains("in schema orders"), "{message}");
+        let script = first.run(&["schema", "diff", "--sql"]).await.stdout;
+        assert!(script.contains("Another stream uses"), "{script}");
         other.run("INSERT INTO t VALUES (2)").await;
         second.catch_up().await;
         assert!(subscriber.holds("SELECT tax = 2 FROM orders.t").await);

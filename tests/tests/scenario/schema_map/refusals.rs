@@ -10,6 +10,7 @@ mod long {
 
     const USAGE: i32 = 2;
     const MISSING_RIGHT: i32 = 12;
+    const SLOT_FOREIGN: i32 = 19;
     const SHAPE: i32 = 26;
 
     /// The trigger's function must not run with the privileges of the subscriber's role.
@@ -94,6 +95,13 @@ mod long {
         let schema = "CREATE SCHEMA billing; CREATE TABLE billing.u (id int PRIMARY KEY)";
         let same_target = other.bed.not_set_up(&other.config());
         refuse(&same_target, &["setup"], SHAPE, "Choose another target").await;
+        let elsewhere = format!("--set=publisher.url={}", other.bed.publisher_url);
+        for command in [
+            &["setup", &elsewhere][..],
+            &["teardown", "--yes", &elsewhere],
+        ] {
+            refuse(&pipeline, command, SLOT_FOREIGN, "A second stream needs").await;
+        }
         other.bed.publisher().await.run(schema).await;
         let unmapped = other.bed.not_set_up(&other.bed.config());
         refuse(&unmapped, &["setup"], SHAPE, "it belongs to stream").await;
