@@ -105,14 +105,15 @@ mod long {
 
         let blocker = shared.bed.subscriber().await;
         blocker.run("BEGIN; LOCK walbraid.streams").await;
-        let values = "CREATE SCHEMA billing; CREATE SEQUENCE billing.ticket;
-                      SELECT setval('billing.ticket', 70), setval('public.ticket', 90)";
-        publisher.run(values).await;
+        let namesake = "CREATE SCHEMA billing; CREATE SEQUENCE billing.ticket;
+                        SELECT setval('billing.ticket', 70)";
+        publisher.run(namesake).await;
         let cancels_lookup = "
             SELECT coalesce(bool_or(pg_cancel_backend(pid) AND query ~ 'ORDER BY stream$'), false)
             FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
         until_true(&subscriber, cancels_lookup).await;
         drop(blocker);
+        publisher.run("SELECT setval('public.ticket', 90)").await;
         until_true(&subscriber, "SELECT last_value = 90 FROM orders.ticket").await;
         let is_untouched = "SELECT NOT is_called FROM billing.ticket";
         assert!(subscriber.holds(is_untouched).await);
