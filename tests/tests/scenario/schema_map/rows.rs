@@ -95,24 +95,33 @@ mod long {
         let orders = shared.add_stream(&[("public", "orders")]).await;
         let (publisher, subscriber) = (orders.bed.publisher().await, shared.bed.subscriber().await);
         subscriber.run(&create_tables(&["billing", "orders"])).await;
-        publisher.run(&create_tables(&["public"])).await;
+        let namesake = "CREATE SCHEMA billing; CREATE SEQUENCE billing.ticket";
+        publisher
+            .run(&(create_tables(&["public"]) + namesake))
+            .await;
         let _neighbor = billing.bed.set_up(&billing.config()).await;
         let mut config = orders.config();
         config.text("sequences", "mode", "replicate");
         let mut pipeline = orders.bed.pipeline_with(&config).await;
         pipeline.consumer().expect_in_log("");
-        pipeline.catch_up().await;
+        publisher.run("SELECT setval('public.ticket', 80)").await;
+        until_true(&subscriber, "SELECT last_value = 80 FROM orders.ticket").await;
 
-        let blocker = shared.bed.subscriber().await;
-        blocker.run("BEGIN; LOCK walbraid.streams").await;
-        let namesake = "CREATE SCHEMA billing; CREATE SEQUENCE billing.ticket;
-                        SELECT setval('billing.ticket', 70)";
-        publisher.run(namesake).await;
-        let cancels_lookup = "
-            SELECT coalesce(bool_or(pg_cancel_backend(pid) AND query ~ 'ORDER BY stream$'), false)
-            FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        until_true(&subscriber, cancels_lookup).await;
-        drop(blocker);
+        // The lookup fails while the other stream's map is invalid, which ends its session.
+        let store = |source: &str| {
+            format!(
+                "UPDATE walbraid.streams SET source_schemas = '{{{source}}}'
+                 WHERE target_schemas = '{{billing}}'"
+            )
+        };
+        let catalog_session = "SELECT pid FROM pg_stat_activity
+            WHERE datname = current_database() AND application_name LIKE '% catalogue'";
+        let pid = subscriber.value(catalog_session).await;
+        subscriber.run(&store("pg_catalog")).await;
+        publisher.run("SELECT setval('billing.ticket', 70)").await;
+        let has_ended = format!("SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = {pid}");
+        until_true(&subscriber, &has_ended).await;
+        subscriber.run(&store("public")).await;
         publisher.run("SELECT setval('public.ticket', 90)").await;
         until_true(&subscriber, "SELECT last_value = 90 FROM orders.ticket").await;
         let is_untouched = "SELECT NOT is_called FROM billing.ticket";
