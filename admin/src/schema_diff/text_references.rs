@@ -23,7 +23,7 @@ impl<'a> TextReferenceIndex<'a> {
         Self { objects }
     }
 
-    /// The objects whose schema and name both occur in the definition of `user`, if it is a routine.
+    /// The objects whose schema and name both occur in the text of `user`, if it is a routine.
     pub(super) fn list_named(&self, user: &CatalogObject) -> Vec<&'a CatalogObject> {
         let text = (user.fact("definition")).filter(|_| user.id.kind == ObjectKind::Routine);
         let words = BTreeSet::from_iter(list_words(text.unwrap_or_default()));

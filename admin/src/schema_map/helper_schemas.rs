@@ -11,7 +11,7 @@ use crate::session::Session;
 const OWNERS: &str = "SELECT nspname::text, pg_get_userbyid(nspowner)::text FROM pg_namespace";
 
 /// Those of the schemas `$1` that hold an object which one in the schemas `$2` uses. Members of
-/// extensions do not count. A part of a table, such as a default, has its schema only in its address.
+/// extensions do not count. A part of a table has its schema only in its address.
 const USED_SCHEMAS: &str = "
 SELECT DISTINCT nspname::text FROM (
     SELECT nspname, u.* FROM pg_namespace n

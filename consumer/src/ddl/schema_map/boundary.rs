@@ -15,7 +15,7 @@ use walbraid_schemas::quote::identifier;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::store::schema_maps::{describe_foreign_target, read_foreign_targets};
+use walbraid_subscriber::store::schema_maps::{self, describe_foreign_target};
 
 use super::{build_report, has_schema, is_trusted};
 use crate::ddl::context::DdlContext;
@@ -32,6 +32,8 @@ pub(in crate::ddl) struct StreamBoundary {
     map: SchemaMap,
     /// The targets of other streams, each with that stream's name.
     foreign: BTreeMap<String, String>,
+    /// Each target of a stream, with each of that stream's sources.
+    former_names: Vec<(String, String)>,
 }
 
 impl StreamBoundary {
@@ -40,9 +42,21 @@ impl StreamBoundary {
         context: &DdlContext,
     ) -> Result<Self, Failure> {
         let map = context.options.schema_map.clone();
-        let mut foreign = read_foreign_targets(session, &context.config.stream).await?;
-        foreign.retain(|schema, _| map.find_source(schema).is_none());
-        Ok(Self { map, foreign })
+        let (mut foreign, mut former_names) = (BTreeMap::new(), Vec::new());
+        for stored in schema_maps::list(session).await? {
+            for (_, target) in stored.map.pairs() {
+                let sources = stored.map.pairs().map(|(source, _)| source.to_owned());
+                former_names.extend(sources.map(|source| (target.to_owned(), source)));
+                if stored.stream != context.config.stream && map.find_source(target).is_none() {
+                    foreign.insert(target.to_owned(), stored.stream.clone());
+                }
+            }
+        }
+        Ok(Self {
+            map,
+            foreign,
+            former_names,
+        })
     }
 
     /// The other streams' targets, and the sources that are no target.
@@ -273,7 +287,11 @@ mod tests {
         let map = SchemaMap::parse(&["public=billing"]).unwrap();
         let taken = map.rename_schema("billing").into_owned();
         let foreign = BTreeMap::from([("orders".to_owned(), "other".to_owned())]);
-        let boundary = StreamBoundary { map, foreign };
+        let boundary = StreamBoundary {
+            map,
+            foreign,
+            former_names: Vec::new(),
+        };
         assert_eq!(boundary.list_outside(), ["public", "orders"]);
         let moved = |from: &str| json!({"renames": [{"schema": from, "from": "t", "to": "t"}]});
         for (kind, schema, mut subject, expected) in [

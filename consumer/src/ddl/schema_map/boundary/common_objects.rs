@@ -112,8 +112,19 @@ impl StreamBoundary {
             return Ok(None);
         }
         let (kind, arguments) = (&subject.kind, &subject.arguments);
+        let (targets, sources): (Vec<_>, Vec<_>) = self.former_names.iter().cloned().unzip();
         let rows = session
-            .query(USERS, &[kind, &name.schema, &name.name, arguments])
+            .query(
+                USERS,
+                &[
+                    kind,
+                    &name.schema,
+                    &name.name,
+                    arguments,
+                    &targets,
+                    &sources,
+                ],
+            )
             .await?;
         let (mut tables, mut is_unused) = (Vec::new(), !rows.is_empty());
         for row in rows {

@@ -1,5 +1,6 @@
 -- The schemas and names of the object of kind $1, schema $2, name $3 and argument types $4, and of
 -- what depends on it, directly or not. Only a table has a name here, and ends the search.
+-- $5 and $6 pair each target of a stream with each of that stream's sources.
 WITH RECURSIVE users (class, id) AS (
     SELECT found.* FROM pg_namespace n, LATERAL (
         SELECT tableoid, oid FROM pg_proc
@@ -38,9 +39,9 @@ WITH RECURSIVE users (class, id) AS (
                 ~* ('(^|\W)' || regexp_replace(nspname, '\W', '.+', 'g') || '(\W|$)')
             -- In a mapped routine, the name of a source means that stream's own schema.
             AND NOT EXISTS (
-                SELECT FROM walbraid.streams, pg_namespace home
-                WHERE home.oid = pronamespace AND home.nspname::text = ANY (target_schemas)
-                    AND n.nspname::text = ANY (source_schemas))) linked
+                SELECT FROM unnest($5::text[], $6::text[]) m (target, source)
+                JOIN pg_namespace home ON home.nspname = m.target::name
+                WHERE home.oid = pronamespace AND n.nspname = m.source::name)) linked
     WHERE NOT EXISTS (
         SELECT FROM pg_class c WHERE (c.tableoid, c.oid) = (class, id) AND relkind IN ('r', 'p')))
 SELECT DISTINCT nspname::text, name::text FROM users, LATERAL (
