@@ -37,7 +37,7 @@ pub use admin::{
 };
 pub use config::ExportConfig;
 pub use listing::MARK_HINT;
-pub use pipeline::run;
+pub use pipeline::{run, run_with_readiness};
 pub use state::{ExportRequest, ExportStop};
 pub use table_topics::check_topic_names;
 pub use topics::{check_state_topic, check_topic_collisions};

@@ -38,10 +38,23 @@ const STANDBY_NOTICE: Duration = Duration::from_secs(5);
 /// Registers the export's metrics, and returns the future that exports until `shutdown`, or until
 /// a person must act. With [`ExportConfig::waits_on_error`], it waits for that instead.
 pub fn run(
-    mut config: ExportConfig,
+    config: ExportConfig,
     registry: &mut Registry,
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + use<> {
+    run_with_readiness(config, registry, shutdown).0
+}
+
+/// Like [`run`]. The returned function tells whether the process exports or stands by.
+#[doc(hidden)]
+pub fn run_with_readiness(
+    mut config: ExportConfig,
+    registry: &mut Registry,
+    shutdown: CancellationToken,
+) -> (
+    impl Future<Output = Result<(), Stop>> + use<>,
+    impl Fn() -> bool + use<>,
+) {
     // The readers join no group, but librdkafka looks theirs up, and the ACLs cover only this one.
     config.source.kafka.group_id = Some(config.group());
     config.source_options.registry.requires_error_codes = true;
@@ -52,9 +65,11 @@ pub fn run(
         last_link_lsn: AtomicU64::default(),
         successes: AtomicU64::default(),
     });
+    let metrics = context.metrics.clone();
+    let is_ready = move || metrics.active.get() == 1 || metrics.standby.get() == 1;
     // Boxing compiles the exporter in this crate, with its optimization, not in the caller's.
     let exporter: BoxFuture<'static, _> = Box::pin(supervise_exporter(context));
-    exporter
+    (exporter, is_ready)
 }
 
 /// Runs the exporter, and reports every end other than the shutdown, also a panic.

@@ -43,7 +43,7 @@ pub use admin::setup::{
 pub use compat::*;
 pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};
-pub use pipeline::{run, run_with_options};
+pub use pipeline::{run, run_with_options, run_with_readiness};
 pub use snapshot::describe_tables;
 #[doc(hidden)]
 pub use source::ddl::audit::read_catalog_version;

@@ -153,6 +153,10 @@ impl ProducerMetrics {
         self.state.get_or_create(&StateLabel { state }).get() == 1
     }
 
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_in_state(ProducerState::Streaming) || self.is_in_state(ProducerState::Standby)
+    }
+
     pub(crate) fn retry(&self, cause: RetryCause) {
         self.retries.get_or_create(&CauseLabel { cause }).inc();
     }
@@ -215,5 +219,16 @@ mod tests {
                 "{name} is not in\n{text}"
             );
         }
+    }
+
+    #[test]
+    fn a_producer_is_ready_while_it_streams_or_stands_by() {
+        let metrics = ProducerMetrics::default();
+        let mut states = ProducerState::ALL.to_vec();
+        states.retain(|state| {
+            metrics.set_state(*state);
+            metrics.is_ready()
+        });
+        assert_eq!(states, [ProducerState::Streaming, ProducerState::Standby]);
     }
 }

@@ -65,7 +65,22 @@ pub fn run_with_options(
     registry: &mut prometheus_client::registry::Registry,
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + Send + use<> {
+    run_with_readiness(config, options, registry, shutdown).0
+}
+
+/// Like [`run_with_options`]. The returned function tells whether it streams or stands by.
+#[doc(hidden)]
+pub fn run_with_readiness(
+    config: Config,
+    options: Options,
+    registry: &mut prometheus_client::registry::Registry,
+    shutdown: CancellationToken,
+) -> (
+    impl Future<Output = Result<(), Stop>> + Send + use<>,
+    impl Fn() -> bool + use<>,
+) {
     let metrics = ProducerMetrics::register(registry, &config.stream);
+    let observed = metrics.clone();
     let backoff = Attempts::new(config.intervals.retry_backoff_max_ms);
     let mut producer = Producer {
         catch_up: CatchUpPolicy::new(options.catch_up_bytes),
@@ -100,7 +115,7 @@ pub fn run_with_options(
         producer.metrics.set_state(ProducerState::Stopped);
         ended
     });
-    on_worker(work)
+    (on_worker(work), move || observed.is_ready())
 }
 
 /// Runs `work` on a worker thread of the runtime, which waits for sockets itself: a thread that

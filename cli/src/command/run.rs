@@ -28,49 +28,74 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::ConsumeArgs;
 use crate::report::listener::HttpListener;
-use crate::report::page::StatusPage;
+use crate::report::page::{ProcessPart, ProcessReadiness, StatusPage};
 
 const RESUME_HINT: &str = "To resume the export, run \"walbraid export\" beside this process, or \
     restart it. With export.on_error = \"wait\", it would retry by itself.";
 
+/// The metrics and the readiness of a process's pipelines.
+#[derive(Default)]
+struct ProcessMonitor {
+    registry: Registry,
+    readiness: ProcessReadiness,
+}
+
+impl ProcessMonitor {
+    fn register_consumer(&mut self, stream: &str) -> Metrics {
+        let metrics = Metrics::new(stream, &mut self.registry);
+        let observed = metrics.clone();
+        let is_ready = move || observed.is_ready();
+        self.readiness.require_part(ProcessPart::Consumer, is_ready);
+        metrics
+    }
+}
+
 /// Runs the producer.
 pub(crate) async fn produce(config: Config) -> Result<(), Stop> {
-    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
-    let pipeline = producer(config.clone(), &mut registry, shutdown.clone());
-    run("producer", &config, registry, shutdown, pipeline).await
+    let mut monitor = ProcessMonitor::default();
+    let shutdown = CancellationToken::new();
+    let pipeline = producer(config.clone(), &mut monitor, shutdown.clone());
+    run("producer", &config, monitor, shutdown, pipeline).await
 }
 
 /// Runs the consumer, up to its target if it has one.
 pub(crate) async fn consume(config: Config, options: &ConsumeArgs) -> Result<(), Stop> {
-    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
+    let mut monitor = ProcessMonitor::default();
+    let shutdown = CancellationToken::new();
     let pipeline = if let Some(limit) = options.until {
-        let metrics = Metrics::new(&config.stream, &mut registry);
+        let metrics = monitor.register_consumer(&config.stream);
         consume_until(config.clone(), limit, metrics, shutdown.clone()).boxed_local()
     } else {
-        consumer(config.clone(), &mut registry, shutdown.clone()).boxed_local()
+        consumer(config.clone(), &mut monitor, shutdown.clone()).boxed_local()
     };
-    run("consumer", &config, registry, shutdown, pipeline).await
+    run("consumer", &config, monitor, shutdown, pipeline).await
 }
 
 /// Runs the exporter.
 pub(crate) async fn export(config: Config) -> Result<(), Stop> {
-    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
+    let mut monitor = ProcessMonitor::default();
+    let shutdown = CancellationToken::new();
     let export = require_export(&config)?.clone();
-    let pipeline = walbraid_export::run(export, &mut registry, shutdown.clone());
-    run("exporter", &config, registry, shutdown, pipeline).await
+    let (pipeline, is_ready) =
+        walbraid_export::run_with_readiness(export, &mut monitor.registry, shutdown.clone());
+    monitor
+        .readiness
+        .require_part(ProcessPart::Exporter, is_ready);
+    run("exporter", &config, monitor, shutdown, pipeline).await
 }
 
 /// Runs every configured part. When the producer or the consumer stops, the others finish their
 /// work and stop too. The export's error ends only the export. A switch or a reversal is
 /// no error.
 pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
-    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
-    let mut parts = vec![producer(config.clone(), &mut registry, shutdown.clone()).boxed_local()];
+    let mut monitor = ProcessMonitor::default();
+    let shutdown = CancellationToken::new();
+    let mut parts = vec![producer(config.clone(), &mut monitor, shutdown.clone()).boxed_local()];
     if config.sides.subscriber {
-        parts.push(consumer(config.clone(), &mut registry, shutdown.clone()).boxed_local());
+        parts.push(consumer(config.clone(), &mut monitor, shutdown.clone()).boxed_local());
     }
     if let Some(export) = config.export.clone() {
-        let exporter = walbraid_export::run(export, &mut registry, shutdown.clone());
+        let exporter = walbraid_export::run(export, &mut monitor.registry, shutdown.clone());
         parts.push(contain_export(exporter, shutdown.clone()).boxed_local());
     }
     let role = match (config.sides.subscriber, &config.export) {
@@ -83,7 +108,7 @@ pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
         .map(|part| part.inspect(|_| shutdown.cancel()));
     let parts = join_all(parts).map(Result::from_iter);
     let pipeline = accept_reversal(&config, parts);
-    run(role, &config, registry, shutdown.clone(), pipeline).await
+    run(role, &config, monitor, shutdown.clone(), pipeline).await
 }
 
 /// Ends without an error if the stream has been reversed or switched. The error itself does not
@@ -137,14 +162,18 @@ async fn contain_export(
 
 fn producer(
     mut config: Config,
-    registry: &mut Registry,
+    monitor: &mut ProcessMonitor,
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + use<> {
     config.producer = as_producer(&config);
     let early = config.clone();
     let options = resume::producer_options(&config);
-    let pipeline =
-        walbraid_producer::run_with_options(config.producer, options, registry, shutdown);
+    let registry = &mut monitor.registry;
+    let (pipeline, is_ready) =
+        walbraid_producer::run_with_readiness(config.producer, options, registry, shutdown);
+    monitor
+        .readiness
+        .require_part(ProcessPart::Producer, is_ready);
     async move {
         match early::alongside(early::of_publisher(&early), pipeline).await {
             Ok(()) => Ok(()),
@@ -155,7 +184,7 @@ fn producer(
 
 fn consumer(
     mut config: Config,
-    registry: &mut Registry,
+    monitor: &mut ProcessMonitor,
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + use<> {
     let watched = config.clone();
@@ -164,7 +193,7 @@ fn consumer(
         .clone()
         .with_default_application_name("walbraid consume");
     let early = config.clone();
-    let metrics = Metrics::new(&config.stream, registry);
+    let metrics = monitor.register_consumer(&config.stream);
     let drifted = metrics.schema_drift();
     let pipeline = walbraid_consumer::run_with_options(
         config.consumer,
@@ -188,11 +217,12 @@ fn consumer(
 async fn run(
     role: &str,
     config: &Config,
-    registry: Registry,
+    monitor: ProcessMonitor,
     shutdown: CancellationToken,
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
-    let mut page = StatusPage::new(&config.stream, role, registry);
+    let mut page = StatusPage::new(&config.stream, role, monitor.registry);
+    page.readiness = monitor.readiness;
     page.shutdown = shutdown.clone();
     let listener = match config.listen {
         Some(address) => Some(HttpListener::bind(address, Arc::new(page)).await?),

@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::readiness::{ProcessPart, ProcessReadiness};
 pub(crate) use self::stream::{PagePanel, PageProblem, StreamBoard, StreamView};
 use crate::report::last_error;
 
@@ -38,6 +39,7 @@ pub(crate) struct StatusPage {
     board: Option<Arc<StreamBoard>>,
     /// A process that was asked to end is not ready.
     pub(crate) shutdown: CancellationToken,
+    pub(crate) readiness: ProcessReadiness,
 }
 
 /// Totals over all lanes. A value is absent if it is unknown, or the process lacks that metric.
@@ -90,15 +92,12 @@ impl StatusPage {
 
     /// Why the process is not ready, if it is not.
     pub(super) fn explain_unreadiness(&self) -> Option<&'static str> {
-        let mut text = String::new();
         if self.shutdown.is_cancelled() {
             Some("the process is shutting down")
         } else if let Some(board) = &self.board {
             (!board.has_state()).then_some("the first report is being made")
-        } else if encode(&mut text, &self.registry).is_err() {
-            Some("the metrics cannot be read")
         } else {
-            readiness::find_unready_part(&text)
+            self.readiness.find_unready_part()
         }
     }
 

@@ -11,7 +11,7 @@ mod label;
 mod sequences;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
@@ -108,6 +108,7 @@ macro_rules! lane_metrics {
         impl Metrics {
             /// The metrics of a lane.
             pub fn lane(&self, lane: u32) -> LaneMetrics {
+                self.last_lane.fetch_max(lane, Ordering::Relaxed);
                 let (families, stream) = (&self.families, self.stream.clone());
                 let labels = LaneLabels { stream, lane };
                 let counter = |family: &Family<OperationLabels, Counter>, operation| {
@@ -213,6 +214,8 @@ pub struct Metrics {
     stream: String,
     families: Arc<MetricFamilies>,
     gauges: StreamGauges,
+    /// The highest lane that has series, because a family cannot list them.
+    last_lane: Arc<AtomicU32>,
 }
 
 impl Metrics {
@@ -222,6 +225,7 @@ impl Metrics {
             stream: stream.to_owned(),
             families: Arc::default(),
             gauges: StreamGauges::default(),
+            last_lane: Arc::default(),
         };
         let registry = registry.sub_registry_with_prefix("walbraid_consumer");
         metrics.families.register_in(registry);
@@ -239,6 +243,20 @@ impl Metrics {
     #[doc(hidden)]
     pub fn set_standby(&self, is_standby: bool) {
         self.gauges.standby.set(i64::from(is_standby));
+    }
+
+    /// Whether the process stands by, or has a lane that runs and is not retrying.
+    #[doc(hidden)]
+    pub fn is_ready(&self) -> bool {
+        let is_set = |family: &Family<LaneLabels, Gauge>, lane| {
+            let stream = self.stream.clone();
+            let labels = LaneLabels { stream, lane };
+            family.get(&labels).is_some_and(|gauge| gauge.get() == 1)
+        };
+        let lanes = &self.families.lanes;
+        let is_applying = |lane| is_set(&lanes.running, lane) && !is_set(&lanes.retrying, lane);
+        let last_lane = self.last_lane.load(Ordering::Relaxed);
+        self.gauges.standby.get() == 1 || (0..=last_lane).any(is_applying)
     }
 
     #[doc(hidden)]
@@ -375,5 +393,21 @@ mod tests {
             kept,
             ["walbraid_consumer_applied_lsn{stream=\"shop\",lane=\"0\"} 5"]
         );
+    }
+
+    #[test]
+    fn a_consumer_is_ready_while_it_applies_a_lane_or_stands_by() {
+        let metrics = Metrics::new("shop", &mut Registry::default());
+        assert!(!metrics.is_ready());
+        for (is_standby, is_stopped, is_retrying, is_ready) in [
+            (false, false, false, true),
+            (false, false, true, false),
+            (false, true, false, false),
+            (true, true, false, true),
+        ] {
+            metrics.set_standby(is_standby);
+            metrics.lane(2).set_state(is_stopped, is_retrying);
+            assert_eq!(metrics.is_ready(), is_ready);
+        }
     }
 }
