@@ -42,6 +42,7 @@ use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::published::describe_search_path;
+use crate::publisher::coverage::EmptyPublications;
 use crate::schema_diff::SchemaComparer;
 use crate::session::{self, OrStop, Session};
 use crate::subscriber::{delay, statistics, unknown_stream};
@@ -310,6 +311,13 @@ impl<'a> CutoverProcedure<'a> {
         let accepted = &self.options.accepted;
         let folding = pending::fold(config, probe, sessions, &comparison, accepted, found);
         let awaits_schema = Box::pin(folding).await?;
+        if let Some(empty) = EmptyPublications::find(config, publisher).await?
+            && let Some(stop) = empty.describe_mistake(config)
+        {
+            let text = format!("{}. {}", stop.message, stop.hint.unwrap_or_default());
+            let kind = ObstacleKind::Schema;
+            found.push(CutoverObstacle::new(kind, "publication", text));
+        }
         match &self.reverse {
             Some(_) if mode == PreparationMode::Switch => {}
             Some(_) if awaits_schema => {

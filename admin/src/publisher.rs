@@ -1,6 +1,7 @@
 //! The publisher's objects that several commands read or change.
 
 pub mod capture;
+pub(crate) mod coverage;
 pub(crate) mod identity_changes;
 pub(crate) mod inheritance;
 pub(crate) mod keyless;

@@ -43,6 +43,7 @@ use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
 use crate::drift::is_watched;
 use crate::pending_clone::{self, AwaitedClone};
+use crate::publisher::coverage::EmptyPublications;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
 use crate::stream_slot;
@@ -66,6 +67,7 @@ pub struct PublisherStatus {
     /// The time up to which the producer reports that everything is in the topic.
     watermark: Option<SystemTime>,
     stall: StallFacts,
+    empty_publications: Option<EmptyPublications>,
     /// Says that a switch has closed the database to writes, if one has.
     pub closure: Option<String>,
 }
@@ -401,6 +403,7 @@ async fn ask_publisher(
         prepared: prepared::on_publisher(&publisher).await?,
         watermark: None,
         stall: StallFacts::default(),
+        empty_publications: EmptyPublications::find(config, &publisher).await?,
         closure: describe_closure(&publisher).await?,
     };
     if stream_slot::is_on_standby(config) {

@@ -1,4 +1,4 @@
-//! Warns if a stream is larger than any that has been measured.
+//! Warns if a stream has no tables, or is larger than any that has been measured.
 
 use tokio_postgres::Row;
 use walbraid_schemas::finding::Finding;
@@ -6,6 +6,7 @@ use walbraid_schemas::quote;
 
 use super::unchecked;
 use crate::config::Config;
+use crate::publisher::coverage::EmptyPublications;
 use crate::session;
 
 const SUBJECT: &str = "publisher: size";
@@ -39,6 +40,17 @@ pub(super) async fn findings(config: &Config) -> Vec<Finding> {
     let Ok(publisher) = session::publisher(config, "walbraid check").await else {
         return Vec::new();
     };
+    match EmptyPublications::find(config, &publisher).await {
+        Ok(None) => {}
+        Ok(Some(empty)) => {
+            // Without a rule, the producer's check reports an error.
+            let mistake = empty.describe_mistake(config).filter(|_| empty.has_rule);
+            return Vec::from_iter(mistake.map(|stop| {
+                Finding::warning(SUBJECT, stop.message, stop.hint.unwrap_or_default())
+            }));
+        }
+        Err(cause) => return vec![unchecked(SUBJECT, &cause)],
+    }
     let publications = &config.producer.publisher.publications;
     let judge = |row: &Row| {
         let largest = quote::readable(row.get(2), row.get(3));

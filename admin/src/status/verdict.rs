@@ -112,6 +112,7 @@ impl StreamVerdict {
             verdict.remarks.push(format!("delayed by {delay}"));
         }
         verdict.judge_tables(report);
+        verdict.judge_publications(report);
         verdict.judge_drift(report);
         verdict.judge_export(report);
         verdict.remarks.extend(report.failover.remark());
@@ -352,6 +353,18 @@ impl StreamVerdict {
                 self.remarks
                     .push(format!("{} {rest}", count_of(number, noun)));
             }
+        }
+    }
+
+    fn judge_publications(&mut self, report: &StreamReport<'_>) {
+        let publisher = report.publisher.as_ref();
+        let Some(empty) = publisher.and_then(|one| one.empty_publications.as_ref()) else {
+            return;
+        };
+        let title = "no table is published";
+        match empty.describe_mistake(report.config) {
+            Some(stop) => self.add(ProblemKind::Incomplete, title, Some(Reason::from(&stop))),
+            None => self.remarks.push(title.to_owned()),
         }
     }
 
