@@ -2,14 +2,36 @@
 
 `TABLE` maps source code to test modules. Both are paths, and a path without a suffix names a Rust
 module: `a/b` covers `a/b.rs` and everything in `a/b/`. The longest matching entry decides. A file
-without an entry selects all tests, as the code on the replication path must.
+without an entry, such as `Cargo.lock`, selects the quick suite. Each folder directly under a
+crate's `src` must have its own entry.
 
 An entry lists the tests that are about its code, not all that execute it. Keep it to about 30
-tests, so that it runs within five minutes.
+tests, so that it runs within three minutes.
 """
 
 from collections.abc import Iterable
 from pathlib import PurePosixPath
+
+_SUITES = {
+    "": "tests/tests/scenario",
+    "cli": "cli/tests",
+    "compatibility": "cli/tests/compatibility",
+    "consumer": "consumer/tests/consumer",
+    "fault": "tests/tests/fault",
+    "producer": "producer/tests/producer",
+    "values": "tests/tests/values",
+    "wire": "wire/tests/servers",
+}
+
+
+def _map_modules(folder: str, modules: dict[str, str]) -> dict[str, tuple[str, ...]]:
+    """A test module is written as `SUITE:MODULE`, or without a suite if it is a scenario."""
+    def locate(name: str) -> str:
+        suite, _, module = name.rpartition(":")
+        return str(PurePosixPath(_SUITES[suite], module))
+
+    return {str(PurePosixPath(folder, module)): tuple(map(locate, names.split()))
+            for module, names in modules.items()}
 
 
 def _scenarios(names: str) -> tuple[str, ...]:
@@ -57,7 +79,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "admin/src/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
     "admin/src/pending_clone": _scenarios("clone"),
-    "admin/src/status/failover": _faults("site failover_slot"),
+    "admin/src/status/failover": _faults("failover_slot standby"),
     "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/explain": _scenarios("dependence dependency_order") + _INTERFACE,
@@ -65,6 +87,162 @@ TABLE: dict[str, tuple[str, ...]] = {
     "cli/src/command/tail": _scenarios("tail foreign_records logical_messages"),
     "cli/src/demo": _scenarios("demo"),
     "cli/src/report/page": _scenarios("status_page"),
+
+    **_map_modules("admin/src", {
+        "config": "first_steps refused_input fault:settings",
+        "copies": "copy_commands copy shared_tables table_sync/refusals",
+        "ddl": "ddl_commands capture.rs capture/cost capture/unseen keyless "
+               "compatibility:capture.rs",
+        "drift": "capture/drift pending",
+        "export": "export.rs export/again export/services",
+        "operator": "advice commands",
+        "options": "first_steps refused_input compatibility:interface.rs",
+        "published": "publications table_checks partition_roots",
+        "publisher": "publications setup check standby_commands fault:failover_slot",
+        "recovery": "recovery.rs recovery/schema",
+        "schema_diff": "schema_changes.rs schema_changes/long schema_changes/owners "
+                       "schema_changes/scope create_schema pending",
+        "schema_map": "schema_map/commands schema_map/comparison schema_map/installation "
+                      "schema_map/refusals",
+        "script": "init_scripts keyless leaving",
+        "session": "commands split fault:connections",
+        "shell": "copy switch_commands",
+        "signals": "copy switch_commands",
+        "startup": "commands table_checks clone unfinished_switch fault:connections",
+        "stream_slot": "setup advice standby_commands",
+        "stream_state": "commands check split fault:topic cli:agreement.rs",
+        "subscriber": "commands split advice fan_out",
+        "lifecycle": "lifecycle clone unfinished_switch compatibility:stream_ends.rs "
+                     "compatibility:stored_phases.rs",
+        "text": "reports tutorials/terminal",
+        "write_gate": "tutorials/write_gate switch_commands",
+    }),
+    **_map_modules("catalog/src", {
+        ".": "schema_changes.rs schema_changes/random schema_changes/owners create_schema ddl.rs",
+        "command": "ddl.rs ddl/access.rs ddl/renames ddl/trust",
+        "creation": "create_schema first_copy ddl/publications",
+        "plan": "schema_changes.rs schema_changes/long schema_changes/moved_values "
+                "schema_changes/mutations schema_changes/owners",
+        "query": "schema_changes.rs schema_changes/census schema_changes/mutations "
+                 "capture/drift/pieces",
+        "translation": "schema_map/names schema_map/comparison schema_map/boundaries",
+    }),
+    **_map_modules("cli/src", {
+        "args": "first_steps refused_input installation compatibility:interface.rs",
+        "command": "commands first_steps reports unfinished_switch compatibility:interface.rs",
+        "report": "commands reports tutorials/terminal compatibility:interface.rs",
+    }),
+    **_map_modules("consumer/apply/src", {
+        "change": "consumer:apply consumer:batches values",
+        "dependency": "dependency_order dependence",
+        "engine": "consumer:apply consumer:trouble consumer:misfortune consumer:twophase parallel",
+        "keyplan": "consumer:keys consumer:references consumer:explain parallel dependence",
+        "mapping": "consumer:narrowing consumer:families shape identity",
+        "old_values": "consumer:keys parallel",
+        "protocol": "consumer:apply consumer:trouble",
+        "resolution": "consumer:resolver conflicts.rs conflicts/long",
+        "schedule": "consumer:crew consumer:explain parallel dependence",
+        "sql": "consumer:batches consumer:locating consumer:resolver identity names values:random",
+        "table": "consumer:families consumer:triggers shape tables",
+        "text": "consumer:trouble refused fault:stops",
+        "transaction": "consumer:large consumer:twophase transactions",
+        "worker": "consumer:batches consumer:folding consumer:sharing consumer:triggers "
+                  "consumer:truncate consumer:trouble",
+    }),
+    **_map_modules("consumer/reader/src", {
+        "config": "first_steps fault:settings",
+        "error": "consumer:trouble fault:stops",
+        "log": "consumer:transaction_reader consumer:away consumer:member foreign_records "
+               "compression fault:topic",
+        "metrics": "status_page compatibility:interface.rs",
+    }),
+    **_map_modules("consumer/src", {
+        "ddl": "ddl.rs ddl/rows ddl/transactions ddl/index_builds",
+        "intake": "consumer:apply consumer:large consumer:twophase delay exclusion",
+        "lane": "consumer:apply consumer:fence consumer:trouble consumer:silence members.rs "
+                "fault:zombies",
+        "pipeline": "consumer:member consumer:login members.rs pipeline recovery/on_error",
+        "table_sync": "table_sync first_copy ddl/copies",
+        "worker": "consumer:apply consumer:batches consumer:crew consumer:misfortune "
+                  "consumer:patience parallel",
+    }),
+    **_map_modules("consumer/subscriber/src", {
+        "conflicts": "consumer:schema/tombstones conflicts.rs conflicts/long conflicts/untracked",
+        "database": "consumer:fingerprint consumer:altered consumer:login consumer:silence shape "
+                    "subscriber",
+        "diagnostics": "consumer:explain dependence fault:stops",
+        "hold": "verify",
+        "inspect": "commands reports table_checks",
+        "out_of_sync": "out_of_sync narrowing conflicts/marks",
+        "prepared": "consumer:recovery consumer:twophase fault:twophase",
+        "sequences": "sequences fault:sequences",
+        "store": "consumer:schema consumer:fence compatibility:",
+    }),
+    **_map_modules("export/debezium/src", {
+        "key": "debezium.rs",
+        "parse": "debezium.rs",
+        "schema": "debezium.rs",
+    }),
+    **_map_modules("kafka/src", {
+        "auth": "consumer:login fault:secured_kafka",
+        "client": "consumer:login consumer:away fault:kafka fault:batches",
+        "registry": "schemas fault:registry fault:hosted_registry",
+        "snapshot": "copier copy_commands table_sync.rs",
+        "topic": "setup check fault:topic",
+    }),
+    **_map_modules("producer/decode/src", {
+        "assembler": "producer:streamed producer:twophase logical_messages",
+        "decoder": "producer:carry producer:stops statements values",
+        "encoder": "producer:carry log transactions values",
+        "pgoutput": "producer:carry producer:streamed versions",
+        "route": "producer:lanes routing dependence",
+    }),
+    **_map_modules("producer/src", {
+        "admin": "setup commands check",
+        "claim": "producer:restart producer:stops producer:lanes fault:restored",
+        "config": "first_steps fault:settings",
+        "log": "producer:restart producer:foreign fault:topic",
+        "metrics": "status_page compatibility:interface.rs",
+        "pipeline": "producer:carry producer:faults producer:stops pipeline",
+        "snapshot": "copier first_copy table_sync.rs standby_reads",
+        "source": "producer:carry producer:stops producer:twophase fault:publisher publications",
+        "source/catch_up": "catch_up fault:catch_up",
+        "source/ddl": "ddl.rs ddl/transactions capture/unseen",
+        "source/decoding_memory": "producer:carry producer:streamed",
+        "source/failover": "fault:failover_slot fault:standby fault:hosts",
+        "source/heartbeat_request": "one_tenant wait conflicts/leaving",
+        "source/inventory": "out_of_sync export/migrations",
+        "source/keys": "dependence partition_keys routing",
+        "source/message": "logical_messages",
+        "source/rolled_back": "producer:streamed logical_messages",
+        "source/sequences": "sequences.rs sequences/long fault:sequences",
+        "source/slot_reader": "catch_up fault:catch_up",
+        "source/standby": "fault:standby fault:publisher",
+        "source/standby_server": "standby_reads standby_commands",
+        "stream": "producer:carry producer:streamed producer:twophase producer:restart",
+        "writer": "producer:carry producer:faults producer:lanes fault:batches",
+    }),
+    **_map_modules("schemas/src", {
+        "chain": "producer:restart producer:foreign log fault:topic",
+        "ddl": "ddl.rs ddl/transactions compatibility:ddl_and_export.rs",
+        "envelope": "log transactions compatibility:stored.rs",
+        "inventory": "out_of_sync export/migrations",
+        "lanes": "producer:lanes members.rs routing",
+        "notice": "producer:stops recovery.rs",
+        "schema_map": "schema_map/names schema_map/refusals schema_map/rows",
+        "snapshot": "copier table_sync.rs compatibility:stopped_copy.rs",
+        "table": "names schemas tables values",
+        "text": "names invalid_text reports",
+    }),
+    **_map_modules("wire/src", {
+        "error": "wire: fault:connections",
+        "net": "wire: consumer:silence fault:network",
+        "options": "wire: fault:connections",
+        "protocol": "wire: pipeline",
+        "replication": "wire: producer:carry",
+        "session": "wire: consumer:apply fault:hosts",
+        "sql": "wire: commands",
+    }),
 
     "export": _export("again outbox catch_up") + _STORED_EXPORT,
     "export/debezium": _scenarios("debezium.rs"),
@@ -128,7 +306,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     **dict.fromkeys((
         ".ci", "bin/bench", "bin/fuzz", "bin/test", "compose", "producer/decode/fuzz",
         "tests/bench", "tests/long.txt", "tests/stack/affected.py", "tests/stack/history.py",
-        "tests/stack/runner.py",
+        "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
         # These only list their modules.
         "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
 }
@@ -153,6 +331,8 @@ def select_for_file(path: str, test_files: set[str]) -> set[str] | None:
         return None
     # A helper or a fixture belongs to the nearest module that has tests.
     for module in (path.removesuffix(".rs"), *map(str, PurePosixPath(path).parents)):
+        if module in (_SUITES[""], _SUITES["fault"]):
+            return None
         if is_test_file(f"{module}/") and (found := find(module)):
             return found
     return set()
@@ -160,11 +340,15 @@ def select_for_file(path: str, test_files: set[str]) -> set[str] | None:
 
 def select(changed: Iterable[str], test_files: set[str]) -> set[str]:
     """Returns those of `test_files` that the changed files affect."""
-    selected = (select_for_file(path, test_files) for path in changed)
-    return {file for some in selected for file in (test_files if some is None else some)}
+    return {file for path in changed for file in select_for_file(path, test_files) or ()}
+
+
+def list_unmapped(changed: Iterable[str], test_files: set[str]) -> list[str]:
+    """Returns the changed files that select the quick suite."""
+    return [path for path in changed if select_for_file(path, test_files) is None]
 
 
 def rank(changed: list[str], test_files: set[str]) -> dict[str, int]:
     """Ranks the test files: 0 if edited, 1 if an entry maps an edit to them, and 2 otherwise."""
-    mapped = {file for path in changed for file in select_for_file(path, test_files) or ()}
+    mapped = select(changed, test_files)
     return {file: 0 if file in changed else 1 if file in mapped else 2 for file in test_files}

@@ -2,7 +2,8 @@
 
 Each test on servers is a job with its own process, so a fixed number of them runs until the end,
 whichever executables they belong to. Tests that only compute and have no deadlines run beside them
-at low priority, where they use the idle CPU time.
+at low priority, where they use the idle CPU time. If the cores still idle, because the running
+tests wait for timeouts, spare jobs start.
 """
 
 import json
@@ -11,6 +12,7 @@ import re
 import signal
 import subprocess
 import threading
+import time
 import zlib
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -19,6 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from . import cpu
 from .history import History, TestRecord
 
 # The folders of the crates that have no I/O and no clock.
@@ -30,6 +33,11 @@ GROUPS = ("debezium::long::", "debezium::settings::", "demo::")
 HEAVY = ("site::long::", "conflicts::administration::long::", "conflicts::copies::long::")
 # Long tests start within this part of the queue, so that none runs alone at the end.
 LONG_SHARE = 0.8
+# Jobs that took this long start early, the longest first.
+SLOW_JOB_S = 90
+# A spare job starts if the idle time within one sample amounts to this many cores.
+SPARE_IDLE_CORES = 0.5
+IDLE_SAMPLE_S = 1
 LOW_PRIORITY = 10
 RESULT = re.compile(r"test (\S+) (?:- should panic )?\.\.\. (ok|FAILED) <([\d.]+)s>")
 SLOW = re.compile(r"test \S+ has been running ")
@@ -123,6 +131,17 @@ def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
     return found
 
 
+def read_soak_list(root: Path) -> dict[str, str]:
+    """Maps each test function that the full suite leaves out to the one that it repeats."""
+    repeated, kept = {}, ""
+    for line in (root / "tests" / "soak.txt").read_text(encoding="utf-8").splitlines():
+        if line.startswith(" "):
+            repeated[line.strip()] = kept
+        elif not line.startswith("#"):
+            kept = line
+    return repeated
+
+
 def plan_jobs(tests: dict[Executable, list[str]], whole: bool) -> list[Job]:
     """Divides the tests into jobs. `whole` splits no executable."""
     jobs: dict[tuple[Executable, str], Job] = {}
@@ -136,11 +155,15 @@ def plan_jobs(tests: dict[Executable, list[str]], whole: bool) -> list[Job]:
 
 def order_jobs(jobs: list[Job], history: History, rank_by_edits: Callable[[Executable, str], int],
                is_long: Callable[[str], bool], start: float = 0) -> list[Job]:
-    """Puts the jobs that are most likely to fail first: by their history, and then by the edits."""
+    """Puts failed jobs first, then slow ones, then new ones, and then those that edits affect."""
     def position(job: Job) -> tuple[tuple[int, int], float, bool]:
         executable = job.executable
         rank = min((history.rank(executable.label(test)), rank_by_edits(executable, test))
                    for test in job.tests)
+        records = (history.tests.get(executable.label(test)) for test in job.tests)
+        wall_s = sum(record.wall_s or 0 for record in records if record)
+        if wall_s >= SLOW_JOB_S or job.is_heavy:
+            return min(rank, (1, 0)), -wall_s, True
         if len(job.tests) > 1:
             return rank, 0, executable.name not in ("style", "simulation")
         # The tests of a module are equally heavy or need the same servers. A hash spreads them,
@@ -173,16 +196,18 @@ class Runner:
         self.history = history
         self.running: dict[int, Job] = {}
         self.stopped = False
+        self.sampling = threading.Lock()  # one idle sample admits one spare job
 
-    def run(self, jobs: list[Job], concurrency: int) -> list[Outcome]:
-        """Runs `concurrency` jobs at a time, and one more that only computes."""
+    def run(self, jobs: list[Job], concurrency: int, spare: int = 0) -> list[Outcome]:
+        """Runs `concurrency` jobs at a time, one that only computes, and up to `spare` more."""
         foreground = deque(job for job in jobs if not job.executable.only_computes)
         background = deque(job for job in jobs if job.executable.only_computes)
-        with ThreadPoolExecutor(concurrency + 1) as pool:
+        with ThreadPoolExecutor(concurrency + spare + 1) as pool:
             try:
                 work = [pool.submit(self._drain, foreground, background)
                         for _ in range(concurrency)]
                 work.append(pool.submit(self._drain, background))
+                work += [pool.submit(self._drain, foreground, is_spare=True) for _ in range(spare)]
                 return [outcome for one in work for outcome in one.result()]
             finally:
                 with self.lock:
@@ -191,9 +216,17 @@ class Runner:
                         _kill(pid)
                     self.history.save()
 
-    def _drain(self, *queues: deque[Job]) -> list[Outcome]:
+    def _sample_idle_cores(self) -> float:
+        with self.sampling:
+            before = cpu.read_machine_time()
+            time.sleep(IDLE_SAMPLE_S)
+            return (cpu.read_machine_time() - before).idle_s / IDLE_SAMPLE_S
+
+    def _drain(self, *queues: deque[Job], is_spare: bool = False) -> list[Outcome]:
         outcomes: list[Outcome] = []
         while not self.stopped and any(queues):
+            if is_spare and self._sample_idle_cores() < SPARE_IDLE_CORES:
+                continue
             environment = self.prepare()
             with self.lock:
                 queue = next(filter(None, queues), None)

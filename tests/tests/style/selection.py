@@ -1,8 +1,10 @@
 """Tests of how `bin/test` selects and orders tests. `selection.rs` runs them."""
 
+import re
 import subprocess
 import sys
 import tempfile
+import tomllib
 import unittest
 from collections import deque
 from pathlib import Path
@@ -37,25 +39,47 @@ class Table(unittest.TestCase):
             ("admin/src/cutover.rs", "cutover tutorials tutorials/reversal"),
             ("admin/src/cutover/reverse/new.rs", "cutover tutorials tutorials/reversal"),
             ("admin/src/cutover/obstacle.rs", "cutover promotion"),
-            ("admin/src/cutover_new.rs", NAMES),
             ("export/src/lib.rs", "export export/again"),
             ("export/src/encoders/hidden_columns.rs admin/src/verify.rs",
              "export export/keys verify"),
             ("export/debezium/src/parse/array.rs", "debezium"),
             ("export/debezium/src/tests/random.rs", ""),
-            ("consumer/src/lane.rs README.md", NAMES),
-            ("Cargo.lock", NAMES),
-            ("tests/src/bed.rs", NAMES),
             (f"{SCENARIOS}export/keys.rs", "export/keys"),
             (f"{SCENARIOS}tutorials.rs", "tutorials tutorials/reversal"),
             (f"{SCENARIOS}tutorials/application.sql", "tutorials tutorials/reversal"),
-            (f"{SCENARIOS}case.rs", NAMES),
             (f"{SCENARIOS}main.rs", ""),
             ("admin/tests/archives/new.dump", ""),
         ]:
             with self.subTest(changed):
                 files = {f"{SCENARIOS}{name}.rs" for name in expected.split()}
                 self.assertEqual(affected.select(changed.split(), FILES), files)
+                self.assertEqual(affected.list_unmapped(changed.split(), FILES), [])
+
+    def test_a_file_without_an_entry_selects_only_the_quick_suite(self) -> None:
+        paths = ["admin/src/cutover_new.rs", "Cargo.lock", "tests/src/bed.rs",
+                 f"{SCENARIOS}case.rs"]
+        self.assertEqual(affected.list_unmapped([*paths, "README.md"], FILES), paths)
+        self.assertEqual(affected.select(paths, FILES), set())
+
+    def test_every_source_folder_has_an_entry(self) -> None:
+        manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
+        crates = set(manifest["workspace"]["members"]) - {"tests"}
+        folders = {str(file.parent.relative_to(ROOT))
+                   for crate in crates for file in (ROOT / crate).glob("src/*/*")}
+        self.assertIn("catalog/src/plan", folders)
+        self.assertEqual(folders - set(affected.TABLE), set(), "see tests/stack/affected.py")
+
+    def test_each_soak_test_repeats_a_test_of_the_full_suite(self) -> None:
+        sources = "".join(file.read_text() for file in ROOT.glob("*/tests/**/*.rs"))
+        functions = set(re.findall(r"fn (\w+)\(\)", sources))
+        guarantees = (ROOT / "docs/development/guarantee-tests.md").read_text()
+        repeated = runner.read_soak_list(ROOT)
+        self.assertTrue(repeated)
+        for test, kept in repeated.items():
+            with self.subTest(test):
+                self.assertEqual({test, kept} - functions, set())
+                self.assertNotIn(kept, list(repeated))
+                self.assertFalse(f"`{test}`\n" in guarantees, "mark it as (soak) in the guarantees")
 
     def test_a_test_belongs_to_the_file_that_defines_it(self) -> None:
         for test, file in [("export::long::a", "export.rs"), ("export::keys::a", "export/keys.rs"),
@@ -80,6 +104,15 @@ class Order(unittest.TestCase):
             runner.plan_jobs({EXECUTABLE: sorted(expected)}, False), History(history.path),
             lambda _, test: ranks[f"{SCENARIOS}{test}.rs"], lambda _: False)
         self.assertEqual([job.tests[0] for job in jobs], expected)
+
+    def test_slow_tests_start_after_failed_ones_and_the_longest_first(self) -> None:
+        seconds = {"failed": 1, "slowest": 300, "slow": 100, "new": None, "fast": 1}
+        history = History(self.folder / "history.json")
+        history.tests = {EXECUTABLE.label(test): TestRecord(test != "failed", wall_s, 1)
+                         for test, wall_s in seconds.items() if wall_s}
+        jobs = runner.order_jobs(runner.plan_jobs({EXECUTABLE: sorted(seconds)}, False), history,
+                                 lambda *_: 2, lambda _: False)
+        self.assertEqual([job.tests[0] for job in jobs], list(seconds))
 
     def test_a_heavy_test_starts_beside_another_only_if_nothing_else_is_left(self) -> None:
         site, mesh, light = (runner.Job(EXECUTABLE, [name]) for name in (
