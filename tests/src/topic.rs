@@ -80,16 +80,25 @@ impl Topic {
         .await;
     }
 
-    /// Deletes it together with the topics for table copies and fan-out.
+    /// Deletes it together with its side topics, and the topics exported under its stream's name.
+    /// The broker's work grows with every partition that is left behind.
     pub async fn delete_with_side_topics(&self) {
-        let names = ["", ".control", ".snapshot", ".subscribers"]
-            .map(|suffix| format!("{}{suffix}", self.name));
-        let names = names.each_ref().map(String::as_str);
-        drop(
-            self.admin()
-                .delete_topics(&names, &AdminOptions::new())
-                .await,
-        );
+        let export_prefix = self.name.trim_start_matches("walbraid.");
+        let admin = self.admin();
+        let Ok(metadata) = admin.inner().fetch_metadata(None, REQUEST) else {
+            return;
+        };
+        let is_own = |name: &&str| {
+            [self.name.as_str(), export_prefix].iter().any(|prefix| {
+                let rest = name.strip_prefix(*prefix);
+                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+            })
+        };
+        let names = metadata.topics().iter().map(|topic| topic.name());
+        let names = Vec::from_iter(names.filter(is_own));
+        if !names.is_empty() {
+            drop(admin.delete_topics(&names, &AdminOptions::new()).await);
+        }
     }
 
     /// Changes one of its settings.

@@ -46,6 +46,17 @@ broker.heartbeat.interval.ms=500
 broker.session.timeout.ms=4000
 """
 
+# Tests send many small requests, which cost a quarter less CPU time with these. Benchmarks and the
+# site do without them.
+TEST_PROPERTIES = """\
+num.network.threads=1
+num.io.threads=2
+metric.reporters=
+metadata.max.idle.interval.ms=0
+log.cleaner.dedupe.buffer.size=2097152
+"""
+TEST_JVM = ("-XX:+UseTransparentHugePages",)
+
 # These follow PROPERTIES and override them. The timeouts allow for three JVMs on a busy machine.
 SITE_PROPERTIES = """\
 node.id={number}
@@ -79,9 +90,14 @@ Configuration:
 """
 
 
+def _is_for_tests() -> bool:
+    return "WALBRAID_TEST_SERVERS_DIR" in os.environ
+
+
 def _java(stack, name, *arguments):
     logging = stack.home / f"{name}-log4j2.yaml"
     return ["java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
+            *(TEST_JVM if _is_for_tests() else ()),
             f"-Dlog4j2.configurationFile={logging}",
             "-cp", f"{binaries.kafka()}/libs/*", *arguments]
 
@@ -119,6 +135,8 @@ def start(stack, name):
                           for number, broker in enumerate(layout.BROKERS, 1))
         text += SITE_PROPERTIES.format(number=layout.BROKERS.index(name) + 1, voters=voters)
         cluster = SITE_CLUSTER
+    elif _is_for_tests():
+        text += TEST_PROPERTIES
     process = launch(stack, name, text, cluster)
     processes.wait_until_ready(stack, name, process, lambda: ready(stack.ports[name]), READY_S)
 
