@@ -7,6 +7,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::session::Session;
+use crate::soak;
 
 /// A session that asks the same question again and again.
 pub struct Watch {
@@ -69,7 +70,7 @@ async fn ask(
         }
         polls.fetch_add(1, Ordering::Relaxed);
         // Without a pause, this loop takes a whole core from the processes under test.
-        sleep(began.elapsed()).await;
+        sleep(began.elapsed() * soak::count(4, 1)).await;
     }
     broken
 }

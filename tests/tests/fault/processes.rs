@@ -25,7 +25,7 @@ async fn killed_at_random_moments_under_load() {
     let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
     let load = tokio::spawn({
         let url = bed.publisher_url.clone();
-        async move { bank::load(&url, seed, 3, soak::count(750, 1500)).await }
+        async move { bank::load(&url, seed, 3, soak::count(400, 1500)).await }
     });
     for _ in 0..soak::count(10, 20) {
         moment(Duration::from_millis(random.random_range(0..600))).await;

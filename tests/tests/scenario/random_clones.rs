@@ -307,7 +307,7 @@ mod long {
     #[tokio::test]
     async fn a_random_clone_is_refused_or_marked_or_equal() {
         let chosen = std::env::var("WALBRAID_SEED").map(|seed| seed.parse::<u64>().unwrap());
-        for seed in chosen.map_or(0..soak::count(6, 36), |seed| seed..seed + 1) {
+        for seed in chosen.map_or(0..soak::count(4, 36), |seed| seed..seed + 1) {
             let round = CloneRound::new(seed);
             eprintln!("WALBRAID_SEED={seed}: {round:?}");
             let ending = Box::pin(play_round(round)).await;

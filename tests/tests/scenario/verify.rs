@@ -177,13 +177,13 @@ mod long {
 
     #[tokio::test]
     async fn repeated_runs_under_load_report_nothing_and_busy_rows_are_repaired() {
-        verify_and_repair_under_load(1, "total", soak::count(6, 20)).await;
+        verify_and_repair_under_load(1, "total", soak::count(3, 20)).await;
     }
 
     #[tokio::test]
     async fn several_lanes_are_aligned_in_either_order() {
-        verify_and_repair_under_load(3, "total", 4).await;
-        verify_and_repair_under_load(3, "dependency", 4).await;
+        verify_and_repair_under_load(3, "total", soak::count(1, 4)).await;
+        verify_and_repair_under_load(3, "dependency", soak::count(1, 4)).await;
     }
 
     #[tokio::test]

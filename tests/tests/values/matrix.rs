@@ -5,10 +5,11 @@
 //! from value to value, one at a time and a thousand in a transaction, where many become one
 //! statement.
 //!
-//! The newest version meets the oldest, both ways, and itself; `bin/test values --all-versions`
-//! makes it all 25 pairings.
+//! The oldest, the default and the newest version take part; `bin/test values --all-versions` runs
+//! all pairings.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::soak;
 use walbraid_tests::stack::Stack;
 
 use crate::bases::{BASES, BUILT, Base, EXTENSIONS, OWN};
@@ -201,7 +202,12 @@ async fn every_type_under_every_operation_and_identity_between_versions() {
         .chain([(SHARED, &shared)]);
     for (from, publisher) in versions.clone() {
         for (to, subscriber) in versions.clone() {
-            if !all && from != SHARED && to != SHARED {
+            // Outside a soak, each version is the publisher once and the subscriber once.
+            let is_wanted = soak::count(
+                [(14, SHARED), (SHARED, 19), (19, 14)].contains(&(from, to)),
+                from == SHARED || to == SHARED,
+            );
+            if !all && !is_wanted {
                 continue;
             }
             let bed = Bed::on(shared.between(publisher, subscriber)).await;

@@ -232,7 +232,7 @@ fn setting(name: &str) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn random_schemas_with_random_values_and_statements() {
     let first = setting("WALBRAID_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()));
-    let rounds = setting("WALBRAID_ROUNDS").unwrap_or(soak::count(150, 500));
+    let rounds = setting("WALBRAID_ROUNDS").unwrap_or(soak::count(50, 500));
     eprintln!("{rounds} rounds from seed {first} on");
     let bed = Bed::new().await;
     bed.both(&format!("{EXTENSIONS}; {COLLATION}")).await;

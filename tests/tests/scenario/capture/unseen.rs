@@ -144,7 +144,7 @@ mod long {
                 assert_eq!(publisher.value(SUSPECTED).await, "{}{}", "{command}");
             }
             let templates = Vec::from_iter(include_str!("../ddl/commands.sql").lines());
-            for _ in 0..soak::count(100, 300) {
+            for _ in 0..soak::count(40, 300) {
                 let template = templates[random.random_range(..templates.len())];
                 let command = choose(template, &mut random);
                 if publisher.try_rows(&command).await.is_err() {

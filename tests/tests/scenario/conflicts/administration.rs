@@ -13,6 +13,7 @@ mod long {
     use walbraid_tests::config::Config;
     use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
 
@@ -226,10 +227,11 @@ mod long {
             Action::Resync,
         ];
         let mut actions = Vec::new();
-        for next in [Action::Join, Action::Resync] {
+        for join in [Some(Action::Join), None] {
             each.shuffle(&mut random);
-            actions.extend(each.into_iter().chain([next]));
+            actions.extend(each.into_iter().chain(join));
         }
+        actions.extend(soak::count(None, Some(Action::Resync)));
         let writers = join_all([A, B, C].map(|node| write(&workload, node, random.random())));
         let mut administrator = Administrator {
             mesh,

@@ -9,6 +9,7 @@ mod long {
     use walbraid_tests::bed::PUBLICATION;
     use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
 
@@ -357,7 +358,7 @@ mod long {
         .await;
         let (urls, gid) = (mesh.urls.clone(), mesh.beds[0].name.clone());
         mesh.drain().await;
-        for _ in 0..3 {
+        for _ in 0..soak::count(2, 3) {
             let writers = join_all(
                 urls.iter()
                     .map(|url| write_randomly(url, &gid, random.random())),

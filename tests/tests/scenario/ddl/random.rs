@@ -51,7 +51,7 @@ pub(crate) mod long {
         while !is_done.load(Ordering::Relaxed) {
             let template = WRITES[random.random_range(..WRITES.len())];
             attempt(&session, &choose(template, &mut random)).await;
-            moment(Duration::from_millis(3)).await;
+            moment(Duration::from_millis(soak::count(12, 3))).await;
         }
     }
 
@@ -64,7 +64,7 @@ pub(crate) mod long {
                 templates[random.random_range(..templates.len())],
                 &mut random,
             );
-            let is_victim = random.random_range(..soak::count(40_u32, 80));
+            let is_victim = random.random_range(..soak::count(20_u32, 80));
             if !attempt(&session, &sql).await {
                 continue;
             }
@@ -93,7 +93,7 @@ pub(crate) mod long {
         bed.publisher().await.run(START).await;
         let is_done = AtomicBool::new(false);
         let altering = async {
-            let count = setting("WALBRAID_DDL_COMMANDS").unwrap_or(soak::count(100, 250));
+            let count = setting("WALBRAID_DDL_COMMANDS").unwrap_or(soak::count(50, 250));
             alter(bed, &mut pipeline, seed, count).await;
             is_done.store(true, Ordering::Relaxed);
         };

@@ -202,7 +202,7 @@ mod long {
         let setting = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
         let seed = setting("WALBRAID_SEED").unwrap_or(41);
         let rounds = setting("WALBRAID_DDL_COMMANDS")
-            .unwrap_or(soak::count(30, 90))
+            .unwrap_or(soak::count(15, 90))
             .div_ceil(ROUND_MIGRATIONS);
         eprintln!("seed {seed}");
         let pg_dump = Client::find("pg_dump").await;

@@ -117,7 +117,7 @@ mod long {
     async fn random_schemas_become_equal_between_versions() {
         for (publisher, subscriber) in [(14, 19), (18, 15)] {
             let bed = Bed::on(Stack::own(publisher, subscriber).await).await;
-            check(&bed, soak::count(4, 10)).await;
+            check(&bed, soak::count(2, 10)).await;
         }
     }
 }

@@ -339,7 +339,7 @@ mod long {
         switch.finish("walbraid.reverse.toml").await;
         assert!(!is_open(&switch.reader, &switch.reader.bed.publisher_url).await);
 
-        for _ in 0..soak::count(2, 12) {
+        for _ in 0..soak::count(1, 12) {
             switch.kill_at_random(&mut random).await;
         }
         switch.finish("walbraid.reverse.reverse.toml").await;
