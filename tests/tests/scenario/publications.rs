@@ -243,6 +243,8 @@ mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::wait::{PATIENCE, until};
 
+    use crate::ddl_commands::assert_has;
+
     const IS_BLOCKING: &str = "SELECT EXISTS (SELECT FROM pg_locks
         WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))";
 
@@ -267,5 +269,59 @@ mod long {
             bed.both("CREATE TABLE IF NOT EXISTS t (id int PRIMARY KEY)")
                 .await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_reversal_survives_a_table_that_is_dropped_while_its_transaction_lists_it() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let mut pipeline = bed.pipeline_with(&bed.config()).await;
+        let subscriber = bed.subscriber().await;
+        // An existing publication is first listed after the block that would have created it.
+        let prepare = "CREATE TABLE old (); CREATE PUBLICATION everything_reverse FOR ALL TABLES";
+        subscriber.run(prepare).await;
+        subscriber.run("BEGIN; DROP TABLE old").await;
+        let commit = async {
+            until("the cutover waits for the table", PATIENCE, async || {
+                subscriber.holds(IS_BLOCKING).await.then_some(())
+            })
+            .await;
+            subscriber.run("COMMIT").await;
+        };
+        let cutover = ["cutover", "--check", "--reverse", "--accept=schema"];
+        let (outcome, ()) = tokio::join!(pipeline.run(&cutover), commit);
+        outcome.expect(0);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_stream_without_tables_is_healthy_only_in_an_empty_database() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let publish = "DROP PUBLICATION everything;
+                       CREATE PUBLICATION everything FOR TABLES IN SCHEMA public";
+        publisher.run(publish).await;
+        let mut pipeline = bed.pipeline_with(&bed.config()).await;
+        pipeline.catch_up().await;
+        let strict = ["status", "--strict"];
+        let report_of_empty = pipeline.run(&strict).await.expect(0).stdout;
+
+        let create = "CREATE SCHEMA shop; CREATE TABLE shop.t (id int PRIMARY KEY)";
+        bed.both(create).await;
+        let cutover = ["cutover", "--check"];
+        for (command, code) in [(&strict[..], 4), (&["check"], 0), (&cutover, 8)] {
+            let report = pipeline.run(command).await.expect(code).stdout;
+            assert_has(&report, &["has no tables", "shop.t"]);
+        }
+        assert_has(&report_of_empty, &["no table is published"]);
+        let accepted = ["cutover", "--check", "--accept=schema:publication"];
+        pipeline.run(&accepted).await.expect(0);
+
+        let add = "ALTER PUBLICATION everything ADD TABLES IN SCHEMA shop";
+        publisher.run(add).await;
+        pipeline.catch_up().await;
+        let report = pipeline.run(&strict).await.expect(0).stdout;
+        assert_has(&report, &["is healthy: lag"]);
+        pipeline.terminate().await;
     }
 }

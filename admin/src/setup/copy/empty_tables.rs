@@ -97,7 +97,7 @@ async fn find_filled(
     }
     let publisher = session::publisher(config, "walbraid setup").await?;
     let server = publisher.slot_server().await?;
-    // The view ignores the snapshot, and cannot be read again inside a failed transaction.
+    // The view ignores the snapshot.
     let publications = &config.producer.publisher.publications;
     let rows = server.fetch_listing(ROW_FILTERS, &[publications]).await?;
     let begin = format!(
