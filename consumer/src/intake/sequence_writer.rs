@@ -108,7 +108,7 @@ impl SequenceWriter {
         schemas: &mut SchemaGuard,
         stop: &CancellationToken,
     ) {
-        let (mut has_values, mut updates) = (false, RowUpdates::new());
+        let mut updates = RowUpdates::new();
         let headers = Vec::from_iter(records.iter().flat_map(|record| &record.sequence_headers));
         for header in headers {
             let Some(batch) = SequenceBatch::decode(header) else {
@@ -125,17 +125,21 @@ impl SequenceWriter {
             }
             self.unexamined.push_back(batch);
         }
-        while let Some(mut batch) = self.unexamined.pop_front() {
-            if !omit_refused(&mut batch, &self.options, session, schemas, stop).await {
-                self.unexamined.push_front(batch);
-                break;
+        let limit = session.answer_limit;
+        let batch_count = self.unexamined.len();
+        if batch_count > 0 {
+            let examine = async {
+                let open = session.take().await?;
+                self.examine_polled(&open, schemas).await?;
+                session.put_back(open);
+                Ok(())
+            };
+            attempt(stop, in_time(limit, examine)).await;
+            if !self.unexamined.is_empty() {
+                self.report_pending();
             }
-            if batch.starts_round {
-                self.rows.forget_values();
-            }
-            self.polled.receive(batch, &self.options);
-            has_values = true;
         }
+        let has_values = self.unexamined.len() < batch_count;
         for envelope in records.iter().flat_map(|record| &record.envelope) {
             if let Body::Part(part) = &envelope.body {
                 self.rows.scan(&part.tables, &part.changes, &mut updates);
@@ -152,7 +156,6 @@ impl SequenceWriter {
         if !has_values && updates.is_empty() {
             return;
         }
-        let limit = session.answer_limit;
         let serve = async {
             let open = session.take().await?;
             // The check of the record reports an error.
@@ -182,10 +185,40 @@ impl SequenceWriter {
     }
 
     /// Tries the values of changed sequences and the pending ones again, if there are any.
-    pub(super) async fn refresh(&mut self, session: &Session) -> Result<(), Failure> {
+    pub(super) async fn refresh(
+        &mut self,
+        session: &Session,
+        schemas: &mut SchemaGuard,
+    ) -> Result<(), Failure> {
         self.rows.trim();
+        let examined = self.examine_polled(session, schemas).await;
         self.polled.reopen_changed(session).await?;
-        self.apply_polled(session).await
+        self.apply_polled(session).await?;
+        examined
+    }
+
+    /// Accepts the unexamined values, except those that are not the stream's to set. Cancel-safe.
+    async fn examine_polled(
+        &mut self,
+        session: &Session,
+        schemas: &mut SchemaGuard,
+    ) -> Result<(), Failure> {
+        while let Some(batch) = self.unexamined.front_mut() {
+            omit_refused(batch, &self.options, session, schemas).await?;
+            if batch.starts_round {
+                self.rows.forget_values();
+            }
+            if let Some(batch) = self.unexamined.pop_front() {
+                self.polled.receive(batch, &self.options);
+            }
+        }
+        Ok(())
+    }
+
+    fn report_pending(&self) {
+        let unexamined: usize = self.unexamined.iter().map(|batch| batch.values.len()).sum();
+        let count = self.polled.count() + unexamined;
+        self.pending_count.set(count as i64);
     }
 
     async fn apply_polled(&mut self, session: &Session) -> Result<(), Failure> {
@@ -193,7 +226,7 @@ impl SequenceWriter {
             let statements = self.polled.apply(session, &mut self.rows).await?;
             self.update_count.inc_by(statements);
         }
-        self.pending_count.set(self.polled.count() as i64);
+        self.report_pending();
         Ok(())
     }
 
@@ -293,41 +326,26 @@ impl Drop for SequenceWriter {
     }
 }
 
-/// Removes the values of the sequences that are not the stream's to set. Returns false if the
-/// subscriber could not be asked.
+/// Removes the values of the sequences that are not the stream's to set.
 async fn omit_refused(
     batch: &mut SequenceBatch,
     options: &Options,
-    session: &mut CatalogSession,
+    session: &Session,
     schemas: &mut SchemaGuard,
-    stop: &CancellationToken,
-) -> bool {
+) -> Result<(), Failure> {
     let is_admitted = |value: &SequenceValue| schemas.admits(&value.sequence.schema, options);
-    if batch.values.iter().all(is_admitted) {
-        return true;
-    }
-    let limit = session.answer_limit;
-    let examine = async {
-        let open = session.take().await?;
-        let refused = schemas.refuse_sequences(&open, batch, options).await?;
+    if !batch.values.iter().all(is_admitted) {
+        let refused = schemas.refuse_sequences(session, batch, options).await?;
         let values = &mut batch.values;
         values.retain(|value| !refused.contains(&value.sequence.schema));
-        session.put_back(open);
-        Ok(())
-    };
-    attempt(stop, in_time(limit, examine)).await
+    }
+    Ok(())
 }
 
-/// Runs work that a later call repeats if it fails. Returns whether it has succeeded.
-async fn attempt(
-    stop: &CancellationToken,
-    work: impl Future<Output = Result<(), Failure>>,
-) -> bool {
-    let outcome = stop.run_until_cancelled(work).await;
-    if let Some(Err(failure)) = outcome {
+/// Runs work that a later call repeats if it fails.
+async fn attempt(stop: &CancellationToken, work: impl Future<Output = Result<(), Failure>>) {
+    if let Some(Err(failure)) = stop.run_until_cancelled(work).await {
         let error = failure.into_stop().message;
         tracing::debug!(error, "could not update the subscriber's sequences");
-        return false;
     }
-    outcome.is_some()
 }

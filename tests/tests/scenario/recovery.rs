@@ -1,6 +1,6 @@
 //! `resync --all` restarts a stream that cannot continue.
 
-mod on_error;
+pub(crate) mod on_error;
 mod schema;
 
 use walbraid_tests::bed::{Bed, Pipeline};

@@ -203,7 +203,8 @@ impl RecordMapper {
         let session = self.catalog.session.take().await?;
         let marks = needs_save.then_some(&mut self.marks.tracker);
         let marks = OptionFuture::from(marks.map(|tracker| tracker.save(&session)));
-        let sequences = self.sequences.as_mut().map(|one| one.refresh(&session));
+        let schemas = &mut self.catalog.schemas;
+        let sequences = (self.sequences.as_mut()).map(|one| one.refresh(&session, schemas));
         let (marks, sequences) = join(marks, OptionFuture::from(sequences)).await;
         let change_count = self.catalog.change_count();
         self.marks

@@ -50,7 +50,7 @@ async fn eventually(session: &Session, sql: &str) {
 }
 
 /// Waits until the process serves this value of a gauge of lane 0.
-async fn await_gauge(process: &Process, name: &str, value: u8) {
+pub(crate) async fn await_gauge(process: &Process, name: &str, value: u8) {
     process.wait_for_log(event("metrics_served")).await;
     let log = process.log().join("\n");
     let (_, url) = log.split_once("metrics are served at http://").unwrap();

@@ -4,6 +4,7 @@ mod long {
     use walbraid_tests::bed::Pipeline;
     use walbraid_tests::log::event;
 
+    use crate::recovery::on_error::await_gauge;
     use crate::schema_map::SharedSubscriber;
     use crate::table_sync::until_true;
 
@@ -101,7 +102,11 @@ mod long {
             .await;
         let _neighbor = billing.bed.set_up(&billing.config()).await;
         let mut config = orders.config();
-        config.text("sequences", "mode", "replicate");
+        config
+            .text("sequences", "mode", "replicate")
+            .text("metrics", "listen", "127.0.0.1:0")
+            .set("producer", "heartbeat_interval_ms", 600_000)
+            .set("producer", "heartbeat_idle_interval_ms", 600_000);
         let mut pipeline = orders.bed.pipeline_with(&config).await;
         pipeline.consumer().expect_in_log("");
         publisher.run("SELECT setval('public.ticket', 80)").await;
@@ -121,8 +126,10 @@ mod long {
         publisher.run("SELECT setval('billing.ticket', 70)").await;
         let has_ended = format!("SELECT count(*) = 0 FROM pg_stat_activity WHERE pid = {pid}");
         until_true(&subscriber, &has_ended).await;
-        subscriber.run(&store("public")).await;
         publisher.run("SELECT setval('public.ticket', 90)").await;
+        await_gauge(pipeline.consumer(), "sequences_pending", 2).await;
+        // No record follows the repair.
+        subscriber.run(&store("public")).await;
         until_true(&subscriber, "SELECT last_value = 90 FROM orders.ticket").await;
         let is_untouched = "SELECT NOT is_called FROM billing.ticket";
         assert!(subscriber.holds(is_untouched).await);
