@@ -14,8 +14,8 @@ pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the ta
 
 /// The hint for a table that is no longer published under its name.
 const UNPUBLISHED_HINT: &str = "A table that is no longer published cannot be copied. Repeat the \
-    publisher's DROP or RENAME on the subscriber, or keep the table and run \
-    `walbraid mark-synced SCHEMA.TABLE`.";
+    publisher's DROP or RENAME on the subscriber, or drop the table if it has been copied under \
+    its new name. To keep it, run `walbraid mark-synced SCHEMA.TABLE`.";
 
 /// The hint for tables that may or may not be published.
 const MIXED_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy a published table again. To \
