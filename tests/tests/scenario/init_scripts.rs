@@ -102,6 +102,9 @@ async fn an_interrupted_script_has_published_nothing_and_can_be_repeated_and_und
 
     stream.run_script("publisher", &[]).await.expect(0);
     assert!(watcher.holds(publishes).await && watcher.holds(A_IS_FULL).await);
+    let leave = "ALTER TABLE z_log ADD n serial;
+                 CREATE SCHEMA archive; ALTER TABLE z_log SET SCHEMA archive";
+    application.run(leave).await;
     stream.run_script("publisher", &["--undo"]).await.expect(0);
     let has_role = format!("SELECT to_regrole('{}') IS NOT NULL", bed.name);
     for leftover in [publishes, A_IS_FULL, &has_role] {

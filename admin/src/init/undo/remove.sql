@@ -18,6 +18,21 @@ BEGIN
             HINT = 'Run those that you want.';
         RETURN;
     END IF;
+    -- A table takes its grants to another schema, where they would prevent DROP ROLE.
+    additions := additions || to_jsonb(ARRAY(
+        SELECT jsonb_build_object('step', 'table', 'id', c.oid, 'statement',
+            format('REVOKE %s ON %s %s FROM %I', privilege_type, kind, c.oid::regclass, rolname))
+        FROM pg_class c, aclexplode(relacl) JOIN pg_roles r ON r.oid = grantee,
+            LATERAL (SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END) k (kind)
+        WHERE rolname = role_name AND grantee <> relowner
+            AND (SELECT additions @> jsonb_build_array(jsonb_build_object(
+                'is_last', true, 'id', to_regrole(quote_ident(role_name))::oid)))
+            AND c.oid NOT IN (
+                SELECT id FROM jsonb_to_recordset(additions) AS a (step text, id oid)
+                WHERE step = 'table')
+            AND EXISTS (
+                SELECT FROM unnest(local_scopes) scope
+                WHERE starts_with(scope, concat_ws(' ', kind, privilege_type, rolname, '')))));
     -- The publication ends together with the capture's triggers, and the role ends last.
     FOR one IN
         SELECT step, string_agg(statement, E';\n' ORDER BY is_last) AS statements
