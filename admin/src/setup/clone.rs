@@ -42,6 +42,10 @@ WHERE NOT current_setting('track_counts')::bool
       AND pg_stat_get_mod_since_analyze(t) + pg_stat_get_analyze_count(t)
           + pg_stat_get_autoanalyze_count(t) > 0";
 
+/// A row if the clone's present run began with the recovery that ended at `$1`. A crash resets the
+/// counters, and a later restart hides the crash.
+const FIRST_RUN: &str = "SELECT WHERE pg_last_wal_replay_lsn() <= $1::text::pg_lsn";
+
 impl SourceSetup<'_> {
     /// Creates the stream that a clone will join. It does not connect to the subscriber.
     pub(super) async fn set_up_for_clone(
@@ -214,9 +218,15 @@ impl SetupRun<'_> {
         plan: &ClonePlan,
     ) -> Result<(Vec<TableName>, &'static str), Stop> {
         let baseline = &plan.baseline;
+        let list_all = || copy_targets::select(self.config, baseline.list_targets().cloned());
         if !plan.start.is_proven {
-            let tables = copy_targets::select(self.config, baseline.list_targets().cloned());
-            return Ok((tables, "the clone's position is not proven"));
+            return Ok((list_all(), "the clone's position is not proven"));
+        }
+        let lsn = plan.start.lsn.to_string();
+        let first_run = self.subscriber.fetch_optional(FIRST_RUN, &[&lsn]).await?;
+        if first_run.is_none() {
+            let reason = "the clone has restarted, so local writes cannot be ruled out";
+            return Ok((list_all(), reason));
         }
         let published = baseline.members.iter().filter(|one| !one.routes.is_empty());
         let oids = Vec::from_iter(published.map(|member| member.oid));

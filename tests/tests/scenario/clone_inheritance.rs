@@ -10,6 +10,7 @@ mod long {
     use walbraid_tests::session::{Session, with_database};
 
     use crate::ddl_commands::assert_has;
+    use crate::table_sync::until_true;
 
     const LEFTOVERS: &str = "SELECT concat_ws(' ',
         (SELECT string_agg(nspname, ' ') FROM pg_namespace WHERE nspname LIKE 'walbraid\\_%'),
@@ -152,5 +153,32 @@ mod long {
         consumer.terminate().await;
         producer.terminate().await;
         tear_down_and_undo(&file, url, &clone).await;
+    }
+
+    #[tokio::test]
+    async fn an_idle_publisher_is_no_clone_and_a_crash_hides_no_write() {
+        let rig = ClusterBed::for_clone(18).await;
+        let bed = &rig.bed;
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("walbraid.toml");
+        initialize(&rig, &file).await;
+        run(&file, &["setup", "--for-clone"]).await.expect(0);
+        let producer = Process::start(&file, &["produce"]);
+        let publisher = bed.publisher().await;
+        publisher.run("INSERT INTO t VALUES (2)").await;
+        let server = rig.make_clone(CloneMethod::PromotedStandby).await;
+        let script = file.with_extension("subscriber.sql");
+        run_psql(&bed.subscriber_url, &script).await.expect(0);
+        server.session().await.run("INSERT INTO t VALUES (3)").await;
+        server.crash().await;
+        let joined = run(&file, &["setup", "--from-clone"]).await.expect(0);
+        assert_has(&joined.stdout, &["marked ", "public.t", "has restarted"]);
+
+        producer.terminate().await;
+        let is_idle = "SELECT NOT EXISTS (SELECT FROM pg_replication_slots WHERE active)
+            AND 'walbraid produce' <> ALL (SELECT application_name FROM pg_stat_activity)";
+        until_true(&publisher, is_idle).await;
+        let refusal = run_psql(&bed.publisher_url, &script).await.expect(3);
+        assert_has(&refusal.stderr, &["this server is the publisher"]);
     }
 }

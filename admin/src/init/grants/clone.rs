@@ -27,7 +27,8 @@ fn select_sessions(application_name: &str) -> String {
 
 impl GrantScript<'_> {
     /// Catches the likely mistake of a URL that reaches the publisher. A clone can inherit the slot
-    /// and the record of a standby's slot, so only a running producer tells the two apart.
+    /// and the record of a standby's slot, but not a running producer. Its recovery also discards
+    /// the slot's statistics.
     pub(super) fn refuse_publisher(&mut self, config: &Config) {
         self.sql += &do_block(&format!(
             "IF {0} IN ({ACTIVE_SLOTS})
@@ -35,6 +36,10 @@ impl GrantScript<'_> {
 THEN
     RAISE EXCEPTION 'this server is the publisher, because the stream''s slot is in use'
         USING HINT = 'Run this script on the clone.';
+ELSIF {0} IN (SELECT slot_name FROM pg_catalog.pg_stat_replication_slots WHERE total_txns > 0) THEN
+    RAISE EXCEPTION 'this server is the publisher, because the stream''s slot has been read here'
+        USING HINT = pg_catalog.format('Run this script on the clone. If this is a copy of the '
+            'stopped publisher, first run: SELECT pg_stat_reset_replication_slot(%L);', {0});
 END IF;",
             literal(&config.producer.publisher.slot),
             select_sessions(PRODUCER_APPLICATION_NAME)
