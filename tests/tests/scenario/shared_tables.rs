@@ -112,6 +112,26 @@ async fn a_stream_that_skips_a_table_does_not_share_it() {
 }
 
 #[tokio::test]
+async fn a_resync_keeps_the_subscribers_own_values_in_a_table_without_a_key() {
+    let bed = Bed::new().await;
+    let subscriber = bed.subscriber().await;
+    let create = "CREATE TABLE t (key int, v text);
+                  INSERT INTO t VALUES (1, NULL), (1, NULL), (2, 'b')";
+    bed.both(create).await;
+    let number = "INSERT INTO t VALUES (3, 'c'); ALTER TABLE t ADD n serial PRIMARY KEY";
+    subscriber.run(number).await;
+    let missed = "INSERT INTO t VALUES (2, 'b')";
+    bed.publisher().await.run(missed).await;
+    publish(&bed, "TABLE t WITH (publish = 'insert')").await;
+    let mut pipeline = start(&bed, &bed.config()).await;
+    pipeline.run(&["resync", "t", "--yes"]).await.expect(0);
+    pipeline.catch_up().await;
+    let rows = list_rows(&subscriber, "(SELECT key, v, least(n, 5) FROM t)").await;
+    assert_eq!(rows, "(1,,1) (1,,2) (2,b,3) (2,b,5)");
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
 async fn a_table_that_is_published_in_part_is_not_reversed() {
     let bed = Bed::new().await;
     bed.both(
