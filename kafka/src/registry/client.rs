@@ -174,8 +174,20 @@ impl RegistryClient {
 
     async fn post_version(&self, subject: &str, schema: &str) -> Result<Registered, RegistryFault> {
         let path = format!("subjects/{}/versions", self.segment(subject));
-        let body = Some(json!({ "schema": schema }));
-        self.transport.send(Method::POST, &path, body).await
+        let post = |text: &str| {
+            let body = Some(json!({ "schema": text }));
+            self.transport.send(Method::POST, &path, body)
+        };
+        // The original text comes first, because a registry can give another text another id.
+        let response = post(schema).await;
+        if response
+            .as_ref()
+            .is_err_and(|fault| fault.status() == Some(422))
+            && let Some(respaced) = protect_braces(schema)
+        {
+            return post(&respaced).await;
+        }
+        response
     }
 
     /// Sets a subject's compatibility level.
@@ -343,6 +355,15 @@ fn qualifier(context: &str) -> String {
     }
 }
 
+/// The same JSON with a line break before each member's value `"{}"`, if it has any.
+///
+/// Apicurio 3 removes the quotes of that string if only spaces separate it from a colon. It then
+/// finds an object as the default of a string, and refuses the schema.
+fn protect_braces(schema: &str) -> Option<String> {
+    let respaced = schema.replace(":\"{}\"", ":\n\"{}\"");
+    (respaced != schema).then_some(respaced)
+}
+
 /// Turns a 404 into `None`.
 fn optional<T>(
     response: Result<T, RegistryFault>,
@@ -378,6 +399,15 @@ mod tests {
         let url = format!("http://{}", bound.local_addr().unwrap());
         let stop = client(&url, None).reach().await.unwrap_err().stop;
         assert!(stop.message.contains("Connection refused"), "{stop}");
+    }
+
+    #[test]
+    fn protected_braces_leave_the_json_unchanged() {
+        let schema = json!({"default": "{}", "doc": r#"{"a":"{}"}"#, "symbols": [":", "{}"]});
+        let respaced = protect_braces(&schema.to_string()).unwrap();
+        assert_eq!(respaced.lines().count(), 2);
+        assert_eq!(respaced.parse::<Value>().unwrap(), schema);
+        assert_eq!(protect_braces(&respaced), None);
     }
 
     #[test]

@@ -72,12 +72,24 @@ impl SchemaRegistry {
         let plain = table.to_avro_with_defaults();
         let fingerprint = fingerprint::of(&plain);
         let schema = facts.map_or(plain, |facts| table.to_avro_with_facts(facts));
-        let schema_id = self.client.register_table(&subject, &schema).await?;
         let is_same = |text: &str| match facts {
             Some(facts) => table.find_facts(text).as_ref() == Some(facts),
             None => Table::from_avro(text).as_ref() == Ok(table),
         };
-        self.read_back(&subject, schema_id, is_same).await?;
+        let mut schema_id = self.client.register_table(&subject, &schema).await?;
+        let mut stored = self.read_back(&subject, schema_id).await?;
+        // Apicurio 3 merges the versions of a subject that differ only in `doc`, which holds the
+        // facts. Released readers accept no other difference, so these facts get their own subject.
+        if !is_same(&stored) && Table::from_avro(&stored).as_ref() == Ok(table) {
+            let name = format!("{}_{:016X}", table.name, fingerprint::of(&schema));
+            let variant = names::table_subject(self.client.topic(), &table.schema, &name);
+            schema_id = self.client.register_table(&variant, &schema).await?;
+            stored = self.read_back(&variant, schema_id).await?;
+        }
+        if !is_same(&stored) {
+            let hint = "The registry must distinguish schemas that differ only in a property.";
+            return Err(refuse_response("another schema", &subject, schema_id, hint));
+        }
         self.registered().insert(subject, schema);
         Ok(TableRef {
             schema_id,
@@ -122,36 +134,24 @@ impl SchemaRegistry {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn read_back(
-        &self,
-        subject: &str,
-        id: i32,
-        is_same: impl Fn(&str) -> bool,
-    ) -> Result<(), ProducerFailure> {
+    async fn read_back(&self, subject: &str, id: i32) -> Result<String, ProducerFailure> {
         let since = Instant::now();
-        let (problem, hint) = loop {
+        loop {
             match self.client.schema(id).await? {
-                Some(text) if is_same(&text) => return Ok(()),
-                Some(_) => {
-                    break (
-                        "another schema",
-                        "The registry must distinguish schemas that differ only in a property.",
-                    );
-                }
+                Some(text) => return Ok(text),
                 None if since.elapsed() < UNKNOWN_WAIT => tokio::time::sleep(UNKNOWN_POLL).await,
-                None => {
-                    break (
-                        "no schema",
-                        "Check that all addresses in \"registry.url\" belong to the same registry.",
-                    );
-                }
+                None => break,
             }
-        };
-        let message = format!("schema registry returns {problem} for subject \"{subject}\"");
-        let stop = Stop::new(StopKind::RegistryIncompatible, message);
-        Err(stop
-            .detail(format!("It has just assigned id {id} to the schema."))
-            .hint(hint)
-            .into())
+        }
+        let hint = "Check that all addresses in \"registry.url\" belong to the same registry.";
+        Err(refuse_response("no schema", subject, id, hint))
     }
+}
+
+fn refuse_response(problem: &str, subject: &str, id: i32, hint: &str) -> ProducerFailure {
+    let message = format!("schema registry returns {problem} for subject \"{subject}\"");
+    Stop::new(StopKind::RegistryIncompatible, message)
+        .detail(format!("It has just assigned id {id} to the schema."))
+        .hint(hint)
+        .into()
 }

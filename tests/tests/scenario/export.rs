@@ -4,6 +4,7 @@
 
 mod again;
 mod catch_up;
+mod defaults;
 mod exactly_once;
 mod keys;
 mod migrations;
