@@ -223,7 +223,7 @@ impl<'a> EncoderFactory<'a> {
             .prepare_fixed_topic(&topic, encoder.list_schemas())
             .await?;
         encoder.set_schema_ids(key, value);
-        state.add_routed_topic(&topic);
+        self.topics.follow_routed_topic(state, &topic).await?;
         Ok(encoder)
     }
 

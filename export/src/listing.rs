@@ -12,6 +12,7 @@ mod former_names;
 mod hold;
 mod renames;
 mod repair;
+mod root_exclusions;
 #[cfg(test)]
 mod tests;
 
@@ -32,13 +33,15 @@ pub(crate) use self::hold::{hold_tables, release_tables};
 use self::renames::compare_unlisted_sources;
 pub(crate) use self::renames::{note_alias, settle_renames};
 use self::repair::TableRepair;
+use self::root_exclusions::note_root_exclusions;
+pub(crate) use self::root_exclusions::trace_root_exclusions;
 use crate::config::ExportConfig;
 use crate::state::{CopyState, ExportState, MarkKind, TableListing, TableMark};
 
 /// The hint for a marked table.
 pub const MARK_HINT: &str = "Empty the table in the systems that read its topic, then run \
-    \"walbraid export --again TABLE\". If they need no repair, run \"walbraid export --clear-mark \
-    TABLE\".";
+    \"walbraid export --again TABLE\". If they need no repair, and for an outbox or messages, \
+    run only \"walbraid export --clear-mark TABLE\".";
 
 const LATE_ROWS: &str = "it has no key, and its existing rows follow some of its changes";
 const LEFT_ROWS: &str = "it has gone, and a shared topic still has its rows";
@@ -72,6 +75,7 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
     compare_unlisted_sources(state, &new, &mut members);
     if let Some(old) = &old {
         note_former_names(state, config, old, &new);
+        note_root_exclusions(state, config, old, &new);
     }
     let mut repair = TableRepair { state, config, lsn };
     if let Some(old) = old.as_ref().filter(|old| old.taken < new.taken) {

@@ -86,7 +86,7 @@ impl<'a> OutboxRouter<'a> {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     let admin = &factory.topics.admin;
                     let is_new = Box::pin(admin.create_event_topic(self.config, topic)).await?;
-                    self.note_topic(state, topic, is_new);
+                    Box::pin(self.note_topic(state, factory, topic, is_new)).await?;
                     tracing::warn!(
                         event = "export_fallback_used",
                         "{}; such records go to topic \"{topic}\"",
@@ -149,12 +149,21 @@ impl<'a> OutboxRouter<'a> {
     }
 
     /// Records a topic that exists. One that has just been created has no earlier keys.
-    fn note_topic(&mut self, state: &mut ExportState, topic: &str, is_new: bool) {
+    async fn note_topic(
+        &mut self,
+        state: &mut ExportState,
+        factory: &EncoderFactory<'_>,
+        topic: &str,
+        is_new: bool,
+    ) -> Result<(), Failure> {
         if is_new {
             self.keys.forget_topic(topic);
-            state.set_routed_keys(topic, RoutedKeyHistory::default());
+            state.change_route(topic, |route| {
+                route.key_history = Some(RoutedKeyHistory::default());
+                route.shape = None;
+            });
         }
-        state.add_routed_topic(topic);
+        factory.topics.follow_routed_topic(state, topic).await
     }
 
     fn name_topic(&self, route: Option<&[u8]>) -> Result<String, RouteProblem> {
@@ -204,12 +213,12 @@ impl<'a> OutboxRouter<'a> {
             return Ok(Err(RouteProblem::Collision));
         }
         let is_full = |state: &ExportState| {
-            let topics = state.routed_topics();
-            let counted = topics.iter().filter(|name| !is_fallback(name));
-            !topics.contains(&topic) && counted.count() >= config.routed_topics_max
+            let topics = state.routes();
+            let counted = topics.keys().filter(|name| !is_fallback(name));
+            !topics.contains_key(&topic) && counted.count() >= config.routed_topics_max
         };
         if is_full(state) && !std::mem::replace(&mut self.has_recounted, true) {
-            let names = Vec::from_iter(state.routed_topics().iter().cloned());
+            let names = Vec::from_iter(state.routes().keys().cloned());
             let existing = admin.describe(&names).await?;
             for name in names.iter().filter(|name| !existing.contains_key(*name)) {
                 state.remove_routed_topic(name);
@@ -229,7 +238,7 @@ impl<'a> OutboxRouter<'a> {
             }
             created => created?,
         };
-        self.note_topic(state, &topic, is_new);
+        self.note_topic(state, factory, &topic, is_new).await?;
         self.ready.insert(topic.clone());
         Ok(Ok(topic))
     }

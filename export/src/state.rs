@@ -8,15 +8,15 @@ mod copy;
 mod mark;
 mod progress;
 mod request;
+mod route;
 mod schemas;
 mod stop;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use walbraid_debezium::RoutedKeyHistory;
 use walbraid_schemas::inventory::{
     self, Inventory, InventoryDelta, InventoryUpdate, Reassembler, TableName,
 };
@@ -26,6 +26,7 @@ pub(crate) use copy::*;
 pub(crate) use mark::{MarkKind, TableMark};
 pub(crate) use progress::*;
 pub use request::*;
+pub(crate) use route::RouteState;
 pub(crate) use schemas::*;
 pub use stop::*;
 pub(crate) use table::*;
@@ -53,14 +54,6 @@ const ANY_INCARNATION: Incarnation = Incarnation([0; 16]);
 /// A key, and its value or a tombstone.
 pub(crate) type StateRecord = (String, Option<Vec<u8>>);
 
-/// The record of a routed topic.
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default)]
-struct StoredRoute {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_history: Option<RoutedKeyHistory>,
-}
-
 /// The content of the state topic, and the changes that are not written yet.
 #[derive(Debug, Default)]
 pub(crate) struct ExportState {
@@ -73,9 +66,7 @@ pub(crate) struct ExportState {
     pub(crate) requests: BTreeMap<String, ExportRequest>,
     tables: BTreeMap<TableName, TableState>,
     /// The topics that have outbox records or message events.
-    routed_topics: BTreeSet<String>,
-    /// The forms of their keys. An earlier release stored none.
-    routed_keys: BTreeMap<String, RoutedKeyHistory>,
+    routes: BTreeMap<String, RouteState>,
     /// The inventory that `tables` was last compared with.
     inventory: Option<Inventory>,
     /// The deltas that were written since the last whole inventory.
@@ -103,13 +94,9 @@ impl ExportState {
                 None => self.tables.remove(&TableName::new(schema, name)),
             };
         } else if let Some(topic) = key.strip_prefix(ROUTE_PREFIX) {
-            match value {
-                Some(_) => self.routed_topics.insert(topic.to_owned()),
-                None => self.routed_topics.remove(topic),
-            };
-            match parse::<StoredRoute>(key, value)?.and_then(|one| one.key_history) {
-                Some(history) => self.routed_keys.insert(topic.to_owned(), history),
-                None => self.routed_keys.remove(topic),
+            match parse(key, value)? {
+                Some(route) => self.routes.insert(topic.to_owned(), route),
+                None => self.routes.remove(topic),
             };
         } else if key.starts_with(INVENTORY_PREFIX) || key.starts_with(DELTA_PREFIX) {
             self.apply_inventory(value.unwrap_or_default());
@@ -189,35 +176,24 @@ impl ExportState {
         self.tables.remove(table);
     }
 
-    pub(crate) fn routed_topics(&self) -> &BTreeSet<String> {
-        &self.routed_topics
+    pub(crate) fn routes(&self) -> &BTreeMap<String, RouteState> {
+        &self.routes
     }
 
-    pub(crate) fn add_routed_topic(&mut self, topic: &str) {
-        if self.routed_topics.insert(topic.to_owned()) {
+    /// Adds or changes a routed topic. The next commit writes its record, if that differs.
+    pub(crate) fn change_route(&mut self, topic: &str, change: impl FnOnce(&mut RouteState)) {
+        let before = self.routes.get(topic);
+        let mut route = before.cloned().unwrap_or_default();
+        change(&mut route);
+        if before != Some(&route) {
             self.changed_records
-                .push((format!("{ROUTE_PREFIX}{topic}"), Some(b"{}".into())));
-        }
-    }
-
-    pub(crate) fn find_routed_keys(&self, topic: &str) -> Option<&RoutedKeyHistory> {
-        self.routed_keys.get(topic)
-    }
-
-    pub(crate) fn set_routed_keys(&mut self, topic: &str, history: RoutedKeyHistory) {
-        if self.routed_keys.get(topic) != Some(&history) {
-            let key_history = Some(history.clone());
-            let value = encode(&StoredRoute { key_history });
-            self.changed_records
-                .push((format!("{ROUTE_PREFIX}{topic}"), Some(value)));
-            self.routed_topics.insert(topic.to_owned());
-            self.routed_keys.insert(topic.to_owned(), history);
+                .push((format!("{ROUTE_PREFIX}{topic}"), Some(encode(&route))));
+            self.routes.insert(topic.to_owned(), route);
         }
     }
 
     pub(crate) fn remove_routed_topic(&mut self, topic: &str) {
-        self.routed_keys.remove(topic);
-        if self.routed_topics.remove(topic) {
+        if self.routes.remove(topic).is_some() {
             self.changed_records
                 .push((format!("{ROUTE_PREFIX}{topic}"), None));
         }

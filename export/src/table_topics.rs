@@ -5,6 +5,7 @@
 //! rows may no longer exist.
 
 mod names;
+pub(crate) mod routed;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
@@ -44,7 +45,7 @@ pub(crate) fn list_former_tables(
         return Vec::new();
     }
     let used = current.iter().map(|(table, _)| name_topic(config, table));
-    let used: HashSet<String> = used.chain(state.routed_topics().iter().cloned()).collect();
+    let used: HashSet<String> = used.chain(state.routes().keys().cloned()).collect();
     let written = gone.into_iter().filter(|(table, one)| {
         one.has_events && !config.is_outbox(table) && !is_in_shared_topic(config, table)
     });
@@ -124,7 +125,7 @@ impl<'a> TableTopics<'a> {
             listing.is_some_and(|one| one != TableListing::Gone) && self.config.includes(other)
         };
         check_topic_names(self.config, before.filter(is_current).iter().chain([table]))?;
-        check_routed_topics(self.config, table, state.routed_topics())
+        check_routed_topics(self.config, table, state.routes())
     }
 
     /// Compares the topics of all current tables with their state. Returns whether one has gone.
@@ -134,6 +135,8 @@ impl<'a> TableTopics<'a> {
             self.may_read_settings = self.admin.check_state_settings(self.config).await?;
         }
         self.forget_deleted(state).await?;
+        let routed = Vec::from_iter(state.routes().keys().cloned());
+        self.compare_routed_topics(state, &routed).await?;
         let current = state.tables().iter().filter(|(table, one)| {
             one.listing != TableListing::Gone && !self.config.is_outbox(table)
         });

@@ -6,7 +6,7 @@ use walbraid_schemas::{Column, Stop, Table};
 
 use crate::config::ExportConfig;
 use crate::exposure::{require_exclusion, require_masks};
-use crate::listing::check_former_name;
+use crate::listing::{check_former_name, trace_root_exclusions};
 use crate::state::ExportState;
 
 /// Fails if a column is exported in clear although its earlier name is still masked or excluded.
@@ -75,6 +75,7 @@ fn follow_exclusions(
     let recorded = recorded.filter(|(oid, ..)| *oid == facts.oid);
     // Changes under a new name can precede the inventory that shows it.
     let earlier = recorded
+        .clone()
         .map(|(_, number, table, column)| (*number, table, column))
         .chain(listed().filter_map(|one| Some((one.number, member?.target(), &one.name))));
     let detail = "The column had that name before.";
@@ -93,6 +94,22 @@ fn follow_exclusions(
                     hint,
                 )?;
             }
+        }
+    }
+    for traced in trace_root_exclusions(state, config, (table, facts)) {
+        let former = (&traced.former_table, traced.former_column.as_str());
+        let has_number = recorded
+            .clone()
+            .any(|(_, _, table, column)| (table, column.as_str()) == former);
+        let column = table.columns.iter().find(|one| one.name == traced.column);
+        if let Some(column) = column.filter(|_| !has_number) {
+            require_exclusion(
+                config,
+                (table, column),
+                former,
+                "The column may have had that name before.",
+                hint,
+            )?;
         }
     }
     let before = state.tables().get(&name);

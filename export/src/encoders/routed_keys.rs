@@ -46,7 +46,8 @@ impl EncoderFactory<'_> {
         record: &mut OutboxRecord,
     ) -> Result<(), Failure> {
         let subject = format!("{topic}-key");
-        let mut history = match state.find_routed_keys(topic) {
+        let route = state.routes().get(topic);
+        let mut history = match route.and_then(|one| one.key_history.as_ref()) {
             Some(history) => history.clone(),
             None => self.read_routed_keys(topic, &subject).await?,
         };
@@ -74,7 +75,7 @@ impl EncoderFactory<'_> {
                 return Err(Failure::definite(StopKind::Internal, message));
             }
         }
-        state.set_routed_keys(topic, history);
+        state.change_route(topic, |route| route.key_history = Some(history));
         if let Some((reason, table)) = reason.zip(record.find_key_table()) {
             mark_moved_keys(state, &TableName::new(&table.schema, &table.name), reason);
         }

@@ -21,6 +21,17 @@ fn is_excluded_by_name(config: &ExportConfig, table: &TableName) -> bool {
         .any(|one| one.matches_table(&table.schema, &table.name) && one.is_table_name())
 }
 
+/// The listed table with this OID, or a partition that is published under its name.
+pub(super) fn find_source(state: &ExportState, oid: u32) -> Option<&Member> {
+    let inventory = state.inventory()?;
+    let partitions = inventory
+        .members
+        .iter()
+        .filter(|one| one.root_oid == Some(oid));
+    // An unlogged partition is listed without columns.
+    (inventory.find_member(oid)).or_else(|| partitions.min_by_key(|one| one.columns.is_empty()))
+}
+
 /// The earlier name of a member's rows, if its settings must not be lost.
 fn find_guarded_name(
     state: &ExportState,
@@ -53,7 +64,7 @@ fn note_excluded_columns(
     let entry = state.tables().get(table).filter(|_| has_moved);
     let recorded = entry.into_iter().flat_map(|one| &one.excluded_columns);
     let mut excluded = Vec::from_iter(recorded.filter(|one| one.0 == old.oid).cloned());
-    // The numbers of a partition's columns can differ from those of its root.
+    // `root_exclusions` follows the columns of a partition's root.
     for column in old.columns.iter().filter(|_| new.root.is_none()) {
         let mut present = new.columns.iter();
         if !(config.events).includes_column(&table.schema, &table.name, &column.name)
@@ -102,8 +113,7 @@ pub(crate) fn check_former_name(
 ) -> Result<(), Stop> {
     let (oid, name) = (facts.oid, TableName::new(&table.schema, &table.name));
     // Changes under a new name can precede the inventory that shows it.
-    let member = state.inventory().and_then(|one| one.find_member(oid));
-    let listed = member.filter(|one| *one.target() != name);
+    let listed = find_source(state, oid).filter(|one| *one.target() != name);
     let former = listed.and_then(|one| find_guarded_name(state, config, one));
     let Some(former) = former.or_else(|| state.tables().get(&name)?.former_name.clone()) else {
         return Ok(());

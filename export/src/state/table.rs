@@ -72,6 +72,9 @@ pub(crate) struct TableState {
     /// the table and the column had then.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) excluded_columns: Vec<(u32, i16, TableName, String)>,
+    /// The excluded columns of a partitioned table that inventories have shown under new names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) root_exclusions: Vec<RootExclusion>,
     /// The name under which its rows were published before, if that has masks or exclusions, or is
     /// an outbox.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -119,6 +122,25 @@ impl TableState {
         self.definitions.clear();
         self.renamed_key.clear();
         self.dropped_columns.clear();
+    }
+}
+
+/// A column of a partitioned table, and the names under which a filter left it out.
+#[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub(crate) struct RootExclusion {
+    /// The table's OID.
+    pub(crate) oid: u32,
+    pub(crate) column: String,
+    pub(crate) former_table: TableName,
+    pub(crate) former_column: String,
+}
+
+impl RootExclusion {
+    pub(crate) fn with_column(&self, name: &str) -> Self {
+        Self {
+            column: name.to_owned(),
+            ..self.clone()
+        }
     }
 }
 

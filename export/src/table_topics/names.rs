@@ -1,6 +1,6 @@
 //! Checks that each table can have a topic of its own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use walbraid_debezium::{NameAdjustment, name_own_topic, topic_name};
 use walbraid_schemas::inventory::TableName;
@@ -8,6 +8,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::ExportConfig;
 use crate::listing::is_in_shared_topic;
+use crate::state::RouteState;
 use crate::topics::{COLLISION_DETAIL, fold_name};
 
 const HINT: &str = "List the table in \"export.exclude_tables\". To export it, rename it \
@@ -57,10 +58,10 @@ pub fn check_topic_names<'a>(
 pub(super) fn check_routed_topics(
     config: &ExportConfig,
     table: &TableName,
-    routed: &BTreeSet<String>,
+    routed: &BTreeMap<String, RouteState>,
 ) -> Result<(), Stop> {
     let topic = topic_name(&config.events, &table.schema, &table.name);
-    if !routed.contains(&topic) {
+    if !routed.contains_key(&topic) {
         return Ok(());
     }
     let message = format!("cannot export table {table}: its topic \"{topic}\" has outbox records");

@@ -8,6 +8,7 @@ use crate::listing::hold::mark_after_events;
 use crate::listing::{hold_tables, mark_new_key, mark_table, release_tables, reset_state};
 use crate::state::MarkKind::{NewKey, Other};
 use crate::state::{CopyState, ExportRequest, TableListing, follow_requests};
+use crate::table_topics::routed::follow_routed_shape;
 
 #[test]
 fn only_a_new_key_replaces_the_mark_of_a_new_key() {
@@ -134,5 +135,35 @@ fn a_reset_marks_the_present_tables_that_have_events() {
         let entry = export.state.tables().get(&name_table("t"));
         let found = (entry.map(|one| one.listing), export.read_decision("t"));
         assert_eq!(found, expected, "{listing:?} {has_events}");
+    }
+}
+
+#[test]
+fn more_partitions_of_a_routed_topic_mark_whatever_writes_to_it() {
+    // The topic had the id "a" and two partitions.
+    for (topic, takes_messages, id, partitions, expected) in [
+        ("outbox.a", false, "a", 3, &["t"][..]),
+        ("outbox.a", true, "a", 3, &["messages", "t"]),
+        ("shop.message", false, "a", 3, &["messages"]),
+        ("outbox.a", true, "a", 2, &[]),
+        ("outbox.a", true, "a", 1, &[]),
+        ("outbox.a", true, "b", 3, &[]),
+    ] {
+        let mut export = TestExport::with_table();
+        export.make_outbox();
+        let events = &mut export.config.events;
+        events.topic_prefix = "shop".to_owned();
+        events.message_prefixes = vec!["app".to_owned()];
+        events.outbox.takes_messages = takes_messages;
+        for shape in [("a".to_owned(), 2), (id.to_owned(), partitions)] {
+            follow_routed_shape(&mut export.state, &export.config, topic, shape);
+        }
+        let marked = export
+            .state
+            .tables()
+            .iter()
+            .filter(|(_, one)| one.mark.is_some());
+        let marked = Vec::from_iter(marked.map(|(table, _)| table.name.as_str()));
+        assert_eq!(marked, expected, "{topic}, {id}, {partitions}");
     }
 }

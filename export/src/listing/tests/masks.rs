@@ -5,10 +5,13 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::table::facts::{ColumnFacts, TableFacts};
 
-use super::{Edit, OID, TestExport, build_member, define_table, parse_pattern};
+use super::{
+    Edit, OID, TestExport, add_column, build_inventory, build_member, define_table, name_table,
+    parse_pattern,
+};
 use crate::config::ExportConfig;
 use crate::encoders::follow_hidden_columns;
-use crate::listing::check_former_name;
+use crate::listing::{check_former_name, follow_inventory};
 
 const UNMASKED: &str = "cannot export column \"v\" of table public.u without a mask";
 const NO_OUTBOX: &str =
@@ -164,14 +167,18 @@ fn a_partition_is_refused_if_an_exclusion_matches_only_its_parent() {
 
 /// Prepares events of the table with `OID`, whose second column has this name.
 fn follow_names(export: &mut TestExport, table: &str, column: &str) -> Result<(), Stop> {
+    follow_columns(export, table, &["id", column])
+}
+
+fn follow_columns(export: &mut TestExport, table: &str, columns: &[&str]) -> Result<(), Stop> {
     let mut facts = TableFacts::default();
     (facts.oid, facts.is_known) = (OID, true);
-    for (number, name) in [(1, "id"), (2, column)] {
+    for (number, &name) in (1..).zip(columns) {
         let mut one = ColumnFacts::default();
         (one.number, one.name) = (Some(number), name.to_owned());
         facts.columns.push(one);
     }
-    let table = define_table(table, &["id", column]);
+    let table = define_table(table, columns);
     follow_hidden_columns(&mut export.state, &export.config, (&table, &facts))
 }
 
@@ -210,5 +217,53 @@ fn a_new_name_is_refused_while_the_earlier_one_is_excluded() {
             let case = format!("{after}, {table}.{column}, {had_events}, {is_listed}");
             assert_refusal(follow_names(&mut export, table, column), expected, &case);
         }
+    }
+}
+
+#[test]
+fn a_root_without_events_keeps_its_exclusions() {
+    const REFUSED: Option<&str> = Some("exclude_columns");
+    // Each inventory has one partition: its number, its root, and its columns, with `-` for a
+    // dropped one. The first is "1 t v id". The root's rows have their columns in another order.
+    let cases: &[(&str, &[&str], &str, _)] = &[
+        ("-t.v", &[], "t id w", REFUSED),
+        ("-t.v", &[], "t id w v", REFUSED),
+        ("-t.v", &[], "u id v", REFUSED),
+        ("-t.v", &[], "t id v w", None),
+        ("-t.v", &[], "t key v", None),
+        ("-t.v", &["1 t w id"], "t id w", REFUSED),
+        ("-t.v", &["1 t w id"], "t id x", REFUSED),
+        ("-t.v", &["1 t w id"], "t id v", None),
+        ("-t.v", &["1 t w id v"], "t id w v", REFUSED),
+        ("-t.v", &["1 u v id", "1 u w id"], "u id w", REFUSED),
+        ("-t.v", &["1 t w id", "2 t id w"], "t id w", REFUSED),
+        ("-t.v", &["2 t id w"], "t id w", REFUSED),
+        ("-t.v", &["1 t - id w"], "t id w", None),
+        ("-t.v", &["2 t id - v"], "t id generated v", None),
+        ("-t.v -t.w", &["1 t w id"], "t id w", None),
+    ];
+    for &(filters, inventories, rows, expected) in cases {
+        let mut export = TestExport::new();
+        set_filters(&mut export.config, filters);
+        for (lsn, text) in (100..).zip(["1 t v id"].iter().chain(inventories)) {
+            let words = Vec::from_iter(text.split(' '));
+            let mut member = build_member(OID + words[0].parse::<u32>().unwrap(), "part");
+            member.root = Some(name_table(words[1]));
+            member.root_oid = Some(OID);
+            member.columns.clear();
+            member.last_column = 0;
+            for name in &words[2..] {
+                add_column(&mut member, name);
+            }
+            member.columns.retain(|one| one.name != "-");
+            follow_inventory(
+                &mut export.state,
+                &export.config,
+                build_inventory(lsn, vec![member]),
+            );
+        }
+        let words = Vec::from_iter(rows.split(' '));
+        let result = follow_columns(&mut export, words[0], &words[1..]);
+        assert_refusal(result, expected, &format!("{inventories:?}, {rows}"));
     }
 }

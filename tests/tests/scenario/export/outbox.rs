@@ -249,6 +249,43 @@ mod long {
     }
 
     #[tokio::test]
+    async fn more_partitions_mark_the_outbox_and_the_messages() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        publisher.run(OUTBOX).await;
+        let mut config = with_outbox(alone(&bed), &bed);
+        let mut pipeline = bed
+            .set_up(config.text("export", "messages", "events"))
+            .await;
+        pipeline.start_producer();
+        let mut exporter = start(&pipeline, "export");
+        publisher.run(&insert("'a'", 1)).await;
+        publisher.run(&emit("a", "k", 2)).await;
+        wait(&pipeline).await;
+        for (topic, table) in [("outbox.a", "outbox"), ("message", "pg_logical.messages")] {
+            exporter.terminate().await;
+            let kafka = bed.topic.kafka.clone();
+            let name = format!("{}.{topic}", bed.name);
+            walbraid_tests::topic::Topic { kafka, name }.grow(2).await;
+            exporter = start_marking(&pipeline, "export");
+            exporter
+                .wait_for_log(event("export_incomplete").with(table))
+                .await;
+            publisher.run(&emit("a", "k", 3)).await;
+            wait(&pipeline).await;
+            assert_eq!(read_marks(&pipeline).await.len(), 1);
+            pipeline
+                .run(&["export", "--clear-mark", table])
+                .await
+                .expect(0);
+            wait(&pipeline).await;
+            assert_eq!(read_marks(&pipeline).await, BTreeMap::new());
+        }
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_reset_neither_skips_nor_repeats_events() {
         for snapshot in ["initial", "never"] {
             let bed = Bed::new().await;

@@ -147,6 +147,46 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_renamed_column_of_a_root_without_events_does_not_escape_its_exclusion() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let create = "CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY LIST (id);
+            CREATE TABLE part (v text, id int NOT NULL);
+            ALTER TABLE t ATTACH PARTITION part DEFAULT;
+            CREATE PUBLICATION roots FOR TABLE t WITH (publish_via_partition_root)";
+        publisher.run(create).await;
+        let mut config = alone(&bed);
+        config
+            .text("publisher", "publication", "roots")
+            .text("export", "snapshot", "never")
+            .text("export", "exclude_columns", "public.t.v");
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        let exporter = start(&pipeline, "export");
+        wait(&pipeline).await;
+        exporter.terminate().await;
+        publisher
+            .run("ALTER TABLE t RENAME v TO w; INSERT INTO t VALUES (1, 'secret')")
+            .await;
+        let stop = pipeline.run(&["export"]).await;
+        assert!(
+            stop.code != 0 && stop.stderr.contains("cannot export column \"w\""),
+            "{}",
+            stop.stderr
+        );
+
+        bed.write(
+            config.text("export", "exclude_columns", "public.t.?"),
+            "walbraid",
+        );
+        let exporter = start_marking(&pipeline, "export");
+        wait(&pipeline).await;
+        assert_eq!(crate::export::events(&bed, "t").await, ["c 1"]);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_mask_for_a_misspelled_table_stops_the_export_before_the_first_value() {
         let bed = Bed::new().await;
         let (publisher, topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
