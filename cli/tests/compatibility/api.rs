@@ -41,5 +41,6 @@ mod decode;
 mod dfd883b;
 mod producer;
 mod r543fb8a1;
+mod r72e94695;
 mod schemas;
 mod wire;

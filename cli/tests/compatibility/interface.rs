@@ -120,6 +120,7 @@ async fn released_configuration_keys_are_accepted() {
     let config = bed.write(&bed.config(), "walbraid");
     let not_set_up = i32::from(StopKind::NotSetUp.exit_code());
     for line in released_lines("keys.txt") {
+        let line = line.replace("PUBLISHER_URL", &bed.publisher_url);
         let settings = line.split(' ').flat_map(|setting| ["--set", setting]);
         let arguments: Vec<&str> = ["explain"].into_iter().chain(settings).collect();
         let outcome = run(&config, &arguments).await;

@@ -1,4 +1,4 @@
-//! Everything that releases dd11ea2, dfd883b, b9a24964 and 543fb8a1 offered or stored still works.
+//! Everything that the releases from dd11ea2 to 72e94695 offered or stored still works.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,14 +12,19 @@ mod migration;
 mod offered;
 mod restore;
 mod restore_export;
+mod restore_pair;
 mod schema_steps;
 mod stopped_copy;
 mod stopped_lane;
 mod stored;
 mod stored_export;
+mod stored_phases;
 mod stored_reports;
 mod stored_states;
 mod stream_ends;
+mod transcript;
+
+use std::path::PathBuf;
 
 /// A release, by the name of its folder, or one of its fixtures, by the path of a subfolder.
 #[derive(Clone, Copy)]
@@ -29,16 +34,21 @@ const DD11EA2: Release = Release("dd11ea2");
 const DFD883B: Release = Release("dfd883b");
 const B9A24964: Release = Release("b9a24964");
 const R543FB8A1: Release = Release("543fb8a1");
-const RELEASES: [Release; 4] = [DD11EA2, DFD883B, B9A24964, R543FB8A1];
+const R72E94695: Release = Release("72e94695");
+const RELEASES: [Release; 5] = [DD11EA2, DFD883B, B9A24964, R543FB8A1, R72E94695];
 /// The releases that also have lists of defaults, routes and the later features.
-const SINCE_DFD883B: [Release; 3] = [DFD883B, B9A24964, R543FB8A1];
+const SINCE_DFD883B: [Release; 4] = [DFD883B, B9A24964, R543FB8A1, R72E94695];
 /// The releases that have replicated DDL and the export.
-const SINCE_B9A24964: [Release; 2] = [B9A24964, R543FB8A1];
+const SINCE_B9A24964: [Release; 3] = [B9A24964, R543FB8A1, R72E94695];
 
 impl Release {
+    fn locate(self, name: &str) -> PathBuf {
+        let folder = walbraid_tests::workspace::root().join("cli/tests/compatibility");
+        folder.join(self.0).join(name)
+    }
+
     /// Reads a file that was captured from the release.
     fn read(self, name: &str) -> String {
-        let folder = walbraid_tests::workspace::root().join("cli/tests/compatibility");
-        std::fs::read_to_string(folder.join(self.0).join(name)).unwrap()
+        std::fs::read_to_string(self.locate(name)).unwrap()
     }
 }

@@ -1,0 +1,51 @@
+\ir ../schema.sql
+
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET transaction_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.item (
+    id integer NOT NULL
+);
+INSERT INTO public.item VALUES (1);
+ALTER TABLE ONLY public.item
+    ADD CONSTRAINT item_pkey PRIMARY KEY (id);
+CREATE PUBLICATION everything FOR ALL TABLES WITH (publish = 'insert, update, delete, truncate');
+
+SET session_replication_role = replica;
+INSERT INTO walbraid.streams VALUES ('released_reverse', '8b53254d-f2e9-4c39-8d94-b18c4080847d', 'creating', '7725264721554827312', 'released', 'released_reverse', 'released_topic_reverse', true, '0/0', '2026-12-31 00:53:31.968989+00', NULL, NULL, NULL, true, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '/etc/walbraid/walbraid.reverse.toml', NULL, NULL, NULL, '{}', '{}', '{public}', NULL);
+INSERT INTO walbraid.inventories VALUES ('released_reverse', '\x7b22696e76656e746f7279223a7b2274616b656e223a5b312c35333235313538342c313739383637383432313032333134305d2c226c6173745f6f6964223a31373135332c227075626c69636174696f6e73223a5b7b226f6964223a31373136302c226e616d65223a2265766572797468696e675f72657665727365222c2273657474696e6773223a2d323435393533333636303632333739363531362c22786964223a3830337d5d2c226d656d62657273223a5b7b226f6964223a31373135332c227461626c65223a7b22736368656d61223a227075626c6963222c226e616d65223a226974656d227d2c22726f75746573223a5b5b31373136302c2d343531333431343731353739373935323631395d5d2c22646566696e6974696f6e223a343035323035393431373934363031383732362c22656e747279223a2263726561746564222c2266696c65223a31373135332c227472756e63617465645f6279223a302c2273746f72616765223a226f74686572222c22636f6c756d6e73223a5b7b226e756d626572223a312c226e616d65223a226964222c226b696e64223a22696e7434222c22786964223a3736352c2269735f6f726967696e616c223a747275652c2269735f626c616e6b223a747275657d5d2c226c6173745f636f6c756d6e223a317d5d2c22646973706c61636564223a5b5d2c226461746162617365223a2272656c6561736564227d2c22636f70696573223a7b223137313533223a31363338347d2c2272657469726564223a5b5d2c22636f6c756d6e73223a7b22676f6e65223a7b7d2c2272657479706564223a7b7d7d7d', NULL, NULL);
+INSERT INTO walbraid.version VALUES (true, 6, '2026-12-31 00:53:30.97072+00');
+SELECT pg_catalog.setval('walbraid.conflicts_id_seq', 1, false);
+SELECT pg_catalog.setval('walbraid.deferred_ddl_id_seq', 1, false);
+SELECT pg_catalog.setval('walbraid.lanes_id_seq', 1, false);
+SELECT pg_catalog.setval('walbraid.skipped_changes_id_seq', 1, false);
+SELECT pg_catalog.setval('walbraid.table_sync_id_seq', 1, false);
+RESET session_replication_role;
+
+CREATE TEMPORARY TABLE dumped (relation oid, restored regclass);
+INSERT INTO dumped VALUES (16384, 'public.item');
+
+\ir ../in-place.sql
+
+SELECT pg_create_logical_replication_slot('released', 'pgoutput', false, false, false);
+
+DO $$ BEGIN WHILE pg_current_wal_lsn() < '0/32C0E10' LOOP
+    PERFORM pg_create_restore_point('filler'), pg_switch_wal();
+END LOOP; END $$;
+
+SELECT pg_replication_slot_advance('released', '0/32C0DA8');
+
+COMMENT ON DATABASE released IS 'of the administrator
+walbraid switch: {"stream": "released", "closed_at": "2026-12-31T00:53:42Z", "is_opening": false, "former_setting": null}';
+
+ALTER DATABASE released SET default_transaction_read_only=on;

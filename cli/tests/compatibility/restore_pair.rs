@@ -1,0 +1,123 @@
+//! Puts both databases of a stream of 72e94695 back, with their slots, topics and files.
+//!
+//! The servers are new, so each slot can be created before its stored position and advanced to it.
+
+use std::path::PathBuf;
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use walbraid_tests::bed::Bed;
+use walbraid_tests::session::{Session, with_database};
+use walbraid_tests::stack::Stack;
+
+use crate::restore::{restore_records, side_topic};
+use crate::{R72E94695, Release};
+
+/// The names of the replication origins contain the OID.
+const CREATE_DATABASE: &str = "CREATE DATABASE released OID 50000 STRATEGY FILE_COPY";
+
+/// Stands in for a connection pooler, and notes what it is asked to do.
+const POOLER: &str = r#"echo "$1" >> "$0.log""#;
+
+/// A fixture on servers of its own. The bed's URLs lead to the restored databases.
+pub(crate) struct RestoredPair {
+    pub(crate) bed: Bed,
+    pub(crate) folder: PathBuf,
+    fixture: Release,
+    /// Each text of the fixture that names its surroundings, and the text for these servers.
+    replacements: Vec<(String, String)>,
+}
+
+fn to_hex(text: &str) -> String {
+    String::from_iter(text.bytes().map(|byte| format!("{byte:02x}")))
+}
+
+impl RestoredPair {
+    pub(crate) async fn restore(fixture: Release) -> Self {
+        let mut bed = Bed::on(Stack::own(18, 18).await).await;
+        bed.both(CREATE_DATABASE).await;
+        bed.publisher_url = with_database(&bed.publisher_url, "released");
+        bed.subscriber_url = with_database(&bed.subscriber_url, "released");
+        let mut pair = Self {
+            folder: bed.write(&bed.config(), "unused").parent().unwrap().into(),
+            bed,
+            fixture,
+            replacements: Vec::new(),
+        };
+        pair.list_replacements().await;
+        pair.install_files();
+        tokio::join!(
+            pair.restore_database("publisher.sql", &pair.bed.publisher_url),
+            pair.restore_database("subscriber.sql", &pair.bed.subscriber_url),
+            pair.restore_topics(),
+        );
+        pair
+    }
+
+    async fn list_replacements(&mut self) {
+        let bed = &self.bed;
+        let names = [
+            ("postgres://publisher.example", &*bed.publisher_url),
+            ("postgres://subscriber.example", &bed.subscriber_url),
+            ("kafka.example:9092", &bed.topic.kafka),
+            ("http://registry.example", &bed.stack.addresses.registry_url),
+            ("/etc/walbraid", self.folder.to_str().unwrap()),
+            ("released_topic", &bed.topic.name),
+        ];
+        self.replacements = Vec::from(names.map(|(old, new)| (old.into(), new.into())));
+        let stored = R72E94695.read("system-identifiers.txt");
+        let servers = [bed.publisher().await, bed.subscriber().await];
+        for (old, server) in stored.lines().zip(servers) {
+            let select = "SELECT system_identifier FROM pg_control_system()";
+            let new = server.value(select).await;
+            assert_eq!(old.len(), new.len(), "a claim stores the length");
+            self.replacements.push((to_hex(old), to_hex(&new)));
+            self.replacements.push((old.into(), new));
+        }
+    }
+
+    fn read(&self, name: &str) -> String {
+        let replace = |text: String, (old, new): &(String, String)| text.replace(old, new);
+        (self.replacements.iter()).fold(self.fixture.read(name), replace)
+    }
+
+    fn read_json_lines(&self, name: &str) -> Vec<Value> {
+        Vec::from_iter(self.read(name).lines().map(|line| line.parse().unwrap()))
+    }
+
+    fn install_files(&self) {
+        let write = |name, text: &str| std::fs::write(self.folder.join(name), text).unwrap();
+        write("pooler", POOLER);
+        write("pooler.log", "");
+        for name in ["walbraid.toml", "walbraid.reverse.toml"] {
+            if self.fixture.locate(name).exists() {
+                write(name, &self.read(name));
+            }
+        }
+    }
+
+    /// An empty line ends a transaction, and `\ir` includes a file, as in psql.
+    async fn restore_database(&self, name: &str, url: &str) {
+        let session = Session::open(url).await;
+        for part in self.read(name).split("\n\n") {
+            match part.strip_prefix("\\ir ") {
+                Some(included) => session.run(&self.fixture.read(included)).await,
+                None => session.run(part).await,
+            }
+        }
+    }
+
+    async fn restore_topics(&self) {
+        let records = self.read_json_lines("records.jsonl");
+        let restore = async |stored: Value| {
+            let topic = side_topic(&self.bed.topic, stored["suffix"].as_str().unwrap());
+            let mut own = records.clone();
+            own.retain(|record| record["suffix"] == stored["suffix"]);
+            restore_records(&topic, 1, &own).await;
+            let (key, value) = stored["setting"].as_str().unwrap().split_once('=').unwrap();
+            topic.configure(key, value).await;
+        };
+        let topics = self.read_json_lines("topics.jsonl");
+        join_all(topics.into_iter().map(restore)).await;
+    }
+}
