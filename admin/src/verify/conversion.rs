@@ -5,6 +5,7 @@
 //! A value that loses something in that conversion is a difference, whatever the subscriber holds.
 
 use tokio_postgres::Row;
+use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_subscriber::inspect::{Narrowing, ValueType};
 
 /// A column's type below all domains, including those of an array's elements.
@@ -48,11 +49,16 @@ impl<'a> ColumnType<'a> {
 
     /// Whether equal values of both types have the same text.
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        // A user-defined type may be in a schema that is mapped.
-        let is_namesake = self.oid.min(other.oid) >= FIRST_USER_OID
-            && (self.name, self.modifier) == (other.name, other.modifier);
         self.is_array == other.is_array
-            && (self.exact == other.exact || is_namesake || self.is_integer() && other.is_integer())
+            && (self.exact == other.exact || self.is_integer() && other.is_integer())
+    }
+
+    /// Like [`Self::is_like`], but a user-defined type may be in a schema that is mapped.
+    pub(super) fn is_like_mapped(&self, other: &Self, map: &SchemaMap) -> bool {
+        let is_namesake = self.oid.min(other.oid) >= FIRST_USER_OID
+            && (self.name, self.modifier, self.is_array)
+                == (other.name, other.modifier, other.is_array);
+        self.is_like(other) || is_namesake && !map.is_empty()
     }
 
     pub(super) fn is_integer(&self) -> bool {
@@ -165,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_user_defined_type_is_like_its_namesake_in_another_schema() {
+    fn only_a_user_defined_type_is_like_its_namesake_and_only_under_a_map() {
         let user = FIRST_USER_OID;
         for (source, target, expected) in [
             (("public.mood", user), ("billing.mood", user + 1), true),
@@ -173,8 +179,10 @@ mod tests {
             (("public.date", user), ("date", 1082), false),
             (("date", 1082), ("date", 1082), true),
         ] {
-            let is_like = describe(source).is_like(&describe(target));
-            assert_eq!(is_like, expected, "{source:?} {target:?}");
+            let is_like = |map: &SchemaMap| describe(source).is_like_mapped(&describe(target), map);
+            let map = SchemaMap::parse(&["public=billing"]).unwrap();
+            assert_eq!(is_like(&map), expected, "{source:?} {target:?}");
+            assert_eq!(is_like(&SchemaMap::default()), source == target);
         }
     }
 }

@@ -393,7 +393,7 @@ fn add_generated(
         let mut targets = catalogs[1].iter();
         let target = targets.find(|row| text(row, "attname") == text(source, "attname"))?;
         ColumnType::of(source)
-            .is_like(&ColumnType::of(target))
+            .is_like_mapped(&ColumnType::of(target), translator.map())
             .then_some(target)
     };
     let mut inputs = catalogs[0]
