@@ -10,7 +10,6 @@ mod refused;
 mod shared;
 mod sharing;
 pub(crate) mod survey;
-mod text_references;
 mod translation;
 mod uncompared;
 pub(crate) mod value_types;

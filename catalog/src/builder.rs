@@ -20,6 +20,7 @@ pub struct SchemaBuilder {
     /// For an object that is not described, the one that it is an implementation detail of.
     owners: HashMap<CatalogAddress, CatalogAddress>,
     dependencies: Vec<(CatalogAddress, CatalogAddress, bool)>,
+    mentions: Vec<(CatalogAddress, CatalogAddress)>,
 }
 
 impl SchemaBuilder {
@@ -80,6 +81,12 @@ impl SchemaBuilder {
             b'n' | b'a' | b'P' => self.dependencies.push((from, to, kind == b'a')),
             _ => {}
         }
+    }
+
+    /// Records that the text of a routine names an object.
+    #[doc(hidden)]
+    pub fn add_mention(&mut self, routine: CatalogAddress, object: CatalogAddress) {
+        self.mentions.push((routine, object));
     }
 
     fn resolve(&self, mut address: CatalogAddress) -> Option<usize> {
@@ -146,6 +153,12 @@ impl SchemaBuilder {
             if from != to && !is_owned_by && !orphans[to] {
                 let id = self.objects[to].id.clone();
                 self.objects[from].needs.insert(id);
+            }
+        }
+        for (from, to) in std::mem::take(&mut self.mentions) {
+            if let Some((from, to)) = self.resolve(from).zip(self.resolve(to)) {
+                let id = self.objects[to].id.clone();
+                self.objects[from].mentions.insert(id);
             }
         }
         self.link_casts();

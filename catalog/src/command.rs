@@ -10,6 +10,7 @@
 
 mod access;
 mod admission;
+mod label;
 mod names;
 mod overlay;
 mod policies;
@@ -18,11 +19,12 @@ mod steps;
 use std::collections::BTreeSet;
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
+use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, ReportedName, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::{identifier, qualified, readable};
 
 pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName, RestrictionStep};
+pub use self::label::ObjectLabel;
 use crate::deferred::DeferredStatement;
 use crate::name::{split_identifier, unquote_table};
 use crate::object::{CatalogObject, ObjectId, ObjectKind};
@@ -65,6 +67,8 @@ pub enum StepFailure {
 pub struct CommandStep {
     /// The object, for people.
     pub object: String,
+    /// The same object as data.
+    name: Option<ReportedName>,
     /// The statement, followed by those to try if it fails.
     pub statements: Vec<String>,
     /// The statement that works once the table is empty, if that is another one.
@@ -88,9 +92,20 @@ pub struct CommandStep {
 }
 
 impl CommandStep {
-    fn new(object: impl ToString, sql: String, failure: StepFailure) -> Self {
+    /// Its object, for a report.
+    #[doc(hidden)]
+    pub fn to_label(&self) -> ObjectLabel {
+        ObjectLabel {
+            text: self.object.clone(),
+            name: self.name.clone(),
+        }
+    }
+
+    fn new(object: impl Into<ObjectLabel>, sql: String, failure: StepFailure) -> Self {
+        let label = object.into();
         Self {
-            object: object.to_string(),
+            object: label.text,
+            name: label.name,
             statements: vec![sql],
             on_empty_table: None,
             table: None,
@@ -122,6 +137,29 @@ pub struct CommandPlan {
     pub created: BTreeSet<TableName>,
     /// The subscriber must be described again after the steps, for a further plan.
     pub has_more: bool,
+    /// The name of each object in `reports`, whose type is released.
+    reported_names: Vec<Option<ReportedName>>,
+}
+
+impl CommandPlan {
+    /// The `reports`, with the names of their objects.
+    #[doc(hidden)]
+    pub fn list_reports(&self) -> impl Iterator<Item = (ObjectLabel, &str)> {
+        self.reports
+            .iter()
+            .enumerate()
+            .map(|(place, (text, reason))| {
+                let text = text.clone();
+                let name = self.reported_names.get(place).cloned().flatten();
+                (ObjectLabel { text, name }, reason.as_str())
+            })
+    }
+
+    fn report(&mut self, object: impl Into<ObjectLabel>, reason: String) {
+        let label = object.into();
+        self.reports.push((label.text, reason));
+        self.reported_names.push(label.name);
+    }
 }
 
 /// Plans one schema change.

@@ -11,6 +11,7 @@ mod constants;
 mod creation;
 mod deferred;
 mod difference;
+mod mentions;
 mod name;
 mod object;
 mod owners;
@@ -25,7 +26,9 @@ mod translation;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
 #[doc(hidden)]
-pub use command::{AccessHolder, AccessHolders, AccessPlanner, HolderName, RestrictionStep};
+pub use command::{
+    AccessHolder, AccessHolders, AccessPlanner, HolderName, ObjectLabel, RestrictionStep,
+};
 pub use command::{
     CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, former_name,
     label_subject, omit_tables,
@@ -37,6 +40,8 @@ pub use creation::{CreationBatch, TableCreation};
 #[doc(hidden)]
 pub use deferred::{DeferredStatement, IndexBuild};
 pub use difference::{DifferenceKind, SchemaDifference, compare};
+#[doc(hidden)]
+pub use mentions::expand_mentions;
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 #[doc(hidden)]
 pub use owners::{OwnerRules, OwnerSubstitutions, UnassignableRole};

@@ -178,6 +178,9 @@ pub struct CatalogObject {
     pub grants: BTreeSet<PrivilegeGrant>,
     /// The objects that must exist before it, including its parent.
     pub needs: BTreeSet<ObjectId>,
+    /// The objects that a routine's text names. They need to exist only when it runs.
+    #[doc(hidden)]
+    pub mentions: BTreeSet<ObjectId>,
 }
 
 impl CatalogObject {
@@ -191,6 +194,7 @@ impl CatalogObject {
             notes: BTreeMap::new(),
             grants: BTreeSet::new(),
             needs: BTreeSet::new(),
+            mentions: BTreeSet::new(),
         }
     }
 
@@ -221,6 +225,16 @@ impl CatalogObject {
         facts.all(|fact| {
             matches!(fact.as_str(), "owner" | "comment") || self.fact(fact) == other.fact(fact)
         })
+    }
+
+    /// The objects that come with it into a stream's scope. A sequence that is only mentioned does
+    /// not, because it would lack the publisher's value.
+    #[doc(hidden)]
+    pub fn list_required(&self) -> impl Iterator<Item = &ObjectId> {
+        let is_sequence =
+            |id: &ObjectId| matches!(id.kind, ObjectKind::Sequence | ObjectKind::Identity);
+        let mentioned = self.mentions.iter().filter(move |id| !is_sequence(id));
+        self.needs.iter().chain(mentioned)
     }
 
     /// The unquoted name of a table.

@@ -150,7 +150,7 @@ impl SchemaScope {
             if is_dangling || skipped.contains(&object.id) || !wanted.insert(object.id.clone()) {
                 continue;
             }
-            let needs = object.needs.iter().filter(|id| !wanted.contains(id));
+            let needs = object.list_required().filter(|id| !wanted.contains(id));
             queue.extend(needs.filter_map(|id| source.get(id)));
             queue.extend(parts.get(&object.id).into_iter().flatten());
         }

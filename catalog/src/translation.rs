@@ -131,6 +131,7 @@ impl SchemaTranslator {
         let translate = |id: ObjectId| self.translate_id(OnPublisher::new(id));
         object.parent = object.parent.and_then(translate);
         object.needs = object.needs.into_iter().filter_map(translate).collect();
+        object.mentions = object.mentions.into_iter().filter_map(translate).collect();
         Some(object)
     }
 

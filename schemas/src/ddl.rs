@@ -280,6 +280,10 @@ pub struct RewriteChecksum {
 pub struct CommandReport {
     /// The object, or its type if the publisher names none.
     pub object: String,
+    /// The same object as data. `None` if it is no single one, and from a capture before 0.5.0.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: Option<ReportedName>,
     /// Whether `walbraid schema diff` shows the effect.
     pub is_compared: bool,
     /// The change does describe the effect. The report is for releases that cannot apply that.
@@ -291,6 +295,40 @@ pub struct CommandReport {
     /// The publications that it concerns; `None` for all. The producer removes them.
     #[serde(skip_serializing_if = "is_default")]
     pub coverage: Option<Vec<PublicationCoverage>>,
+}
+
+/// The kind and the unquoted name of the object that a report is about.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct ReportedName {
+    /// Such as `table` or `trigger`.
+    pub kind: String,
+    /// Empty if `name` is the whole identity as SQL writes it, as for a cast or an operator.
+    pub schema: String,
+    /// The name of the object, or of the one that it is part of. It is empty for a schema.
+    pub name: String,
+    /// The name of a part, such as a column.
+    #[serde(skip_serializing_if = "is_default")]
+    pub part: Option<String>,
+    /// The argument types of a routine, as SQL writes them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub arguments: Option<String>,
+    /// The report is only about the object's owner, privileges or comment.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_aspect: bool,
+}
+
+impl ReportedName {
+    /// The name of an object that is no part of another.
+    pub fn new(kind: &str, schema: &str, name: &str) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            schema: schema.to_owned(),
+            name: name.to_owned(),
+            ..Self::default()
+        }
+    }
 }
 
 impl SchemaChange {

@@ -59,12 +59,15 @@ impl ReportIndex {
         if drift.is_access_rule || self.labels.is_empty() {
             return false;
         }
-        let label = id.to_string();
-        if let Some(subject) = ReportSubject::from_label(&label) {
+        if let Some(subject) = id
+            .to_reported_name()
+            .as_ref()
+            .and_then(ReportSubject::from_name)
+        {
             return self.subjects.contains(&subject)
                 || drift.lacks_only_grants && self.subjects.contains(&subject.to_aspect());
         }
-        let label = label.to_lowercase();
+        let label = id.to_string().to_lowercase();
         self.labels.iter().any(|reported| {
             if id.kind == ObjectKind::Other {
                 // A report and the comparison call these kinds differently.
@@ -146,7 +149,9 @@ impl DriftRules<'_> {
         found.sort_by_key(|(_, drift)| !drift.is_access_rule);
         let report = |list: Vec<(&ObjectId, &ObjectDrift)>, make: fn(&str, &str) -> DdlReport| {
             let first = list.into_iter().take(FINDINGS_MAX);
-            Vec::from_iter(first.map(|(id, drift)| make(&id.to_string(), &drift.reason)))
+            Vec::from_iter(first.map(|(id, drift)| {
+                make(&id.to_string(), &drift.reason).with_name(id.to_reported_name().as_ref())
+            }))
         };
         (
             report(found, DdlReport::of_drift),

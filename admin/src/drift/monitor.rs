@@ -45,6 +45,12 @@ const LENGTHENED_PAUSE_MAX: Duration = Duration::from_secs(150);
 /// The number of objects that one round logs.
 const LOGGED_MAX: usize = 20;
 
+const ROW_TYPE_USERS: &str = r#"
+SELECT FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace
+JOIN pg_depend ON refclassid = t.tableoid AND refobjid = ANY (ARRAY[t.oid, typarray])
+WHERE typtype = 'c' AND replace(nspname, '"', '') = $1 AND replace(typname, '"', '') = $2
+    AND deptype = 'n' AND classid IN ('pg_class'::regclass, 'pg_type'::regclass) LIMIT 1"#;
+
 /// Watches for drift until the future is dropped. `show_count` gets the number of drifted objects.
 pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
     let interval = Duration::from_millis(config.consumer_options.drift_interval_ms);
@@ -217,12 +223,21 @@ impl DriftMonitor<'_> {
         };
         let mut obsolete = Vec::from_iter(stored.into_iter().filter(is_gone).cloned());
         // The publisher's audit does not know whether the subscriber differs. While other objects
-        // do, its report ends only with a repair, because `schema apply` may need it.
+        // do, the report of a stored row type ends only with a repair: `schema apply` needs it.
         let repaired = obsolete.clone();
         for unseen in input.reports.iter().filter(|one| one.is_unseen()) {
             let is_repaired = repaired.iter().any(|one| !are_apart(one, unseen))
                 && self.sightings.iter().all(|one| are_apart(&one.0, unseen));
-            if is_repaired || self.sightings.is_empty() {
+            // Once all differences are stored, each of them is drift under its own name.
+            let is_redundant = is_final
+                && !self
+                    .sightings
+                    .iter()
+                    .any(|one| have_same_whole(&one.0, unseen));
+            if is_repaired
+                || self.sightings.is_empty()
+                || is_redundant && !is_stored_type(subscriber, unseen).await?
+            {
                 if !comparison.are_equal {
                     unseen.without_drift().store(subscriber, stream).await?;
                 }
@@ -247,6 +262,22 @@ fn is_same(one: &DdlReport, other: &DdlReport) -> bool {
 fn are_apart(one: &DdlReport, other: &DdlReport) -> bool {
     let subjects = one.subject().zip(other.subject());
     subjects.is_some_and(|(one, other)| one.is_apart_from(other))
+}
+
+fn have_same_whole(one: &DdlReport, other: &DdlReport) -> bool {
+    let subjects = one.subject().zip(other.subject());
+    subjects.is_some_and(|(one, other)| one.has_same_whole(other))
+}
+
+/// Whether the report is about a row type that a column or another type uses.
+async fn is_stored_type(subscriber: &Session, report: &DdlReport) -> Result<bool, Stop> {
+    let Some((schema, name)) = report.subject().and_then(|one| one.find_row_type()) else {
+        return Ok(false);
+    };
+    let users = subscriber
+        .fetch_all(ROW_TYPE_USERS, &[&schema, &name])
+        .await?;
+    Ok(!users.is_empty())
 }
 
 /// A note that is already stored keeps its time.

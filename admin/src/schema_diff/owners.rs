@@ -10,6 +10,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_subscriber::store::streams;
 
+use super::sharing::SHARED_OWNER_REMEDY;
 use super::{SchemaComparer, SchemaComparison};
 use crate::config::Config;
 use crate::session::Session;
@@ -154,6 +155,9 @@ impl SchemaComparison {
     /// The remedy for an object that needs an owner which cannot be assigned.
     pub(crate) fn find_owner_remedy(&self, object: &ObjectId) -> Option<String> {
         self.owners.unresolved.get(object).map(|sql| {
+            if self.common.keeps_owner(object) {
+                return SHARED_OWNER_REMEDY.to_owned();
+            }
             format!(
                 "To give it the owner that it needs, have an administrator run `{sql}` on the \
                  subscriber, and then run `walbraid schema apply`."

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tokio_postgres::{Error, Row, SimpleQueryMessage};
 use walbraid_catalog::{
     CatalogAddress, CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant,
-    SchemaBuilder, SchemaTranslator, objects_without_queries, pair_values, select_piece,
+    SchemaBuilder, SchemaTranslator, expand_mentions, objects_without_queries, pair_values,
+    select_piece,
 };
 use walbraid_schemas::schema_map::OnPublisher;
 
@@ -40,6 +41,11 @@ WITH RECURSIVE listed (class, id) AS (
 SELECT d.* FROM listed, LATERAL (
     SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype FROM pg_depend
     WHERE (classid, objid) = (class, id) AND objid >= 16384 AND refobjid >= 16384 OFFSET 0) d";
+
+/// The objects that the texts of the routines in `$1` name.
+const MENTIONS: &str = "
+SELECT caller.tableoid AS caller_class, caller.oid AS caller, m.class, m.id
+FROM pg_proc caller, LATERAL {mentions of caller} m WHERE caller.oid = ANY ($1)";
 
 /// The privileges of each object that does not have the initial ones, and those that its owner
 /// has given up. MAINTAIN is new in 17.
@@ -171,8 +177,29 @@ pub(super) async fn describe_listed(
         let kind = row.try_get::<_, i8>(6)?.cast_unsigned();
         builder.add_dependency(address(&row, 0)?, address(&row, 3)?, kind);
     }
+    read_mentions(session, &wholes, &mut builder).await?;
     session.batch_execute("COMMIT").await?;
     Ok((builder.finish(), wholes))
+}
+
+async fn read_mentions(
+    session: &Session,
+    wholes: &[(ObjectId, CatalogAddress)],
+    builder: &mut SchemaBuilder,
+) -> Result<(), Error> {
+    let routines = wholes
+        .iter()
+        .filter(|(id, _)| id.kind == ObjectKind::Routine);
+    let oids = Vec::from_iter(routines.map(|(_, (_, oid, _))| *oid));
+    if oids.is_empty() {
+        return Ok(());
+    }
+    session.batch_execute(USE_INDEXES).await?;
+    for row in session.query(&expand_mentions(MENTIONS), &[&oids]).await? {
+        let caller = (row.try_get("caller_class")?, row.try_get("caller")?, 0);
+        builder.add_mention(caller, (row.try_get("class")?, row.try_get("id")?, 0));
+    }
+    Ok(())
 }
 
 /// The query of each view that still exists.

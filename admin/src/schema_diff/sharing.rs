@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use walbraid_catalog::{CatalogObject, CatalogSchema, MigrationPlan, ObjectId, ObjectKind};
+use walbraid_catalog::{
+    CatalogObject, CatalogSchema, MigrationPlan, ObjectId, ObjectKind, StepAction,
+};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::schema_maps;
 
-use super::text_references::TextReferenceIndex;
 use crate::config::Config;
 use crate::session::Session;
 
@@ -30,6 +31,10 @@ const COMMON_OBJECT_REMEDY: &str =
 const USED_OBJECT_REMEDY: &str = "Another stream uses the subscriber's object of that name. Give \
     its schema an entry in \"subscriber.schemas\" or rename it on one publisher, before you set \
     the stream up. If a change suits all streams, make it on the subscriber yourself.";
+
+pub(super) const SHARED_OWNER_REMEDY: &str = "Another stream uses it, and could lose access if \
+    its owner changed. Accept the difference in \"ddl.accepted_drift\" and with \
+    `cutover --accept`, or give its schema an entry in \"subscriber.schemas\" before setup.";
 
 /// Whose objects a schema of the subscriber holds.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
@@ -59,6 +64,8 @@ pub(super) struct CommonObjects {
     /// Those that other streams use in an unmapped schema, and that the publisher defines in
     /// another way, with their parts.
     colliding: BTreeSet<ObjectId>,
+    /// Those that other streams use, and their schemas. Only their owners must stay.
+    shared: BTreeSet<ObjectId>,
 }
 
 /// Those of the publisher's schemas that hold more than extensions.
@@ -152,7 +159,7 @@ impl SubscriberSharing {
     }
 
     /// The objects in unmapped schemas on which other streams' targets or the `replicated` tables
-    /// of other streams depend. Call it before the description is restricted.
+    /// of other streams depend, with their schemas. Call it before the description is restricted.
     pub(super) fn list_used(
         &self,
         target: &CatalogSchema,
@@ -167,12 +174,12 @@ impl SubscriberSharing {
             self.foreign_targets.contains_key(&one.schema)
                 || find_table(one).is_some_and(|table| replicated.contains(&table))
         }));
-        let (parts, texts) = (target.parts(), TextReferenceIndex::new(target));
+        let parts = target.parts();
         while let Some(user) = pending.pop() {
             // In a mapped routine, the name of a source means that stream's own schema.
             let mut maps = self.other_maps.iter();
             let map = maps.find(|map| map.find_source(&user.schema).is_some());
-            let mut named = texts.list_named(user);
+            let mut named = Vec::from_iter(user.mentions.iter().filter_map(|id| target.get(id)));
             named.retain(|one| map.is_none_or(|map| map.find_target(&one.schema).is_none()));
             let recorded = user.needs.iter().filter_map(|id| target.get(id));
             for needed in recorded.chain(named) {
@@ -181,6 +188,13 @@ impl SubscriberSharing {
                     && needed.fact("owned by").is_none()
                     && self.own_map.find_source(&needed.schema).is_none();
                 if is_helper && used.insert(needed.id.clone()) {
+                    let schemas = needed
+                        .needs
+                        .iter()
+                        .filter(|id| id.kind == ObjectKind::Schema);
+                    if needed.id.kind != ObjectKind::Extension {
+                        used.extend(schemas.cloned());
+                    }
                     pending.push(needed);
                     pending.extend(parts.get(&needed.id).into_iter().flatten());
                 }
@@ -201,7 +215,7 @@ impl SubscriberSharing {
             for object in one.objects.values() {
                 let whole = object.parent.as_ref().unwrap_or(&object.id);
                 if used.contains(whole)
-                    && whole.kind != ObjectKind::Extension
+                    && !matches!(whole.kind, ObjectKind::Extension | ObjectKind::Schema)
                     && !(other.get(&object.id)).is_some_and(|other| other.is_defined_as(object))
                 {
                     colliding.extend([whole.clone(), object.id.clone()]);
@@ -213,7 +227,12 @@ impl SubscriberSharing {
             .chain(others.filter(|one| one.schema.is_empty()))
             .filter(|_| self.has_maps());
         let global = common.map(|one| one.id.clone()).collect();
-        CommonObjects { global, colliding }
+        let shared = used.clone();
+        CommonObjects {
+            global,
+            colliding,
+            shared,
+        }
     }
 
     /// Removes from the restricted descriptions what is not the stream's. `published` are the
@@ -311,11 +330,26 @@ impl CommonObjects {
                 plan.left.push((id, remedy.to_owned()));
             }
         }
+        let withheld = plan.steps.extract_if(.., |step| {
+            matches!(&step.action, StepAction::Alter(fact) if fact == "owner")
+                && self.keeps_owner(&step.object)
+        });
+        for step in withheld {
+            plan.left
+                .push((step.object, SHARED_OWNER_REMEDY.to_owned()));
+        }
+    }
+
+    pub(super) fn keeps_owner(&self, id: &ObjectId) -> bool {
+        self.shared.contains(id)
     }
 
     /// Fails if new objects would use another stream's object instead of the publisher's.
     pub(super) fn refuse_collision(&self, source: &CatalogSchema) -> Result<(), Stop> {
-        let mut needs = source.objects.values().flat_map(|one| &one.needs);
+        let mut needs = source
+            .objects
+            .values()
+            .flat_map(CatalogObject::list_required);
         let Some(id) = needs.find(|id| self.colliding.contains(id)) else {
             return Ok(());
         };
@@ -407,32 +441,33 @@ mod tests {
     #[test]
     fn a_name_in_another_streams_routine_is_a_use() {
         let sharing = share(&["app=billing"], Some(&["public=shop"]));
-        for (body, expected) in [
-            ("RETURN PRIV.rate()", vec!["priv.rate()"]),
+        for (mentioned, expected) in [
+            ("priv.rate()", vec!["priv.rate()"]),
             (
-                "RETURN \"priv\".tax(1)",
+                "priv.tax(integer)",
                 vec!["priv.rate()", "priv.tax(integer)"],
             ),
-            ("RETURN priv.rates()", vec![]),
-            ("RETURN rate()", vec![]),
-            ("RETURN public.rate() + billing.rate()", vec![]),
+            ("public.rate()", vec![]),
+            ("billing.rate()", vec![]),
         ] {
             let mut target = CatalogSchema::default();
-            for (schema, name, text) in [
-                ("shop", "shop.total()", body),
-                ("priv", "priv.tax(integer)", "RETURN priv.rate()"),
-                ("priv", "priv.rate()", ""),
-                ("public", "public.rate()", ""),
-                ("billing", "billing.rate()", ""),
+            for (schema, name, callee) in [
+                ("shop", "shop.total()", Some(mentioned)),
+                ("priv", "priv.tax(integer)", Some("priv.rate()")),
+                ("priv", "priv.rate()", None),
+                ("public", "public.rate()", None),
+                ("billing", "billing.rate()", None),
             ] {
                 let id = ObjectId::new(ObjectKind::Routine, name);
                 let mut routine = CatalogObject::new(id.clone(), schema);
-                (routine.facts).insert("definition".to_owned(), text.to_owned());
+                routine
+                    .mentions
+                    .extend(callee.map(|name| ObjectId::new(id.kind, name)));
                 target.objects.insert(id, routine);
             }
             let used = sharing.list_used(&target, &BTreeSet::new());
             let used = Vec::from_iter(used.iter().map(|id| id.name.as_str()));
-            assert_eq!(used, expected, "{body}");
+            assert_eq!(used, expected, "{mentioned}");
         }
     }
 

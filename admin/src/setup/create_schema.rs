@@ -12,6 +12,7 @@ mod archive;
 mod late_keys;
 mod pg_dump;
 mod privileges;
+mod public_target;
 mod whole;
 
 use std::collections::BTreeSet;
@@ -177,9 +178,21 @@ impl SetupRun<'_> {
         creation: Option<&mut SchemaCreation>,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
-        let Some(plan) = creation else {
-            return Ok(());
-        };
+        let new_target = self.find_new_public_target().await?;
+        if let Some(plan) = creation {
+            self.create_planned(plan, made).await?;
+        }
+        if let Some(target) = new_target {
+            self.complete_public_target(target).await?;
+        }
+        Ok(())
+    }
+
+    async fn create_planned(
+        &self,
+        plan: &mut SchemaCreation,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
         let opaque_before = read_opaque(self.subscriber).await?;
         let mut guard = PrivilegeGuard::read(&plan.servers).await?;
         let outcome = self.create_objects(plan, &mut guard, made).await;
@@ -199,8 +212,10 @@ impl SetupRun<'_> {
         if !opaque.is_empty() {
             tracing::warn!(
                 event = "dependencies_unknown",
-                hint = "Use --create-schema=all, or create those objects yourself.",
-                "PostgreSQL does not record what these functions use, so that was not created: {}",
+                hint = "If they use tables, views or sequences that are not replicated, create \
+                        those yourself.",
+                "PostgreSQL does not record what these functions use, so only the functions and \
+                 types that they name were created: {}",
                 list(&opaque)
             );
         }

@@ -20,7 +20,7 @@ use walbraid_schemas::{Stop, StopKind};
 pub(super) use self::holder::DEFAULT_PRIVILEGES;
 pub use self::holder::{AccessHolder, AccessHolders, HolderName};
 use super::{
-    CommandPlan, CommandPlanner, CommandStep, StepFailure, former_name, is_carried, label_subject,
+    CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, former_name, is_carried,
 };
 use crate::builder::CatalogAddress;
 use crate::object::CatalogObject;
@@ -50,7 +50,7 @@ pub struct AccessPlanner<'a> {
 struct HeldRules<'a> {
     subject: &'a ChangeSubject,
     name: HolderName,
-    label: String,
+    label: ObjectLabel,
     holder: &'a AccessHolder,
     now: &'a AccessRules,
     /// `None` if the subscriber has had none of the rules.
@@ -111,10 +111,11 @@ impl<'a> AccessPlanner<'a> {
         &self,
         holders: &AccessHolders,
         is_refused: impl Fn(&str) -> bool,
-    ) -> Vec<(String, u32)> {
+    ) -> Vec<(ObjectLabel, u32)> {
         let mut stale = Vec::new();
         for subject in self.list_code() {
-            let (name, label) = (HolderName::new(subject, None), label_subject(subject));
+            let name = HolderName::new(subject, None);
+            let label = ObjectLabel::from(subject);
             let former = name_formerly(subject, &name).and_then(|one| holders.get(&one));
             let Some(holder) = former.or(holders.get(&name)) else {
                 continue;
@@ -127,7 +128,7 @@ impl<'a> AccessPlanner<'a> {
             let was_so = (self.before.values()).any(|one| {
                 one.address == holder.address && one.runs_as_owner && !self.changes_owner(subject)
             });
-            if is_refused(&label)
+            if is_refused(&label.text)
                 || described.is_some_and(|one| is_refused(&one.id.to_string()))
                 || has_other_privileges(subject, holder) && !was_so
             {
@@ -205,7 +206,7 @@ impl<'a> AccessPlanner<'a> {
         for rules in self.list_rules(holders) {
             let (holder, label) = (rules.holder, &rules.label);
             let mut push = |sql: String| {
-                let step = CommandStep::new(label, sql, StepFailure::Ignore);
+                let step = CommandStep::new(label.clone(), sql, StepFailure::Ignore);
                 let hides_rows = true;
                 steps.push(RestrictionStep { step, hides_rows });
             };
@@ -230,7 +231,7 @@ impl<'a> AccessPlanner<'a> {
         Ok(steps)
     }
 
-    fn refuse_row_security(&self, label: &str) -> Stop {
+    fn refuse_row_security(&self, label: &ObjectLabel) -> Stop {
         let message = format!("row-level security on {label} would apply to the apply role");
         let role = identifier(&self.command.rules.role);
         Stop::new(StopKind::SubscriberShape, message)
@@ -247,14 +248,14 @@ impl<'a> AccessPlanner<'a> {
             for (is_on, is_present, action) in rules.list_security_changes() {
                 if !is_on && is_present {
                     let sql = format!("ALTER TABLE {} {action}", rules.holder.identity);
-                    let step = CommandStep::new(&rules.label, sql, StepFailure::Report);
+                    let step = CommandStep::new(rules.label.clone(), sql, StepFailure::Report);
                     plan.steps.push(step);
                 }
             }
             self.plan_grants(&rules, &mut plan);
             if rules.now.withheld != rules.former.map_or(&[][..], |one| &one.withheld) {
                 let reason = "its owner's own privileges changed, and the apply role may need them";
-                plan.reports.push((rules.label, reason.to_owned()));
+                plan.report(rules.label, reason.to_owned());
             }
         }
         for entry in &self.entries {
@@ -263,7 +264,7 @@ impl<'a> AccessPlanner<'a> {
                 self.plan_comments(entry, holders, &mut plan);
             } else if subject.kind == DEFAULT_PRIVILEGES {
                 let reason = "the subscriber lacks their role or schema".to_owned();
-                plan.reports.push((label_subject(subject), reason));
+                plan.report(subject, reason);
             }
         }
         plan
@@ -274,14 +275,11 @@ impl<'a> AccessPlanner<'a> {
         // An extension brings its own comment, which depends on its version.
         let is_installed = subject.kind == "EXTENSION" && self.command.subjects().next().is_some();
         for comment in entry.comments.iter().filter(|_| !is_installed) {
-            let label = format!(
-                "the comment on {}",
-                label_part(subject, comment.part.as_ref())
-            );
+            let label = label_part(subject, comment.part.as_ref()).to_aspect("the comment on");
             let Some(holder) = holders.get(&HolderName::new(subject, comment.part.as_ref())) else {
                 if comment.is_changed && comment.text.is_some() {
                     let reason = "the subscriber lacks that object".to_owned();
-                    plan.reports.push((label, reason));
+                    plan.report(label, reason);
                 }
                 continue;
             };
@@ -335,9 +333,9 @@ fn name_formerly(subject: &ChangeSubject, holder: &HolderName) -> Option<HolderN
     })
 }
 
-fn label_part(subject: &ChangeSubject, part: Option<&ObjectPart>) -> String {
+fn label_part(subject: &ChangeSubject, part: Option<&ObjectPart>) -> ObjectLabel {
     let (kind, name) = part
         .map(|one| (one.kind.as_str(), one.name.as_str()))
         .unzip();
-    super::names::label(subject, kind.unwrap_or_default(), name)
+    ObjectLabel::of_part(subject, kind.unwrap_or_default(), name)
 }

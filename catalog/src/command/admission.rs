@@ -46,7 +46,7 @@ impl CommandPlanner<'_> {
             if stops_stream(new.kind()) {
                 return Err(refuse_untranslated(subject, new, &doubt));
             }
-            plan.reports.push((id.to_string(), doubt.to_string()));
+            plan.report(id, doubt.to_string());
             return Ok(false);
         }
         let reason = match description.calls.as_slice() {
@@ -75,7 +75,7 @@ impl CommandPlanner<'_> {
                      \"ddl.trusted_roles\". Then restart the consumer.",
                 ));
         }
-        plan.reports.push((id.to_string(), reason));
+        plan.report(id, reason);
         Ok(false)
     }
 
@@ -113,7 +113,7 @@ impl CommandPlanner<'_> {
         };
         if is_other && is_code(new.kind()) {
             let reason = "the subscriber has another one of that name".to_owned();
-            plan.reports.push((new.id.to_string(), reason));
+            plan.report(&new.id, reason);
         } else if is_other {
             return Err(occupied(subject, "has another definition"));
         }

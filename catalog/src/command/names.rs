@@ -3,7 +3,7 @@
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDrop, ObjectRename, PublicationMove};
 use walbraid_schemas::quote::{identifier, literal, qualified};
 
-use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, label_subject, reference};
+use super::{CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, reference};
 
 /// Kinds that any owner's command creates on the subscriber. A policy may be a substitute there.
 const STRUCTURE: [&str; 16] = [
@@ -61,7 +61,7 @@ impl CommandPlanner<'_> {
             let alter = |action: &str| {
                 let name = qualified(&table.schema, &table.name);
                 let sql = format!("ALTER TABLE {name} {action}");
-                CommandStep::new(label_subject(table), sql, StepFailure::Ignore)
+                CommandStep::new(table, sql, StepFailure::Ignore)
             };
             let is_described = (table.objects.iter()).any(|one| one.notes.contains_key("+of type"));
             if is_described || table.of_type.is_some() {
@@ -93,7 +93,7 @@ impl CommandPlanner<'_> {
             _ if holds_rows || kind == "POLICY" => StepFailure::StopIfPresent,
             _ => StepFailure::ReportIfPresent,
         };
-        let mut step = CommandStep::new(label(subject, kind, part), sql, failure);
+        let mut step = CommandStep::new(ObjectLabel::of_part(subject, kind, part), sql, failure);
         step.table = holds_rows.then(|| subject.table_name());
         step.condition = part.and_then(|part| owns_part(subject, kind, part));
         let is_carried = part.is_some() || dropped.identity.is_none();
@@ -137,7 +137,7 @@ impl CommandPlanner<'_> {
             _ => StepFailure::ReportIfPresent,
         };
         let part = renamed.schema.is_none().then_some(renamed.from.as_str());
-        let mut step = CommandStep::new(label(subject, kind, part), sql, failure);
+        let mut step = CommandStep::new(ObjectLabel::of_part(subject, kind, part), sql, failure);
         let may_stay = renamed.from == renamed.to || self.has_joining_table();
         step.condition = match kind {
             "VALUE" => Some(format!(
@@ -186,16 +186,5 @@ fn owns_part(subject: &ChangeSubject, kind: &str, part: &str) -> Option<String> 
             literal(part)
         )),
         _ => None,
-    }
-}
-
-pub(super) fn label(subject: &ChangeSubject, kind: &str, part: Option<&str>) -> String {
-    match part {
-        Some(part) => format!(
-            "{} {part} of {}",
-            kind.to_lowercase(),
-            label_subject(subject)
-        ),
-        None => label_subject(subject),
     }
 }

@@ -9,7 +9,9 @@ use walbraid_schemas::ddl::{
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::{identifier, literal};
 
-use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, split_identifier, whole_id};
+use super::{
+    CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, split_identifier, whole_id,
+};
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 use crate::plan::statements;
 use crate::translation::NOT_EVALUATED;
@@ -222,21 +224,22 @@ impl<'a> SchemaOverlay<'a> {
         new: &mut CatalogObject,
         old: Option<&CatalogObject>,
     ) {
-        let (object, own_role) = (new.id.to_string(), identifier(&self.planner.rules.role));
+        let object = ObjectLabel::from(&new.id);
+        let own_role = identifier(&self.planner.rules.role);
         let present = old.and_then(|old| old.fact("owner")).unwrap_or(&own_role);
         let follows_table = new.fact("owned by").is_some();
         if let Some(owner) = new
             .fact("owner")
             .filter(|one| *one != present && !follows_table)
         {
-            let object = format!("the owner of {object}");
+            let object = object.to_aspect("the owner of");
             if self.planner.trusts(subject) {
                 let sql = format!("ALTER {} OWNER TO {owner}", statements::reference(new));
                 self.last
-                    .push(CommandStep::new(&object, sql, StepFailure::Report));
+                    .push(CommandStep::new(object, sql, StepFailure::Report));
             } else {
                 let reason = format!("its owner {} is not in ddl.trusted_roles", subject.owner);
-                self.plan.reports.push((object, reason));
+                self.plan.report(object, reason);
             }
         }
         for fact in ["owner", "row security", "forced row security"] {
@@ -244,7 +247,7 @@ impl<'a> SchemaOverlay<'a> {
             let is_described = fact == "owner" || self.planner.change.access.is_some();
             if !is_described && new.fact(fact) != present {
                 let reason = "row-level security needs a later producer and capture".to_owned();
-                self.plan.reports.push((object.clone(), reason));
+                self.plan.report(object.clone(), reason);
             }
             set_fact(new, fact, present);
         }
@@ -334,7 +337,7 @@ impl<'a> SchemaOverlay<'a> {
             {
                 kept.push("definition");
                 let reason = "in two-way replication, each node has its own range".to_owned();
-                self.plan.reports.push((id.to_string(), reason));
+                self.plan.report(&id, reason);
             }
             _ => {}
         }
@@ -398,7 +401,10 @@ impl<'a> SchemaOverlay<'a> {
                 .push(CommandStep::new(&new.id, sql, StepFailure::ReportIfPresent));
             if self.planner.change.access.is_none() {
                 let reason = "nobody is granted a new SECURITY DEFINER function".to_owned();
-                (self.plan.reports).push((format!("the grants on {}", new.id), reason));
+                self.plan.report(
+                    ObjectLabel::from(&new.id).to_aspect("the grants on"),
+                    reason,
+                );
             }
         }
     }

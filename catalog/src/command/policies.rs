@@ -43,7 +43,7 @@ impl CommandPlanner<'_> {
                 }
                 if new.fact("definition").is_none() {
                     let reason = "it reads columns or rows that are not published".to_owned();
-                    plan.reports.push((new.id.to_string(), reason));
+                    plan.report(&new.id, reason);
                 } else if self.admits(subject, (description, &new), &mut plan)? {
                     let create = statements::create(&new);
                     (plan.steps).extend(create.map(|sql| step(sql, StepFailure::Report)));

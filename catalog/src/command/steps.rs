@@ -44,8 +44,7 @@ impl CommandPlanner<'_> {
             };
             if step.timing == StepTiming::Cutover {
                 let reason = "it would fire on replicated rows, and is enabled at the cutover";
-                plan.reports
-                    .push((object.id.to_string(), reason.to_owned()));
+                plan.report(&object.id, reason.to_owned());
                 continue;
             }
             if target.get(&object.id).is_none() {

@@ -63,7 +63,7 @@ impl TableCreation {
                 if let Some(address) = object.dump_address() {
                     // pg_dump creates what the object needs, but not always with all of its parts.
                     creation.dumped.push(address);
-                    queue.extend(object.needs.iter().filter_map(|id| source.get(id)));
+                    queue.extend(object.list_required().filter_map(|id| source.get(id)));
                     continue;
                 }
                 batch.insert(object.id.clone());
@@ -75,7 +75,7 @@ impl TableCreation {
                 let referenced =
                     source.get(&ObjectId::new(ObjectKind::Table, object.note("references")));
                 if !defers || referenced.is_none_or(|table| table.fact("partition key").is_some()) {
-                    queue.extend(object.needs.iter().filter_map(|id| source.get(id)));
+                    queue.extend(object.list_required().filter_map(|id| source.get(id)));
                 }
             }
             if size >= BATCH_OBJECTS {

@@ -1,6 +1,6 @@
 //! Translates a schema change. That cannot fail, because a record in the topic cannot be changed.
 
-use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription, SchemaChange};
+use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription, ReportedName, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
 
@@ -25,6 +25,9 @@ impl SchemaTranslator {
         }
         for report in &mut change.reports {
             report.object = translator.translate_label(&report.object);
+            if let Some(name) = &mut report.name {
+                translator.translate_reported(name);
+            }
         }
         let holders = change.access.iter_mut().flatten();
         for subject in (change.subjects.iter_mut()).chain(holders.map(|one| &mut one.subject)) {
@@ -81,6 +84,23 @@ impl SchemaTranslator {
         let has_domain_default = kind == ObjectKind::Domain && object.facts.contains_key("default");
         if (kind == ObjectKind::Default || has_domain_default) && may_use_former {
             (object.notes).insert(NOT_EVALUATED.to_owned(), "true".to_owned());
+        }
+    }
+
+    fn translate_reported(&self, reported: &mut ReportedName) {
+        let whole = TableName::new(reported.schema.as_str(), reported.name.as_str());
+        if reported.schema.is_empty() {
+            let form = if reported.kind == "cast" {
+                TextForm::TYPES
+            } else {
+                TextForm::OWN_NAME
+            };
+            reported.name = self.start_scanner("").translate(&reported.name, form);
+        } else if self.members.find(&whole, NameClasses::ANY) != NameMembership::Yes {
+            reported.schema = self.map.rename_schema(&reported.schema).into_owned();
+        }
+        if let Some(types) = &mut reported.arguments {
+            *types = self.start_scanner("").translate(types, TextForm::TYPES);
         }
     }
 

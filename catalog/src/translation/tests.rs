@@ -210,6 +210,8 @@ fn every_name_of_a_change_is_translated() {
             routine],
         "access": [{ "subject": routine, "comments": [{ "text": "public.t" }] }],
         "reports": [{ "object": "rule public on @.t" }, { "object": "schema @" },
+            { "name": { "schema": "@", "name": "public", "arguments": r#""@"."e""# } },
+            { "name": { "kind": "cast", "name": r#"("public"."citext" AS "@"."e")"# } },
             { "object": "function public.citext(@.e,republic.e)" }] });
     let [before, after] = ["public", "billing"].map(|schema| -> SchemaChange {
         serde_json::from_str(&document.to_string().replace('@', schema)).expect("it is valid")

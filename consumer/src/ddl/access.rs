@@ -90,7 +90,10 @@ impl ChangeApplier<'_> {
                 return Err(refuse_restriction(object, &statement));
             }
             let reason = "the apply role does not own it, or cannot act as the grantor";
-            self.report(&format!("the revocations on {object}"), reason);
+            self.report(
+                &left.step.to_label().to_aspect("the revocations on"),
+                reason,
+            );
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 use tokio_postgres::error::DbError;
 use walbraid_catalog::{CommandStep, IndexBuild};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::SchemaChange;
+use walbraid_schemas::ddl::{ReportedName, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
 use walbraid_subscriber::database::catalog::Session;
@@ -103,7 +103,8 @@ pub(super) fn find_awaited(change: &SchemaChange, pending: &[PendingIndex]) -> V
 pub(super) fn report_failure(build: &IndexBuild, refusal: &DbError) -> DdlReport {
     let object = format!("index {}", build.index);
     let reason = format!("it failed: {}", describe_refusal(refusal));
-    DdlReport::new("CREATE INDEX", &object, &reason, build.commit_lsn)
+    let name = ReportedName::new("index", &build.index.schema, &build.index.name);
+    DdlReport::new("CREATE INDEX", &object, &reason, build.commit_lsn).with_name(Some(&name))
 }
 
 impl ChangeApplier<'_> {

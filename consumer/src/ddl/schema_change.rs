@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::{CommandPlanner, DeferredStatement, SubscriberRules, former_name};
+use walbraid_catalog::{
+    CommandPlanner, DeferredStatement, ObjectLabel, SubscriberRules, former_name,
+};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, RewriteChecksum, SchemaChange};
 use walbraid_schemas::inventory::TableName;
@@ -49,9 +51,8 @@ impl ChangeApplier<'_> {
     pub(super) async fn apply(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
         let (session, change) = (self.session, self.change);
         for command in change.reports.iter().filter(|one| !one.is_described) {
-            let reason = command.reason.as_deref();
-            let reason = reason.unwrap_or("this kind of command is not carried");
-            self.report(&command.object, reason).is_compared = command.is_compared;
+            self.reports
+                .push(DdlReport::of_command(&change.tag, command, self.commit_lsn));
         }
         if let Some(cause) = &change.loss {
             self.mark_all(cause).await?;
@@ -91,15 +92,15 @@ impl ChangeApplier<'_> {
         Ok(session.batch_execute(ROW_SETTINGS).await?)
     }
 
-    pub(super) fn report(&mut self, object: &str, reason: &str) -> &mut DdlReport {
-        let report = DdlReport::new(&self.change.tag, object, reason, self.commit_lsn);
-        self.reports.push(report);
+    pub(super) fn report(&mut self, object: &ObjectLabel, reason: &str) -> &mut DdlReport {
+        let report = DdlReport::new(&self.change.tag, &object.text, reason, self.commit_lsn);
+        self.reports.push(report.with_name(object.name.as_ref()));
         self.reports.last_mut().expect("a report was just added")
     }
 
     /// Any table may have missed a rewrite or a swap.
     async fn mark_all(&mut self, cause: &str) -> Result<(), Failure> {
-        self.report("unknown objects", cause);
+        self.report(&ObjectLabel::of_text("unknown objects"), cause);
         let stream = &self.context.config.stream;
         let tables = out_of_sync::published_tables(self.session, stream).await?;
         for table in BTreeSet::from_iter(tables.unwrap_or_default()) {

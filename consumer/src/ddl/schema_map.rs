@@ -7,7 +7,7 @@ mod boundary;
 mod extensions;
 mod former_names;
 
-use walbraid_catalog::SchemaTranslator;
+use walbraid_catalog::{ObjectLabel, SchemaTranslator};
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, CommandReport, SchemaChange};
@@ -98,9 +98,13 @@ fn is_trusted(subject: &ChangeSubject, options: &Options) -> bool {
     subject.is_superuser || options.trusted_roles.contains(&subject.owner)
 }
 
-fn build_report(object: String, reason: impl Into<String>) -> CommandReport {
+fn build_report(object: impl Into<ObjectLabel>, reason: impl Into<String>) -> CommandReport {
+    let label = object.into();
     let mut report = CommandReport::default();
-    (report.object, report.reason, report.is_compared) = (object, Some(reason.into()), true);
+    report.object = label.text;
+    report.name = label.name;
+    report.reason = Some(reason.into());
+    report.is_compared = true;
     report
 }
 

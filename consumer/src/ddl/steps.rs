@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use tokio_postgres::error::DbError;
-use walbraid_apply::change::failure::explain_pending_triggers;
-use walbraid_catalog::{CommandPlan, CommandStep, StepFailure};
+use walbraid_apply::change::failure::{FUNCTION_NOT_FOUND, explain_pending_triggers};
+use walbraid_catalog::{CommandPlan, CommandStep, ObjectLabel, StepFailure};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
@@ -65,11 +65,12 @@ impl ChangeApplier<'_> {
                 return Err(Failure::Definite(stop.clone()));
             }
         }
-        for (object, reason) in &plan.reports {
-            self.report(object, reason);
+        for (object, reason) in plan.list_reports() {
+            self.report(&object, reason);
         }
         for (object, reason) in &plan.uncompared_reports {
-            self.report(object, reason).is_compared = false;
+            self.report(&ObjectLabel::of_text(object), reason)
+                .is_compared = false;
         }
         for step in &plan.steps {
             if let Some(condition) = &step.condition
@@ -129,11 +130,11 @@ impl ChangeApplier<'_> {
             StepFailure::ReportIfPresent if step.role.is_some() => {
                 let reason = "its owner is not in ddl.trusted_roles, and cannot do that on the \
                               subscriber";
-                self.report(&step.object, reason);
+                self.report(&step.to_label(), reason);
             }
             StepFailure::Report | StepFailure::ReportIfPresent => {
                 self.report(
-                    &step.object,
+                    &step.to_label(),
                     &format!("it failed: {}", describe_refusal(&refusal)),
                 );
             }
@@ -243,7 +244,12 @@ fn is_about_rows(step: &CommandStep, code: &str) -> bool {
 pub(super) fn describe_refusal(refusal: &DbError) -> String {
     let code = refusal.code().code();
     let is_safe = ["0A", "2B", "3F", "42", "55", "58"].contains(&&code[..2]);
-    if is_safe && refusal.where_().is_none() || code.starts_with("23") && code != "23000" {
+    // Inside a function, the parser's complaint about a call has only a name and types.
+    let is_missing_call = code == "42883" && refusal.routine() == Some("ParseFuncOrColumn");
+    if is_missing_call
+        || is_safe && refusal.where_().is_none()
+        || code.starts_with("23") && code != "23000"
+    {
         format!("{} (SQLSTATE {code})", refusal.message())
     } else {
         format!("the subscriber refused it with SQLSTATE {code}")
@@ -258,7 +264,11 @@ fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
         }
         _ => "`walbraid schema diff` shows what else differs.",
     };
-    let hint = explain_pending_triggers(refusal.code().code()).map_or_else(
+    let code = refusal.code().code();
+    let is_missing_in_function = refusal.where_().is_some() && MISSING.contains(&code);
+    let known =
+        explain_pending_triggers(code).or(is_missing_in_function.then_some(FUNCTION_NOT_FOUND));
+    let hint = known.map_or_else(
         || {
             format!(
                 "Fix the cause or make the change on the subscriber yourself, and restart the \

@@ -25,6 +25,7 @@ const SCRIPT: &str = concat!(
     include_str!("ddl/start.sql"),
     include_str!("ddl/key.sql"),
     include_str!("ddl/coverage.sql"),
+    include_str!("ddl/mentions.sql"),
     include_str!("ddl/scope.sql"),
     include_str!("ddl/shadow.sql"),
     include_str!("ddl/describe.sql"),
@@ -197,7 +198,7 @@ fn script() -> String {
         )
     };
     let objects = with_result_types(walbraid_catalog::listed_objects());
-    let mut script = SCRIPT.replace("{objects}", &objects);
+    let mut script = walbraid_catalog::expand_mentions(SCRIPT).replace("{objects}", &objects);
     for (class, query) in walbraid_catalog::listed_parts() {
         script = script.replace(&format!("{{listed {class}}}"), &with_result_types(query));
     }

@@ -77,14 +77,9 @@ pub(crate) mod long {
                 warnings.contains("unwanted_key") && warnings.contains("unwanted_trigger"),
                 "{warnings}"
             );
-            // Only the string body of lib.sort_key refers to these.
             assert!(warnings.contains("lib.sort_key"), "{warnings}");
-            subscriber
-                .run(
-                    "CREATE EXTENSION fuzzystrmatch; CREATE FUNCTION lib.inner_key(text)
-                     RETURNS text IMMUTABLE RETURN public.soundex($1)",
-                )
-                .await;
+            // Only string bodies refer to lib.inner_key and to the extension that it calls.
+            assert!(subscriber.holds("SELECT lib.sort_key('a') = 'A000'").await);
             let is_minimal = "SELECT to_regclass('secondary') IS NULL
                 AND to_regclass('customers_pkey') IS NOT NULL
                 AND to_regnamespace('private') IS NULL AND to_regtype('hstore') IS NULL";

@@ -4,6 +4,7 @@ mod access;
 mod copies;
 mod index_builds;
 mod mappings;
+mod mentions;
 mod publications;
 pub(crate) mod random;
 mod renames;
@@ -92,6 +93,18 @@ async fn a_kind_that_is_not_carried_is_reported() {
     let mut lines = Vec::from_iter(found.lines());
     lines.sort_unstable();
     assert_eq!(lines.join("\n"), expected);
+
+    // A report ends with its object, whatever words and dots the names have.
+    let script = r#"CREATE TABLE "a.b" (id int PRIMARY KEY); GRANT SELECT ON "a.b" TO pg_monitor
+        CREATE RULE "x on y" AS ON DELETE TO "a.b" DO INSTEAD NOTHING
+        ALTER TABLE "a.b" DISABLE RULE "x on y"
+        DROP TABLE "a.b", t"#;
+    migrate(&bed.publisher().await, script).await;
+    pipeline.catch_up().await;
+    assert_eq!(
+        reports(&bed).await,
+        "GRANT: function pg_catalog.pg_ls_waldir()"
+    );
     pipeline.terminate().await;
 }
 

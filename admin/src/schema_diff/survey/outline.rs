@@ -9,6 +9,7 @@ use std::iter::empty;
 
 use futures_util::TryStreamExt;
 use tokio_postgres::Row;
+use walbraid_catalog::expand_mentions;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
@@ -54,7 +55,7 @@ pub(super) struct OutlineEntry {
     /// Only the subscriber has it, in a schema that is not the stream's. It is not compared.
     pub(super) is_foreign: bool,
     needs: Vec<usize>,
-    /// The tables that its foreign keys reference.
+    /// The tables that its foreign keys reference, or the objects that its text mentions.
     referenced: Vec<usize>,
     partitions: Vec<usize>,
 }
@@ -121,7 +122,8 @@ pub(super) async fn read_rows(
     hash_role: &impl Fn(&str) -> u64,
 ) -> Result<Vec<OutlineRow>, Stop> {
     session.run(BEGIN).await?;
-    let stream = session.query_raw(include_str!("outline.sql"), empty::<i32>());
+    let select = expand_mentions(include_str!("outline.sql"));
+    let stream = session.query_raw(select.as_str(), empty::<i32>());
     let mut stream = Box::pin(stream.await.or_stop(session.server())?);
     let mut rows = Vec::new();
     while let Some(row) = stream.try_next().await.or_stop(session.server())? {

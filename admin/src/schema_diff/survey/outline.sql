@@ -98,6 +98,12 @@ WITH RECURSIVE space AS (
     LEFT JOIN pg_constraint k ON (k.tableoid, k.oid) = (classid, objid) AND k.contype = 'f'
     WHERE deptype IN ('n', 'a', 'P') AND (a.top <> b.top OR k.confrelid = k.conrelid)
     GROUP BY 1
+), mentioned (top, address) AS MATERIALIZED (
+    SELECT top, unnest(ARRAY(SELECT m.class::int8 << 32 | m.id::int8 FROM {mentions of caller} m))
+    FROM whole w JOIN pg_proc caller ON caller.oid = w.oid WHERE kind = 'routine'
+), mentions AS (
+    SELECT m.top, array_agg(DISTINCT b.top) AS mentions
+    FROM mentioned m JOIN part b ON (b.class::int8 << 32 | b.oid::int8) = address GROUP BY 1
 ), roles AS (
     SELECT top, array_agg(DISTINCT refobjid) AS ids
     FROM pg_shdepend JOIN part ON (class, oid) = (classid, objid)
@@ -110,7 +116,7 @@ WITH RECURSIVE space AS (
     FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE relispartition
 )
 SELECT top, kind, schema, name, version, (weight + parts)::int8 AS weight, parent,
-    coalesce(needs, '{}') AS needs, coalesce(referenced, '{}') AS referenced,
+    coalesce(needs, '{}') AS needs, coalesce(referenced, mentions, '{}') AS referenced,
     ARRAY(SELECT quote_ident(pg_get_userbyid(id)) FROM unnest(ids) id) AS roles
 FROM whole JOIN versions USING (top) JOIN sizes USING (top) LEFT JOIN needs USING (top)
-LEFT JOIN roles USING (top) LEFT JOIN parents USING (top)
+LEFT JOIN mentions USING (top) LEFT JOIN roles USING (top) LEFT JOIN parents USING (top)

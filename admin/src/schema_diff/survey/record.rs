@@ -115,8 +115,9 @@ impl PieceComparison<'_> {
         }
         let differs = (target.get(&object.id)).is_none_or(|old| old.facts != object.facts);
         let own = source.find_whole(&object.id).map(|whole| &whole.id);
-        for need in object.needs.iter().filter_map(|id| source.get(id)) {
-            if differs && self.is_unpublished(need) {
+        for need in object.list_required().filter_map(|id| source.get(id)) {
+            // Two missing routines that mention each other must not excuse each other.
+            if differs && object.needs.contains(&need.id) && self.is_unpublished(need) {
                 push_new(&mut facts.prerequisites, need.id.clone());
             }
             let whole = source.find_whole(&need.id);

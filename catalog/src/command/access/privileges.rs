@@ -71,7 +71,7 @@ impl AccessPlanner<'_> {
                 if action == StepAction::Revoke {
                     sql += " CASCADE";
                 }
-                let mut step = CommandStep::new(&rules.label, sql, StepFailure::Ignore);
+                let mut step = CommandStep::new(rules.label.clone(), sql, StepFailure::Ignore);
                 step.role = (!is_owner).then(|| identifier(grantor));
                 steps.push(RestrictionStep { step, hides_rows });
             }
@@ -104,10 +104,10 @@ impl AccessPlanner<'_> {
         } else {
             None
         };
-        let label = format!("the grants on {}", rules.label);
+        let label = rules.label.to_aspect("the grants on");
         if let Some(reason) = refusal {
             if !for_others.is_empty() {
-                plan.reports.push((label, reason.to_owned()));
+                plan.report(label, reason.to_owned());
             }
             return;
         }
@@ -118,7 +118,8 @@ impl AccessPlanner<'_> {
         ] {
             let wanted = wanted.iter().map(|one| quote_grant(one, one.is_grantable));
             for (_, sql) in grants::change(&object, &BTreeSet::new(), &wanted.collect()) {
-                plan.steps.push(CommandStep::new(&label, sql, failure));
+                plan.steps
+                    .push(CommandStep::new(label.clone(), sql, failure));
             }
         }
     }

@@ -159,7 +159,7 @@ impl ServerFailure {
         match self.sqlstate.as_str() {
             "23503" => return Some(FOREIGN_KEY_CHECKED),
             "23514" if self.constraint.is_some() => return Some(CHECK_REFUSED),
-            "42883" => return Some(FUNCTION_NOT_FOUND),
+            "42883" | "42P01" | "42704" | "3F000" => return Some(FUNCTION_NOT_FOUND),
             _ => {}
         }
         if let Some(remedy) = explain_pending_triggers(&self.sqlstate) {
@@ -181,7 +181,7 @@ impl ServerFailure {
     fn may_be_schema_difference(&self) -> bool {
         match self.sqlstate.as_str() {
             "22P05" | "22021" => false,
-            "42P01" | "42703" | "42704" | "42804" | "428C9" => true,
+            "42P01" | "42703" | "42704" | "42804" | "42883" | "428C9" | "3F000" => true,
             state => state.starts_with("22") || state.starts_with("23"),
         }
     }
@@ -265,8 +265,10 @@ const RIGHT_MISSING: &str = "The transaction was not applied. Give the role the 
 
 /// What helps where a function of the user's own names another without its schema: our statements
 /// name no function that may be missing.
-const FUNCTION_NOT_FOUND: &str = "Functions run with search_path = pg_catalog, as in native \
-     replication. Schema-qualify the names in them, or use ALTER FUNCTION … SET search_path.";
+#[doc(hidden)]
+pub const FUNCTION_NOT_FOUND: &str = "Functions run with search_path = pg_catalog, as in native \
+     replication. Schema-qualify the names in them, or use ALTER FUNCTION … SET search_path. If \
+     the subscriber lacks the object, create it there. Then restart the consumer.";
 
 /// What stands in the place of a value.
 const A_VALUE: &str = "(a value)";
@@ -383,11 +385,18 @@ mod tests {
     #[test]
     fn a_function_that_is_not_found_is_one_of_the_users() {
         let failure = ServerFailure {
-            sqlstate: "42883".to_owned(),
             hint: Some("You might need to add explicit type casts.".to_owned()),
             ..ServerFailure::default()
         };
-        assert_eq!(failure.remedy(), Some(FUNCTION_NOT_FOUND));
+        for sqlstate in ["42883", "42P01", "42704", "3F000"] {
+            let sqlstate = sqlstate.to_owned();
+            let failure = ServerFailure {
+                sqlstate,
+                ..failure.clone()
+            };
+            let hint = failure.stop(StopKind::SubscriberShape, None).hint;
+            assert_eq!(hint, Some(format!("{MIGRATED_FIRST} {FUNCTION_NOT_FOUND}")));
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-use walbraid_catalog::{AccessPlanner, label_subject};
+use walbraid_catalog::{AccessPlanner, ObjectLabel};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::ChangeSubject;
 use walbraid_subscriber::store::reports::{self, DdlReport};
@@ -74,17 +74,16 @@ static AFFECTED: LazyLock<String> = LazyLock::new(|| format!("{CODE}{DEPENDENTS}
 
 impl ChangeApplier<'_> {
     /// Reports objects that have become stale. Each has its label and OID.
-    pub(super) async fn report_stale(&mut self, stale: Vec<(String, u32)>) -> Result<(), Failure> {
+    pub(super) async fn report_stale(
+        &mut self,
+        stale: Vec<(ObjectLabel, u32)>,
+    ) -> Result<(), Failure> {
         for (label, oid) in stale {
             let row = self.session.query_one(VERSION.as_str(), &[&oid]).await?;
             let version: &str = row.try_get(0)?;
             let reason = "the subscriber's differs, so views and policies that use it are closed";
-            (self.reports).push(DdlReport::of_stale(
-                &label,
-                version,
-                reason,
-                self.commit_lsn,
-            ));
+            let report = DdlReport::of_stale(&label.text, version, reason, self.commit_lsn);
+            self.reports.push(report.with_name(label.name.as_ref()));
         }
         Ok(())
     }
@@ -110,10 +109,10 @@ impl ChangeApplier<'_> {
                 planner.close(row.try_get(0)?, subject, row.try_get(5)?);
                 continue;
             };
-            let object = format!("policy {policy} of {}", label_subject(&subject));
+            let object = ObjectLabel::of_part(&subject, "POLICY", Some(policy));
             let statement = row.try_get(7)?;
             if attempt(self.session, statement).await?.is_some() {
-                return Err(refuse_restriction(&object, statement));
+                return Err(refuse_restriction(&object.text, statement));
             }
             let reason = "it needs a view or function that differs, and now allows nothing";
             self.report(&object, reason);

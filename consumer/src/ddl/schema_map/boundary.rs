@@ -8,9 +8,9 @@ mod common_objects;
 
 use std::collections::BTreeMap;
 
-use walbraid_catalog::{former_name, label_subject};
+use walbraid_catalog::{ObjectLabel, former_name, label_subject};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, SchemaChange};
+use walbraid_schemas::ddl::{ChangeSubject, PublicationMove, ReportedName, SchemaChange};
 use walbraid_schemas::quote::identifier;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
@@ -97,7 +97,7 @@ impl StreamBoundary {
                 for object in &mut subject.objects {
                     object.facts.remove("owner");
                 }
-                let object = format!("the owner of {}", label_subject(subject));
+                let object = ObjectLabel::from(&*subject).to_aspect("the owner of");
                 (change.reports).push(build_report(object, "other streams use the schema too"));
             }
         }
@@ -156,7 +156,7 @@ impl StreamBoundary {
             let is_global = subject.kind == "DEFAULT PRIVILEGES" && subject.schema.is_empty();
             if is_global && !self.map.is_empty() {
                 let reason = "without IN SCHEMA, they would also apply in other streams' schemas";
-                (change.reports).push(build_report(label_subject(subject), reason));
+                (change.reports).push(build_report(subject, reason));
                 return false;
             }
             self.explain_closure(find_schema(subject)).is_none()
@@ -165,16 +165,16 @@ impl StreamBoundary {
     }
 
     /// A report has the publisher's name for a schema that the subscriber cannot have.
-    fn label(&self, subject: &ChangeSubject) -> String {
+    fn label(&self, subject: &ChangeSubject) -> ObjectLabel {
         let mut named = subject.clone();
         if let Some(taken) = self.map.find_displaced(find_schema(subject)) {
             match is_schema(subject) {
                 true => taken.clone_into(&mut named.name),
                 false => taken.clone_into(&mut named.schema),
             }
-            return format!("the publisher's {}", label_subject(&named));
+            return ObjectLabel::of_text(format!("the publisher's {}", label_subject(&named)));
         }
-        label_subject(subject)
+        subject.into()
     }
 
     /// Fails at the rename of a target, and if the stream's tables would get a closed schema. A
@@ -258,7 +258,10 @@ fn omit_cast_drops(change: &mut SchemaChange) {
     };
     let casts = change.subjects.extract_if(.., is_named);
     for identity in casts.flat_map(|one| one.drops).flat_map(|one| one.identity) {
-        let object = format!("cast {}", identity.replace('"', ""));
+        let object = ObjectLabel {
+            text: format!("cast {}", identity.replace('"', "")),
+            name: Some(ReportedName::new("cast", "", &identity)),
+        };
         (change.reports).push(build_report(object, "other streams may use it"));
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use walbraid_catalog::label_subject;
+use walbraid_catalog::ObjectLabel;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
@@ -65,7 +65,7 @@ pub(in crate::ddl) async fn take_extensions(
             match choose_action(&subject, present, has_columns) {
                 ExtensionAction::Adopt => {}
                 ExtensionAction::Report(reason) => {
-                    (first.reports).push(build_report(label_subject(&subject), reason));
+                    (first.reports).push(build_report(&subject, reason));
                 }
                 ExtensionAction::Stop => return Err(refuse_schema(&subject, present)),
             }
@@ -91,7 +91,7 @@ pub(in crate::ddl) async fn take_extensions(
         first.access = Some(moved);
         let comments = access.extract_if(.., |one| is_extension(&one.subject));
         for entry in comments.filter(|_| is_only_comment) {
-            let object = format!("the comment on {}", label_subject(&entry.subject));
+            let object = ObjectLabel::from(&entry.subject).to_aspect("the comment on");
             first.reports.push(build_report(object, SHARED));
         }
     }

@@ -3,7 +3,7 @@
 //! A routine's text keeps the publisher's names, as after a real rename. If the subscriber has
 //! objects under those names, the routine uses them without an error.
 
-use walbraid_catalog::NOT_EVALUATED;
+use walbraid_catalog::{NOT_EVALUATED, ObjectId, ObjectKind, ObjectLabel};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription, SchemaChange};
 use walbraid_schemas::quote::qualified;
@@ -68,7 +68,7 @@ impl ChangeApplier<'_> {
             .await?;
         for row in rows {
             let (routine, source): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-            let object = format!("function {}", routine.replace('"', ""));
+            let object = ObjectLabel::from(&ObjectId::new(ObjectKind::Routine, routine));
             let reason = format!(
                 "its text still names schema {source}, so the generated columns, indexes, \
                  constraints or policies that call it use other objects than on the publisher"

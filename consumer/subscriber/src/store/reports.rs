@@ -16,6 +16,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::ddl::{CommandReport, ReportedName};
 use walbraid_wire::Sql;
 
 pub use self::cleanup::{find_absent, follow_change, forget_absent};
@@ -64,8 +65,29 @@ impl DdlReport {
             reported_at: SystemTime::now(),
             kind: ReportKind::from_command(command),
             stale_version: None,
-            subject: ReportSubject::from_label(object),
+            subject: None,
             has_stored_subject: true,
+        }
+    }
+
+    /// The report with this object as its subject.
+    #[must_use]
+    pub fn with_name(self, name: Option<&ReportedName>) -> Self {
+        let subject = name.and_then(ReportSubject::from_name);
+        Self { subject, ..self }
+    }
+
+    /// A report in the document of the command that has this tag.
+    pub fn of_command(tag: &str, command: &CommandReport, commit_lsn: Lsn) -> Self {
+        let reason = command.reason.as_deref();
+        let reason = reason.unwrap_or("this kind of command is not carried");
+        Self {
+            is_compared: command.is_compared,
+            subject: match &command.name {
+                Some(name) => ReportSubject::from_name(name),
+                None => ReportSubject::from_old_label(&command.object),
+            },
+            ..Self::new(tag, &command.object, reason, commit_lsn)
         }
     }
 
@@ -83,7 +105,6 @@ impl DdlReport {
         let object = format!("{label}, version {version}");
         Self {
             stale_version: Some(version.to_owned()),
-            subject: ReportSubject::from_label(label),
             ..Self::of_kind(ReportKind::Stale, &object, reason, commit_lsn)
         }
     }
@@ -330,7 +351,7 @@ fn convert_old_object(object: &str, kind: ReportKind) -> Option<ReportSubject> {
         ReportKind::Stale => object.rsplit_once(", version ")?.0,
         _ => object,
     };
-    ReportSubject::from_label(label)
+    ReportSubject::from_old_label(label)
 }
 
 /// The kind and the stale version of a row that has neither, as `version_6/reports.sql` finds them.
@@ -379,7 +400,7 @@ mod tests {
         let mut report = DdlReport::new("CREATE RULE", "rule r on s.t", "x", Lsn(1));
         let text = "CREATE RULE (rule r on s.t) was not replicated: x";
         assert_eq!(report.to_string(), text);
-        report.subject = ReportSubject::from_label("rule r on s.u");
+        report.subject = ReportSubject::from_old_label("rule r on s.u");
         let renamed = format!("{text}; the object is now rule r on s.u");
         assert_eq!(report.to_string(), renamed);
     }

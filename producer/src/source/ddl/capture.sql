@@ -36,7 +36,9 @@ BEGIN
                         0, to_regnamespace(quote_ident(d.schema))) END))
         ELSE walbraid_ddl.name_subject(t.id, t.facts) || jsonb_build_object('schema', d.schema)
             || CASE WHEN t.facts ->> 'kind' IN ('TYPE', 'DOMAIN') THEN
-                jsonb_build_object('coverage', walbraid_ddl.name_coverage(NULL)) ELSE '{}' END
+                jsonb_build_object('coverage', walbraid_ddl.name_coverage(NULL))
+            WHEN t.facts ->> 'kind' = 'ROUTINE' THEN jsonb_build_object('coverage',
+                walbraid_ddl.name_coverage(walbraid_ddl.find_former_coverage(t.facts))) ELSE '{}' END
             || jsonb_build_object('of_type', (
                 SELECT reloftype::regtype::text FROM pg_class WHERE oid = t.id AND reloftype <> 0))
         END || jsonb_build_object('drops', jsonb_build_array(jsonb_build_object(
@@ -129,7 +131,10 @@ BEGIN
                     SELECT d.top FROM differing d WHERE d.now ->> 'kind' = 'TABLE'
                         AND (NOT d.was -> 'coverage' @> (d.now -> 'coverage')
                             OR (d.was -> 'name', d.was -> 'space')
-                                <> (d.now -> 'name', d.now -> 'space')))) IS TRUE
+                                <> (d.now -> 'name', d.now -> 'space'))
+                        -- A routine can take a name that a text mentions.
+                        OR d.now ->> 'kind' = 'ROUTINE'
+                            AND NOT d.was -> 'coverage' @> (d.now -> 'coverage'))) IS TRUE
             ) u (top, class, id, sub, reason) ORDER BY class, id, sub, reason) u)
     INTO changes, wanted;
     IF changes IS NULL OR NOT describes THEN
@@ -170,7 +175,7 @@ BEGIN
         'former_coverage', CASE WHEN NOT is_new THEN walbraid_ddl.name_coverage(
             -- A type keeps its place on the subscriber after the last table has stopped using it.
             CASE WHEN t.facts ->> 'kind' NOT IN ('TYPE', 'DOMAIN') OR objects IS NOT NULL
-                THEN coalesce(s.was, t.facts) -> 'coverage' END) END,
+                THEN walbraid_ddl.find_former_coverage(coalesce(s.was, t.facts)) END) END,
         'checksum', CASE WHEN s.was ? 'rewritten' AND t.facts ->> 'kind' = 'TABLE'
                 AND NOT t.facts ? 'is_unlogged' AND t.facts -> 'coverage' <> '[]'
             THEN walbraid_ddl.sum_rows(s.top, s.was ? 'is_unlogged')
@@ -202,6 +207,7 @@ DECLARE
     tops oid[];
     others oid[];
     unknown text[];
+    unknown_id oid;
     subjects jsonb;
     access jsonb;
     reports jsonb;
@@ -233,8 +239,9 @@ BEGIN
     ELSE
         IF is_grant THEN
             SELECT array_agg(DISTINCT f.found),
-                array_agg(DISTINCT f.unknown) FILTER (WHERE f.unknown IS NOT NULL)
-            INTO others, unknown FROM walbraid_ddl.find_regranted() f;
+                array_agg(DISTINCT f.unknown) FILTER (WHERE f.unknown IS NOT NULL),
+                min(f.found) FILTER (WHERE f.unknown IS NOT NULL)
+            INTO others, unknown, unknown_id FROM walbraid_ddl.find_regranted() f;
             PERFORM walbraid_ddl.note_touched(others);
         END IF;
         -- A release that cannot apply access rules and comments relies on their reports.
@@ -245,6 +252,10 @@ BEGIN
                 'object', concat_ws(' ', lower(object_type), replace(coalesce(object_identity,
                     unknown[1] || CASE WHEN cardinality(unknown) > 1 THEN ' and others' ELSE '' END),
                     '"', '')),
+                'name', CASE WHEN cardinality(unknown) = 1 THEN walbraid_ddl.name_reported(
+                        lower(object_type), walbraid_ddl.find_granted_catalog(object_type), unknown_id, 0)
+                    WHEN NOT is_described THEN
+                        walbraid_ddl.name_reported(object_type, classid, objid, objsubid) END,
                 'coverage', CASE WHEN schema_name IS NOT NULL OR owning <> objid THEN
                     walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(
                         owning, to_regnamespace(quote_ident(schema_name)))) END,
@@ -285,7 +296,7 @@ BEGIN
             -- The command does not name a rule that it enables or disables.
             SELECT nullif(coalesce(reports, '[]') || coalesce(jsonb_agg(jsonb_build_object(
                     'object', format('rule %s on %s', rulename, replace(ev_class::regclass::text, '"', '')),
-                    'is_compared', true,
+                    'name', walbraid_ddl.name_reported('rule', tableoid, oid, 0), 'is_compared', true,
                     'coverage', walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(ev_class, 0)))),
                 '[]'), '[]')
             INTO reports FROM pg_rewrite

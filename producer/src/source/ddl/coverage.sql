@@ -120,6 +120,9 @@ BEGIN
                 FROM users u, LATERAL (
                     SELECT classid, objid FROM pg_depend WHERE refobjid = u.id AND refclassid = ANY (
                         '{pg_class,pg_type,pg_proc,pg_namespace,pg_extension,pg_collation}'::regclass[])
+                    UNION ALL
+                    SELECT 'pg_proc'::regclass, unnest(walbraid_ddl.list_callers(o.space, o.name))
+                    FROM {mentionable objects} o WHERE o.id = u.id AND o.class <> 'pg_class'::regclass
                     OFFSET 0) d
                 WHERE NOT EXISTS (
                     SELECT FROM pg_class WHERE oid = u.id AND relkind IN ('r', 'p') OFFSET 0))

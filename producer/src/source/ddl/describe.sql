@@ -136,13 +136,35 @@ $$;
 CREATE OR REPLACE FUNCTION walbraid_ddl.name_subject(id oid, facts jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN facts - '{space,state,coverage,parents,rewritten}'::text[] || jsonb_build_object(
+    RETURN facts - '{space,state,coverage,parents,rewritten,words}'::text[] || jsonb_build_object(
         'schema', (SELECT nspname FROM pg_namespace WHERE oid = (facts ->> 'space')::oid),
         'arguments', CASE facts ->> 'kind' WHEN 'ROUTINE' THEN
             (SELECT oidvectortypes(proargtypes) FROM pg_proc WHERE oid = id) END,
         'owner', pg_get_userbyid((facts ->> 'owner')::oid),
         'is_superuser', (SELECT rolsuper FROM pg_roles WHERE oid = (facts ->> 'owner')::oid),
         'coverage', walbraid_ddl.name_coverage(facts -> 'coverage'));
+END
+$$;
+
+-- The name of a report's object. A kind that no subscriber looks up has only its identity.
+CREATE OR REPLACE FUNCTION walbraid_ddl.name_reported(kind text, class oid, id oid, sub integer)
+RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+    address record := pg_identify_object_as_address(class, id, sub);
+    names text[] := address.object_names;
+BEGIN
+    IF address.type IN ('type', 'domain constraint') THEN
+        SELECT ARRAY[nspname::text, typname::text] || address.object_args INTO names
+        FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace
+        WHERE t.oid = CASE address.type WHEN 'type' THEN id ELSE walbraid_ddl.top_of(class, id) END;
+    ELSIF class <> ALL ('{pg_class,pg_collation,pg_constraint,pg_namespace,pg_policy,pg_proc,
+        pg_rewrite,pg_statistic_ext,pg_trigger}'::regclass[])
+    THEN
+        names := ARRAY['', (pg_identify_object(class, id, sub)).identity];
+    END IF;
+    RETURN jsonb_build_object('kind', kind, 'schema', names[1], 'name', names[2], 'part', names[3],
+        'arguments', CASE class WHEN 'pg_proc'::regclass THEN
+            array_to_string(address.object_args, ',') END);
 END
 $$;
 
@@ -182,6 +204,8 @@ BEGIN
             WHERE (refclassid, refobjid, refobjsubid) = (node.class, node.id, node.sub)
                 AND node.sub > 0 AND deptype = 'a' AND classid = 'pg_class'::regclass
                 AND EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0)
+            UNION ALL SELECT *, 0 FROM walbraid_ddl.list_mentioned(node.id, publication)
+            WHERE node.class = 'pg_proc'::regclass
             UNION ALL SELECT s.class, s.id, s.sub FROM walbraid_ddl.shadow s
             WHERE s.top = node.id AND node.class = 'pg_type'::regclass) next)
     SELECT jsonb_object_agg(id, needers) INTO needed FROM (

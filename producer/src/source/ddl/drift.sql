@@ -40,7 +40,7 @@ BEGIN
     RETURN QUERY
     WITH differing (top, id, sub, facts, weight) AS (
         SELECT top, CASE WHEN facts ->> 'kind' <> 'INDEX' THEN id END, sub,
-            facts - '{coverage,rewritten,is_clustered}'::text[], sum(weight)
+            facts - '{coverage,rewritten,is_clustered,words}'::text[], sum(weight)
         FROM (SELECT *, 1 AS weight FROM walbraid_ddl.read_facts(tops, false)
               UNION ALL SELECT *, -1 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
         WHERE CASE facts ->> 'kind' WHEN 'COMMENT' THEN id = top WHEN 'INDEX' THEN NOT EXISTS (
@@ -82,6 +82,11 @@ BEGIN
         jsonb_build_object('is_compared', true,
             'reason', 'it fired no event trigger on the publisher',
             'coverage', walbraid_ddl.name_coverage(facts -> 'coverage'),
+            'name', jsonb_build_object('kind', lower(facts ->> 'kind'),
+                'name', CASE WHEN facts ->> 'kind' <> 'SCHEMA' THEN facts ->> 'name' END,
+                'schema', CASE facts ->> 'kind' WHEN 'SCHEMA' THEN facts ->> 'name'
+                    WHEN 'EXTENSION' THEN NULL ELSE (
+                        SELECT nspname::text FROM pg_namespace WHERE oid = (facts ->> 'space')::oid) END),
             'object', concat(
                 lower(facts ->> 'kind'), ' ', (
                     SELECT nspname || '.' FROM pg_namespace WHERE oid = (facts ->> 'space')::oid

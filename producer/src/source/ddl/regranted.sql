@@ -152,3 +152,14 @@ BEGIN
     WHERE srvacl IS NOT NULL AND walbraid_ddl.is_own_write(xmin);
 END
 $$;
+
+-- The catalog of the objects that a GRANT names with this keyword, if subscribers look them up.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_granted_catalog(keyword text) RETURNS regclass
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN CASE WHEN keyword IN ('TABLE', 'SEQUENCE') THEN 'pg_class'::regclass
+        WHEN keyword IN ('FUNCTION', 'PROCEDURE', 'ROUTINE') THEN 'pg_proc'
+        WHEN keyword IN ('TYPE', 'DOMAIN') THEN 'pg_type'
+        WHEN keyword = 'SCHEMA' THEN 'pg_namespace' END;
+END
+$$;

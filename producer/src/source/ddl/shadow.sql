@@ -40,7 +40,9 @@ BEGIN
         FROM pg_collation WHERE oid = ANY (tops) AND collnamespace <> ALL (hidden)
         UNION ALL
         SELECT tableoid, oid, 'ROUTINE', proname, pronamespace, proowner,
-            (to_jsonb(p) - '{proname,pronamespace,proacl}'::text[])::text, '{}'
+            (to_jsonb(p) - '{proname,pronamespace,proacl}'::text[])::text,
+            CASE WHEN with_coverage THEN jsonb_build_object('words', walbraid_ddl.hash_words(oid))
+                ELSE '{}' END
         FROM pg_proc p WHERE oid = ANY (tops) AND prokind <> 'a' AND pronamespace <> ALL (hidden)
         UNION ALL
         SELECT 'pg_type'::regclass, t.oid, CASE typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END,

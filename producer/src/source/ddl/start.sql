@@ -45,3 +45,6 @@ CREATE INDEX IF NOT EXISTS shadow_column_grants ON walbraid_ddl.shadow (top)
     WHERE sub < -2 AND sub % 2 = -1;
 CREATE INDEX IF NOT EXISTS shadow_parents ON walbraid_ddl.shadow USING gin ((facts -> 'parents'))
     WITH (fastupdate = off) WHERE facts ? 'parents';
+-- A routine's row has the hashes of its words, by which the routines that mention a name are found.
+CREATE INDEX IF NOT EXISTS shadow_words ON walbraid_ddl.shadow
+    USING gin ((facts -> 'words') jsonb_path_ops) WITH (fastupdate = off) WHERE facts ? 'words';

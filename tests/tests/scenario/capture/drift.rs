@@ -314,4 +314,23 @@ mod long {
         holder.run("ROLLBACK").await;
         pipeline.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_repaired_unseen_change_ends_while_other_drift_remains() {
+        let bed = Bed::new().await;
+        let stored = "CREATE TYPE pair AS (x int); CREATE TABLE u (id int PRIMARY KEY, p pair[])";
+        bed.both(&format!("{TABLE}; {stored}")).await;
+        let mut pipeline = bed.pipeline_with(&watching(&bed)).await;
+        pipeline.consumer().expect_in_log(event("schema_drift"));
+        pipeline.catch_up().await;
+        let subscriber = bed.subscriber().await;
+        subscriber.run("CREATE UNIQUE INDEX other ON u (p)").await;
+        bed.both(
+            "SET event_triggers = off; ALTER TABLE t ADD CHECK (a > 0);
+             ALTER TYPE pair ADD ATTRIBUTE y int",
+        )
+        .await;
+        wait_for_drift(&pipeline, &["index public.other", "type public.pair"]).await;
+        pipeline.terminate().await;
+    }
 }

@@ -160,6 +160,13 @@ mod long {
         let report = first.run(&["check"]).await.stdout;
         let warning = r#"uses schema "priv", which is not mapped"#;
         assert!(report.contains(warning), "{report}");
+        subscriber
+            .run("ALTER FUNCTION priv.rate OWNER TO pg_monitor")
+            .await;
+        let script = first.run(&["schema", "diff", "--sql"]).await.stdout;
+        let changes_owner = |line: &str| line.contains("priv") && line.contains("OWNER TO");
+        assert!(!script.lines().any(changes_owner), "{script}");
+        assert_eq!(script.matches("could lose access").count(), 2, "{script}");
 
         let replace = "CREATE OR REPLACE FUNCTION priv.rate() RETURNS int IMMUTABLE RETURN 100";
         publisher.run(replace).await;
@@ -231,5 +238,23 @@ mod long {
         first.catch_up().await;
         first.terminate().await;
         second.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn an_empty_target_of_public_equals_that_schema_after_a_plain_setup() {
+        let shared = SharedSubscriber::new(DECOYS).await;
+        for (target, sql) in [
+            ("open", "SELECT"),
+            ("closed", "REVOKE ALL ON SCHEMA public FROM PUBLIC"),
+        ] {
+            let stream = shared.add_stream(&[("public", target)]).await;
+            stream.bed.publisher().await.run(sql).await;
+            let create = format!("CREATE SCHEMA {target}");
+            shared.bed.subscriber().await.run(&create).await;
+            let mut config = stream.replicating();
+            config.text("ddl", "grants", "replicate");
+            let pipeline = stream.bed.set_up(&config).await;
+            pipeline.run(&["schema", "diff"]).await.expect(0);
+        }
     }
 }

@@ -5,7 +5,9 @@
 //! would use the wrong object. So does the rename of the schema. Another view, a drop and the
 //! rename of one object are reported.
 
-use walbraid_catalog::{CatalogObject, CatalogSchema, former_name, label_subject};
+use std::sync::LazyLock;
+
+use walbraid_catalog::{CatalogObject, CatalogSchema, expand_mentions, former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{ChangeSubject, ObjectDescription, SchemaChange};
 use walbraid_schemas::inventory::TableName;
@@ -17,7 +19,8 @@ use crate::ddl::context::DdlContext;
 use crate::ddl::copies::CopyLedger;
 use crate::ddl::describe::describe_subjects;
 
-const USERS: &str = include_str!("common_objects.sql");
+static USERS: LazyLock<String> =
+    LazyLock::new(|| expand_mentions(include_str!("common_objects.sql")));
 
 const SHARING: &str = "The streams share each schema that has no entry in \"subscriber.schemas\"";
 
@@ -89,7 +92,7 @@ impl StreamBoundary {
                 access.retain(|entry| !entry.subject.is_same(&subject));
             }
             let reason = format!("{reason}; give the schema an entry in subscriber.schemas");
-            change.reports.push(build_report(object, reason));
+            change.reports.push(build_report(&subject, reason));
         }
         Ok(())
     }
@@ -115,7 +118,7 @@ impl StreamBoundary {
         let (targets, sources): (Vec<_>, Vec<_>) = self.former_names.iter().cloned().unzip();
         let rows = session
             .query(
-                USERS,
+                USERS.as_str(),
                 &[
                     kind,
                     &name.schema,

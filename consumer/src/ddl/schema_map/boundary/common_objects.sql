@@ -25,18 +25,14 @@ WITH RECURSIVE users (class, id) AS (
         UNION ALL SELECT refclassid, refobjid FROM pg_depend
         WHERE (classid, objid) = (class, id) AND deptype IN ('a', 'i')
         -- PostgreSQL records no dependency of a body that is text, so the names in it decide.
-        UNION ALL SELECT p.tableoid, p.oid FROM (
-            SELECT pronamespace, proname FROM pg_proc WHERE (tableoid, oid) = (class, id)
-            UNION ALL SELECT typnamespace, typname FROM pg_type
-            WHERE (tableoid, oid) = (class, id) AND typtype IN ('c', 'd', 'e', 'r')
-            UNION ALL SELECT relnamespace, relname FROM pg_class
-            WHERE (tableoid, oid) = (class, id) AND relkind = 'S') o (space, name)
+        UNION ALL SELECT caller.tableoid, caller.oid FROM (
+            SELECT * FROM {mentionable objects} o
+            WHERE (o.class, o.id) = (users.class, users.id) OFFSET 0) o
         JOIN pg_namespace n ON n.oid = o.space, LATERAL (
             SELECT tableoid, * FROM pg_proc
-            WHERE oid >= 16384 AND strpos(lower(prosrc), lower(o.name)) > 0 OFFSET 0) p
-        WHERE prosrc ~* ('(^|\W)' || regexp_replace(o.name, '\W', '.+', 'g') || '(\W|$)')
-            AND concat(prosrc, ' ', proconfig)
-                ~* ('(^|\W)' || regexp_replace(nspname, '\W', '.+', 'g') || '(\W|$)')
+            WHERE oid >= 16384 AND strpos(lower(prosrc), lower(replace(o.name, '"', '""'))) > 0
+            OFFSET 0) caller
+        WHERE {words of caller} @> ARRAY[o.name, n.nspname]
             -- In a mapped routine, the name of a source means that stream's own schema.
             AND NOT EXISTS (
                 SELECT FROM unnest($5::text[], $6::text[]) m (target, source)

@@ -1,11 +1,12 @@
 //! The object that a report is about, as data.
 //!
-//! The topic and the planner name that object only by its label. The label is read once, when the
-//! report is made, and only if it has a single reading. From then on the subject follows renames,
-//! while the label stays as it was. A report without a subject is never forgotten.
+//! The subject follows renames, while the report's label stays as it was. A report without a
+//! subject is never forgotten.
+
+mod old_labels;
 
 use serde::{Deserialize, Serialize};
-use walbraid_schemas::ddl::{ChangeSubject, ObjectRename};
+use walbraid_schemas::ddl::{ChangeSubject, ObjectRename, ReportedName};
 
 /// The way in which a label names an object of some kind.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -25,7 +26,7 @@ enum LabelForm {
 
 /// Each form with its kinds.
 const KINDS: [(LabelForm, &str); 6] = [
-    (LabelForm::Schema, "schema"),
+    (LabelForm::Schema, "schema,future"),
     (
         LabelForm::Qualified,
         "table,foreign table,view,materialized view,sequence,index,type,enum,domain,\
@@ -85,85 +86,42 @@ fn shorten_types(types: &str) -> String {
 }
 
 impl ReportSubject {
-    /// The subject of a label such as `the grants on table public.t`.
-    pub fn from_label(label: &str) -> Option<Self> {
-        let label = unquote(label);
-        let aspect = label.strip_prefix("the ");
-        let aspect = aspect.and_then(|rest| rest.split_once(" on "));
-        let owned = label.strip_prefix("the owner of ");
-        let about = owned.or(aspect.map(|(_, object)| object));
-        let subject = Self::read_object(about.unwrap_or(label.as_str()))?;
-        let is_aspect = about.is_some();
-        (!label.ends_with(" and others")).then_some(Self {
-            is_aspect,
-            ..subject
+    /// `None` for a kind that cannot be looked up, and for an incomplete name.
+    pub fn from_name(reported: &ReportedName) -> Option<Self> {
+        let kind = reported.kind.as_str();
+        let mut schema = unquote(&reported.schema);
+        let mut name = unquote(&reported.name);
+        let mut forms = KINDS.iter();
+        let form = forms.find(|(_, all)| all.split(',').any(|one| one == kind));
+        let class = match form?.0 {
+            LabelForm::Schema if !schema.is_empty() => SubjectClass::Schema,
+            _ if name.is_empty() => return None,
+            LabelForm::Routine => SubjectClass::Routine,
+            LabelForm::Other => SubjectClass::Other,
+            _ => SubjectClass::Object,
+        };
+        if class == SubjectClass::Other && !schema.is_empty() {
+            name = format!("{}.{name}", std::mem::take(&mut schema));
+        }
+        let types = reported.arguments.as_deref().map(shorten_types);
+        Some(Self {
+            class,
+            kind: kind.to_owned(),
+            schema,
+            name,
+            part: reported.part.as_deref().map(unquote).or(types),
+            is_aspect: reported.is_aspect,
         })
     }
 
-    fn new(class: SubjectClass, kind: &str, [schema, name]: [&str; 2], part: Option<&str>) -> Self {
-        Self {
-            class,
-            kind: kind.to_owned(),
-            schema: schema.to_owned(),
-            name: name.to_owned(),
-            part: part.map(str::to_owned),
-            is_aspect: false,
-        }
+    /// The schema and name of a table or type. They have no quotes, not even those of their own.
+    pub fn find_row_type(&self) -> Option<(&str, &str)> {
+        matches!(self.kind.as_str(), "table" | "type").then_some((&self.schema, &self.name))
     }
 
-    fn read_object(label: &str) -> Option<Self> {
-        use SubjectClass::{Object, Other, Routine, Schema};
-        if let Some(objects) = label.strip_prefix("future ") {
-            let (part, schema) = objects.split_once(" in schema ")?;
-            return Some(Self::new(Schema, "future", [schema, ""], Some(part)));
-        } else if label.starts_with("default privileges ") {
-            return None;
-        }
-        let kinds = KINDS
-            .iter()
-            .flat_map(|(form, all)| all.split(',').map(move |one| (*form, one)));
-        let readings = kinds.filter_map(|(form, kind)| {
-            Some((form, kind, label.strip_prefix(kind)?.strip_prefix(' ')?))
-        });
-        let (form, kind, rest) = readings.max_by_key(|(_, kind, _)| kind.len())?;
-        let split = |name: &str, part: Option<&str>, class: SubjectClass| {
-            let (schema, name) = name
-                .split_once('.')
-                .filter(|(_, name)| !name.is_empty() && !name.contains('.'))?;
-            Some(Self::new(class, kind, [schema, name], part))
-        };
-        if let Some((part, whole)) = rest.split_once(" of ")
-            && let Some(whole) = Self::read_object(whole).filter(|one| one.class == Object)
-        {
-            return Some(Self::new(
-                Object,
-                kind,
-                [&whole.schema, &whole.name],
-                Some(part),
-            ));
-        }
-        match form {
-            LabelForm::Schema => Some(Self::new(Schema, kind, [rest, ""], None)),
-            LabelForm::Qualified => split(rest, None, Object),
-            LabelForm::Routine => match rest.split_once('(') {
-                Some((name, types)) => split(
-                    name,
-                    Some(&shorten_types(types.strip_suffix(')')?)),
-                    Routine,
-                ),
-                None => split(rest, None, Routine),
-            },
-            LabelForm::Column => {
-                let (table, column) = rest.rsplit_once('.')?;
-                split(table, Some(column), Object)
-            }
-            LabelForm::Part => {
-                let rest = rest.replace(" ON DOMAIN ", " on ").replace(" ON ", " on ");
-                let (part, table) = rest.split_once(" on ")?;
-                split(table, Some(part), Object).filter(|_| !table.contains(" on "))
-            }
-            LabelForm::Other => Some(Self::new(Other, kind, ["", rest], None)),
-        }
+    /// Whether both are known to be the same object, or parts of it.
+    pub fn has_same_whole(&self, other: &Self) -> bool {
+        (self.class, &self.schema, &self.name) == (other.class, &other.schema, &other.name)
     }
 
     /// The same object, in a report about its privileges or comment.
@@ -311,7 +269,7 @@ mod tests {
             ("unknown objects", None),
             ("table", None),
         ] {
-            let found = ReportSubject::from_label(label).map(|one| {
+            let found = ReportSubject::from_old_label(label).map(|one| {
                 [one.kind, one.schema, one.name, one.part.unwrap_or_default()].join("|")
             });
             assert_eq!(found.as_deref(), expected, "{label}");
@@ -320,7 +278,7 @@ mod tests {
 
     #[test]
     fn only_another_named_object_is_apart_from_a_table() {
-        let table = ReportSubject::from_label("table s.t").unwrap();
+        let table = ReportSubject::from_old_label("table s.t").unwrap();
         for (label, expected) in [
             ("table s.u", true),
             ("column other.t.c", true),
@@ -329,7 +287,7 @@ mod tests {
             ("index s.i", false),
             ("schema s", false),
         ] {
-            let other = ReportSubject::from_label(label).unwrap();
+            let other = ReportSubject::from_old_label(label).unwrap();
             assert_eq!(table.is_apart_from(&other), expected, "{label}");
         }
     }
@@ -345,7 +303,7 @@ mod tests {
                 seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 words[(seed >> 33) as usize % words.len()]
             }));
-            if let Some(subject) = ReportSubject::from_label(&label) {
+            if let Some(subject) = ReportSubject::from_old_label(&label) {
                 assert!(label.replace('"', "").contains(&subject.name), "{label}");
             }
         }
@@ -369,9 +327,45 @@ mod tests {
             ("function s.t()", [false, false, false]),
             ("table other.t", [false, false, false]),
         ] {
-            let subject = ReportSubject::from_label(label).unwrap();
+            let subject = ReportSubject::from_old_label(label).unwrap();
             let found = drops.map(|(kind, part)| subject.is_dropped_with(&make_drop(kind, part)));
             assert_eq!(found, expected, "{label}");
+        }
+    }
+
+    #[test]
+    fn a_name_gives_the_subject_that_an_earlier_release_stored() {
+        for (label, [kind, schema, name], part, arguments) in [
+            ("table s.t", ["table", "s", "t"], None, None),
+            ("schema s", ["schema", "s", ""], None, None),
+            ("extension e", ["extension", "", "e"], None, None),
+            ("conversion s.c", ["conversion", "s", "c"], None, None),
+            ("index i of table s.t", ["index", "s", "t"], Some("i"), None),
+            (
+                "function s.f(text)",
+                ["function", "s", "f"],
+                None,
+                Some("pg_catalog.\"text\""),
+            ),
+            (
+                "future types of a in schema s",
+                ["future", "s", ""],
+                Some("types of a"),
+                None,
+            ),
+            (
+                "future types of a",
+                ["future", "", ""],
+                Some("types of a"),
+                None,
+            ),
+            ("aggregate s.", ["aggregate", "s", ""], None, None),
+        ] {
+            let mut name = ReportedName::new(kind, schema, name);
+            name.part = part.map(str::to_owned);
+            name.arguments = arguments.map(str::to_owned);
+            let expected = ReportSubject::from_old_label(label);
+            assert_eq!(ReportSubject::from_name(&name), expected, "{label}");
         }
     }
 }
