@@ -90,7 +90,7 @@ impl SoleConsumer {
             None => self.connect().await?,
         };
         let known = &mut self.known;
-        streams::record_end(&sql, &known.stream.name, end).await?;
+        streams::record_fence(&sql, &known.stream.name, end).await?;
         let origins = streams::origins(known.database_oid, &known.stream, 0);
         let (limit, never) = (
             self.config.subscriber.answer_limit(),

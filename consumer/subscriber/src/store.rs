@@ -6,10 +6,14 @@ pub mod clones;
 pub mod copy_chunks;
 pub mod ddl_state;
 pub mod deferred;
+#[doc(hidden)]
+pub mod ended_streams;
 pub mod fan_out;
 pub mod former_labels;
 pub(crate) mod inventories;
 pub mod lanes;
+#[doc(hidden)]
+pub mod locations;
 pub mod marks;
 pub mod parked;
 pub mod promotions;

@@ -12,7 +12,7 @@ use walbraid_schemas::merge;
 use walbraid_subscriber::database::fence::{self, LaneKey, Ownership, Taken};
 use walbraid_subscriber::store::lanes::layout::{self, StoredLayout};
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus};
-use walbraid_subscriber::store::streams;
+use walbraid_subscriber::store::{locations, streams};
 use walbraid_wire::Sql;
 
 use crate::lane::bundle_state::BundleState;
@@ -55,6 +55,10 @@ pub(super) async fn take(
     }
     let mut taken = take_lane(lane, lane.number, retained, sql, stop).await?;
     in_time(limit, renew_anchor(lane, sql)).await?;
+    // A promotion or `consume --until` may run on a copy, which does not make it the original.
+    if is_member && bundle.is_leader() {
+        in_time(limit, locations::renew(sql, &lane.stream.name)).await?;
+    }
     if is_member && bundle.is_leader() && bundle.lane_count > 1 {
         in_time(
             limit,

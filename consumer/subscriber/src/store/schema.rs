@@ -17,7 +17,7 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::quote;
 
 /// The version that this process installs and understands.
-pub const VERSION: i32 = 6;
+pub const VERSION: i32 = 7;
 
 /// The oldest version that commands can read, without any [`SchemaFeature`].
 const OLDEST_USABLE: i32 = 3;
@@ -102,6 +102,14 @@ pub const STEPS: [&str; VERSION as usize] = [
         // It gives the new objects the schema's owner.
         include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_6/finish.sql"),
+    ),
+    concat!(
+        // The locks and the owners need the same care as in version 6.
+        include_str!("schema/version_6/start.sql"),
+        include_str!("schema/version_7/ended_streams.sql"),
+        include_str!("schema/version_7/locations.sql"),
+        include_str!("schema/version_6/owners.sql"),
+        include_str!("schema/version_7/finish.sql"),
     ),
 ];
 
@@ -248,13 +256,15 @@ async fn remove_in_transaction(client: &Client) -> Result<bool, Failure> {
     drop_if_unused(client).await
 }
 
-/// Drops the schema if it exists and holds no stream.
+/// Drops the schema if it exists and holds neither a stream nor the record of an ended one.
 async fn drop_if_unused(client: &Client) -> Result<bool, Failure> {
     if !has_version_table(client).await? {
         return Ok(false);
     }
     let empty = "SELECT NOT EXISTS (SELECT FROM walbraid.streams)";
-    if !client.query_one(empty, &[]).await?.try_get::<_, bool>(0)? {
+    if !client.query_one(empty, &[]).await?.try_get::<_, bool>(0)?
+        || super::ended_streams::has_any(client).await?
+    {
         return Ok(false);
     }
     client.batch_execute("DROP SCHEMA walbraid CASCADE").await?;

@@ -23,8 +23,8 @@ use walbraid_schemas::quote::literal;
 
 pub(super) use self::ends::may_read;
 pub use self::ends::{
-    StreamEnd, is_prepared_reversal, is_reversal, read_end, read_reversal_file, record_end,
-    record_reversal, record_reversal_file, refuse_ended,
+    StreamEnd, is_prepared_reversal, is_reversal, read_end, read_end_record, read_reversal_file,
+    record_end, record_fence, record_reversal, record_reversal_file, refuse_ended,
 };
 use crate::database::origin::LaneOrigins;
 use crate::store::schema::finish;
@@ -192,6 +192,7 @@ pub(super) async fn create_in_transaction(
         let insert = "INSERT INTO walbraid.lanes (stream, lane) VALUES ($1, $2)";
         client.execute(insert, &[&stream.name, &number]).await?;
     }
+    super::locations::record(client, &stream.name).await?;
     origins(database, stream, 0).create_anchor(client).await
 }
 
@@ -354,7 +355,7 @@ pub async fn remove(client: &Client, name: &str) -> Result<bool, Failure> {
     finish(client, outcome).await
 }
 
-async fn remove_in_transaction(client: &Client, name: &str) -> Result<bool, Failure> {
+pub(super) async fn remove_in_transaction(client: &Client, name: &str) -> Result<bool, Failure> {
     let Some((stream, _)) = find_any(client, name).await? else {
         return Ok(false);
     };

@@ -9,12 +9,17 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::database::fence::PROMOTED_EPOCH;
+use crate::store::ended_streams::EndRecord;
 
 /// Whether table `$1` of the schema exists (a row), and whether the role may read it.
 const MAY_READ: &str = "
 SELECT has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 WHERE nspname = 'walbraid' AND relname = $1::text::name";
+
+/// Whether a lane of stream `$1` has the epoch `$2`.
+const IS_FENCED: &str =
+    "EXISTS (SELECT FROM walbraid.lanes l WHERE l.stream = $1 AND l.epoch = $2)";
 
 /// The suffix by which releases before schema 6 recognized a reverse stream.
 const OLD_REVERSE_SUFFIX: &str = "_reverse";
@@ -38,7 +43,8 @@ pub enum StreamEnd {
 
 impl StreamEnd {
     /// The stored name.
-    fn name(self) -> &'static str {
+    #[doc(hidden)]
+    pub fn name(self) -> &'static str {
         match self {
             Self::Promoted => "promoted",
             Self::Reversing => "reversing",
@@ -50,7 +56,7 @@ impl StreamEnd {
     }
 
     /// A newer release's end counts as a promotion, which no command takes for a success.
-    fn parse(name: &str) -> Self {
+    pub(in crate::store) fn parse(name: &str) -> Self {
         let known = [
             Self::Promoted,
             Self::Reversing,
@@ -79,8 +85,8 @@ impl StreamEnd {
             Self::Promoted => (
                 format!("the subscriber of stream \"{stream}\" has been promoted"),
                 "It takes its own writes, so no consumer may apply the publisher's.",
-                "Remove the stream with \"walbraid teardown\". To discard the subscriber's writes \
-                 and follow the publisher again, run \"walbraid resync --all\".",
+                "When you no longer need the topic, stop the producer and run \"walbraid \
+                 teardown\". Add --without-slot if the publisher is lost.",
             ),
             Self::Reversing => (
                 format!("stream \"{stream}\" has been stopped for a reversal"),
@@ -124,22 +130,48 @@ pub async fn record_end(client: &Client, stream: &str, end: StreamEnd) -> Result
     Ok(())
 }
 
+/// Like [`record_end`], just before the fence, and with the time. A repeated fence keeps the first
+/// one's time. The schema must be up to date.
+#[doc(hidden)]
+pub async fn record_fence(client: &Client, stream: &str, end: StreamEnd) -> Result<(), Failure> {
+    let update = format!(
+        "UPDATE walbraid.streams SET stream_end = $3,
+             stream_ended_at = CASE WHEN {IS_FENCED} THEN stream_ended_at ELSE now() END
+         WHERE stream = $1"
+    );
+    client
+        .execute(&update, &[&stream, &PROMOTED_EPOCH, &end.name()])
+        .await?;
+    Ok(())
+}
+
 /// How the stream ended, if a command has begun to fence its lanes.
 pub async fn read_end(client: &Client, stream: &str) -> Result<Option<StreamEnd>, Failure> {
-    let select = "SELECT to_jsonb(s) ->> 'stream_end' FROM walbraid.streams s
-                  WHERE s.stream = $1 AND EXISTS (
-                      SELECT FROM walbraid.lanes l WHERE l.stream = $1 AND l.epoch = $2)";
+    Ok(read_end_record(client, stream).await?.map(|one| one.end))
+}
+
+/// Like [`read_end`], with the time.
+#[doc(hidden)]
+pub async fn read_end_record(client: &Client, stream: &str) -> Result<Option<EndRecord>, Failure> {
+    let select = format!(
+        "SELECT r.* FROM walbraid.streams s,
+             jsonb_to_record(to_jsonb(s)) AS r (stream_end text, stream_ended_at timestamptz)
+         WHERE s.stream = $1 AND {IS_FENCED}"
+    );
     let Some(row) = client
-        .query_opt(select, &[&stream, &PROMOTED_EPOCH])
+        .query_opt(&select, &[&stream, &PROMOTED_EPOCH])
         .await?
     else {
         return Ok(None);
     };
-    if let Some(name) = row.try_get::<_, Option<&str>>(0)? {
-        return Ok(Some(StreamEnd::parse(name)));
-    }
-    let has_promotion = find_promotion(client, stream).await?;
-    Ok(Some(StreamEnd::of_old_row(has_promotion)))
+    let end = match row.try_get::<_, Option<&str>>("stream_end")? {
+        Some(name) => StreamEnd::parse(name),
+        None => StreamEnd::of_old_row(find_promotion(client, stream).await?),
+    };
+    Ok(Some(EndRecord {
+        ended_at: row.try_get("stream_ended_at")?,
+        ..EndRecord::new(end)
+    }))
 }
 
 /// Fails if the stream has ended.
