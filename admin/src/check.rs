@@ -6,12 +6,12 @@
 
 mod access;
 mod backlog;
-mod clone;
 mod copies;
 pub(crate) mod ddl;
 mod delay;
 mod differences;
 mod export;
+mod lifecycle;
 mod routing;
 mod schema_map;
 mod sequences;
@@ -29,37 +29,54 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::schema_maps;
-use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use crate::config::Config;
 use crate::ddl::pending::PendingProbe;
+use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::session;
-use crate::startup::{refusal, resume, reversed, same_database};
+use crate::startup::{refusal, resume, same_database};
 use crate::stream_slot;
 use crate::subscriber::{self, SetUp};
 use crate::subscriber::{conflicts, fan_out, locale, out_of_sync, tables};
-use crate::switch_state::UnfinishedSwitch;
 
 /// What is said of a thing that is to come.
 const NOT_THERE: &str = "does not exist yet; `walbraid setup` creates it";
 
-const SWITCH: &str = "subscriber: switch";
-
 /// Checks everything. Also returns whether the stream is set up.
 pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
-    let Some(pending) = Box::pin(clone::find_pending(config)).await else {
-        let side = config.sides.omitted();
-        let note = side.filter(|_| config.lone_export().is_none()).map(omitted);
-        return Box::pin(examine_sides(config, note)).await;
-    };
-    let mut config = config.clone();
-    config.sides.subscriber = false;
-    let (findings, _) = Box::pin(examine_sides(&config, Some(pending))).await;
-    (findings, SetUp::Begun)
+    let inquiry = PhaseInquiry::new(config, StreamCommand::Diagnose);
+    let phase = inquiry.connect_and_read().await;
+    let of_phase = lifecycle::report_phase(&phase, &config.stream);
+    match phase {
+        // The other checks would advise how to set the stream up again.
+        StreamPhase::Removed(_) => (Vec::from_iter(of_phase), SetUp::No),
+        // `setup --from-clone` checks such a subscriber.
+        StreamPhase::AwaitingClone(_) | StreamPhase::UnjoinedClone => {
+            let mut config = config.clone();
+            config.sides.subscriber = false;
+            let (findings, _) = Box::pin(examine_sides(&config, of_phase, None)).await;
+            (findings, SetUp::Begun)
+        }
+        _ => {
+            let side = config.sides.omitted();
+            let note = side.filter(|_| config.lone_export().is_none()).map(omitted);
+            let (mut findings, set_up) = Box::pin(examine_sides(config, note, of_phase)).await;
+            for finding in &mut findings {
+                if let Standing::Error(stop) = &mut finding.standing {
+                    phase.correct_remedy(&config.stream, stop);
+                }
+            }
+            (findings, set_up)
+        }
+    }
 }
 
 /// Checks the configured sides. `note` says why one of them is left out.
-async fn examine_sides(config: &Config, note: Option<Finding>) -> (Vec<Finding>, SetUp) {
+async fn examine_sides(
+    config: &Config,
+    note: Option<Finding>,
+    of_phase: Option<Finding>,
+) -> (Vec<Finding>, SetUp) {
     // The publisher may wait for a client of the producer's name.
     let producer = session::as_producer(config);
     let mut findings = Vec::new();
@@ -120,6 +137,7 @@ async fn examine_sides(config: &Config, note: Option<Finding>) -> (Vec<Finding>,
     if stream_slot::is_on_standby(config) {
         merge_standby_errors(&mut findings);
     }
+    findings.extend(of_phase);
     try_kafka(config, set_up, &mut findings).await;
     // The copies and the export need the same privileges.
     let mut seen = HashSet::new();
@@ -140,45 +158,6 @@ async fn check_failover(config: &Config) -> Vec<Finding> {
     }
 }
 
-async fn find_end(config: &Config) -> Option<Finding> {
-    let sql = session::subscriber(config, "walbraid check").await.ok()?;
-    if let Some(switch) = UnfinishedSwitch::read(config, &sql).await.ok()? {
-        let stop = switch.to_stop();
-        return Some(if switch.needs_repetition() {
-            Finding::error(SWITCH, stop)
-        } else {
-            Finding::warning(SWITCH, stop.message, stop.hint.unwrap_or_default())
-                .detail(stop.detail.unwrap_or_default())
-        });
-    }
-    Some(match streams::read_end(&sql, &config.stream).await.ok()?? {
-        end @ (StreamEnd::Switching | StreamEnd::Switched) => {
-            Finding::error(SWITCH, end.describe(&config.stream))
-        }
-        StreamEnd::Promoted => Finding::warning(
-            "subscriber: promotion",
-            "the subscriber has been promoted, so nothing is replicated to it",
-            "Run \"walbraid teardown\" when you no longer need the topic.",
-        ),
-        StreamEnd::Reversing => Finding::warning(
-            "subscriber: reversal",
-            "a reversal has stopped the stream, but has not finished",
-            "Follow the output of \"walbraid cutover --reverse\". If it was interrupted, make sure \
-             that the publisher took no last write before you start the reverse stream.",
-        ),
-        StreamEnd::Reversed => Finding::warning(
-            "subscriber: reversal",
-            "the stream has been reversed, so nothing is replicated to the subscriber",
-            "Stop the stream's producer and run \"walbraid teardown\", or its slot retains WAL.",
-        ),
-        StreamEnd::ReversalFailed => Finding::warning(
-            "subscriber: reversal",
-            "a reversal failed after it had stopped the stream, so nothing is replicated",
-            "To follow the publisher again, run \"walbraid resync --all\".",
-        ),
-    })
-}
-
 /// Runs the Kafka checks whose prerequisites have passed.
 async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) {
     let has_kafka = has_passed(findings, CheckId::KafkaConnection);
@@ -189,9 +168,6 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     }
     if has_kafka && config.sides.subscriber {
         findings.push(access::group(config).await);
-    }
-    if has_passed(findings, CheckId::SubscriberConnection) && set_up == SetUp::Yes {
-        findings.extend(Box::pin(find_end(config)).await);
     }
     copies::check(config, set_up, has_kafka, findings).await;
     Box::pin(export::check(config, has_kafka, findings)).await;
@@ -287,11 +263,6 @@ async fn subscriber(
         findings.extend(out_of_sync::findings(config, &session).await);
         // Other checks report a schema that cannot be read.
         findings.extend(trust::check_schema(&session).await.ok().flatten());
-    }
-    if set_up == SetUp::No
-        && let Err(stop) = reversed::refuse_loop(config, &session).await
-    {
-        findings.push(Finding::error("subscriber: reversal", stop));
     }
     findings.extend(conflicts::findings(config, &session).await);
     // A publisher that is away is reported already.

@@ -38,6 +38,7 @@ use super::wait;
 use crate::config::Config;
 use crate::ddl::pending::PendingProbe;
 use crate::ddl::reports;
+use crate::lifecycle::{self, StreamCommand};
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
@@ -45,8 +46,7 @@ use crate::published::describe_search_path;
 use crate::publisher::coverage::EmptyPublications;
 use crate::schema_diff::SchemaComparer;
 use crate::session::{self, OrStop, Session};
-use crate::subscriber::{delay, statistics, unknown_stream};
-use crate::switch_state;
+use crate::subscriber::{delay, statistics};
 use crate::verify::outcome::VerifyReport;
 use crate::write_gate::{OPENED_SUBSCRIBER, WriteGate};
 
@@ -92,7 +92,6 @@ pub async fn cut_over(
     show_rows: ShowRows<'_>,
 ) -> Result<(Vec<CutoverObstacle>, Result<(), Stop>), Stop> {
     refuse_settings(config, options)?;
-    Box::pin(switch_state::refuse_unfinished(config, "cutover")).await?;
     let mut procedure = CutoverProcedure::open(config, options, operator, show_rows).await?;
     let mut obstacles = Vec::new();
     let outcome = match procedure.read_tables(&mut obstacles).await? {
@@ -131,13 +130,13 @@ impl<'a> CutoverProcedure<'a> {
         operator: &'static dyn Operator,
         show_rows: ShowRows<'a>,
     ) -> Result<Self, Stop> {
-        let publisher = session::primary(config, APPLICATION).await?;
         let subscriber = session::subscriber(config, APPLICATION).await?;
         let reverse = ReverseStream::plan(config, options)?;
-        if let Some(reverse) = &reverse {
-            reverse.refuse_repetition(config, &subscriber).await?;
-        }
-        Box::pin(unknown_stream::require(config, &subscriber)).await?;
+        let command = StreamCommand::Cutover {
+            reverse: reverse.is_some(),
+        };
+        lifecycle::require_stream(config, &subscriber, command).await?;
+        let publisher = session::primary(config, APPLICATION).await?;
         // For a switch, this is an obstacle.
         if !options.switch
             && let Some(text) = describe_search_path(config.schema_map())

@@ -4,23 +4,15 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
 use serde_json::{Value, json};
-use tokio::time::timeout;
 use walbraid_producer::log::topic::{self, Topic};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
-use walbraid_subscriber::store::streams;
 
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::session::{self, Session};
-use crate::startup::refusal::PATIENCE;
+use crate::session::Session;
 use crate::startup::same_database;
-use crate::subscriber::{fan_out, unknown_stream};
-use crate::switch_state::explain_absence;
-
-const APPLICATION: &str = "walbraid";
-
-const JOIN_HINT: &str = "Run \"walbraid setup --from-clone\".";
+use crate::subscriber::fan_out;
 
 /// Servers that were built from one image share the first two values, so the oldest tables are
 /// compared too. The row of `ctid` names the transaction that created a table.
@@ -37,34 +29,26 @@ const MAY_IDENTIFY: &str = "SELECT has_function_privilege('pg_control_system()',
 
 /// A stream that `setup --for-clone` has created, and that no clone has joined.
 #[derive(Clone, Debug)]
-pub struct AwaitedClone {
+#[cfg_attr(test, derive(Default))]
+pub(crate) struct AwaitedClone {
     stream: String,
     /// The topic's settings, as far as they can be read.
     topic: Topic,
 }
 
 impl AwaitedClone {
-    /// `None` also if the configured subscriber has the stream, or if Kafka does not answer.
-    pub(crate) async fn find(config: &Config) -> Option<Self> {
-        if has_stream(config).await == Some(true) {
-            return None;
+    /// Looks for the clone in the list of subscribers.
+    pub(crate) async fn read(config: &Config) -> Result<Option<Self>, Stop> {
+        let roster = fan_out::roster(config).read().await?;
+        let entry = roster.iter().find(|one| fan_out::is_awaited_clone(one));
+        if entry.is_none_or(|entry| entry.producer_stream != config.stream) {
+            return Ok(None);
         }
-        Self::read_roster(config).await
-    }
-
-    /// Like [`Self::find`], for a caller that has already asked the subscriber.
-    pub(crate) async fn read_roster(config: &Config) -> Option<Self> {
-        let read = async {
-            let roster = fan_out::roster(config).read().await.ok()?;
-            let entry = roster.iter().find(|one| fan_out::is_awaited_clone(one))?;
-            (entry.producer_stream == config.stream).then_some(())?;
-            let topic = topic::inspect(&config.producer.kafka).await.ok().flatten();
-            Some(Self {
-                stream: config.stream.clone(),
-                topic: topic.unwrap_or_default(),
-            })
-        };
-        timeout(PATIENCE, Box::pin(read)).await.ok()?
+        let topic = topic::inspect(&config.producer.kafka).await.ok().flatten();
+        Ok(Some(Self {
+            stream: config.stream.clone(),
+            topic: topic.unwrap_or_default(),
+        }))
     }
 
     /// Removes the awaited clone from the list of subscribers, if it is there.
@@ -96,39 +80,6 @@ impl AwaitedClone {
             "retention_bytes": self.topic.retention_bytes,
         })
     }
-}
-
-/// A clone that has yet to join its stream.
-pub(crate) enum PendingClone {
-    Awaited(AwaitedClone),
-    /// The configured subscriber is a clone, but the stream does not wait for one.
-    Unjoined,
-}
-
-impl PendingClone {
-    /// `None` also if the servers do not answer.
-    pub(crate) async fn find(config: &Config) -> Option<Self> {
-        let answer = has_stream(config).await;
-        if answer == Some(true) {
-            return None;
-        }
-        if let Some(awaited) = AwaitedClone::read_roster(config).await {
-            return Some(Self::Awaited(awaited));
-        }
-        (answer == Some(false) && is_unjoined_clone(config).await).then_some(Self::Unjoined)
-    }
-}
-
-/// `None` if the subscriber does not answer.
-async fn has_stream(config: &Config) -> Option<bool> {
-    let ask = async {
-        let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
-        let found = streams::find_if_installed(&subscriber, &config.stream).await;
-        // A clone can inherit another stream of that name.
-        let topic = &config.producer.kafka.topic;
-        Some(matches!(found, Ok(Some((stream, _))) if stream.topic == *topic))
-    };
-    timeout(PATIENCE, Box::pin(ask)).await.ok()?
 }
 
 /// Says how long the topic keeps a clone's backlog, if its settings can be read.
@@ -213,48 +164,11 @@ pub(crate) fn describe_clone(kind: StopKind) -> Stop {
     let message = "the subscriber is a clone of the publisher, and has not joined the stream";
     Stop::new(kind, message)
         .detail("From any other position than the clone's, changes would be repeated or lost.")
-        .hint(format!(
-            "{JOIN_HINT} A new stream needs \"walbraid setup --for-clone\" before the clone is \
-             taken. To copy the rows instead, empty the published tables on the subscriber."
-        ))
-}
-
-/// Whether the configured subscriber, which lacks the stream, is a clone. False if that is unknown.
-async fn is_unjoined_clone(config: &Config) -> bool {
-    let ask = async {
-        if !config.sides.publisher {
-            return None;
-        }
-        let subscriber = session::subscriber(config, APPLICATION).await.ok()?;
-        // A subscriber under another stream name, or a copy of one, cannot join.
-        if unknown_stream::suggestion(config, &subscriber)
-            .await
-            .is_some()
-        {
-            return None;
-        }
-        let publisher = session::publisher(config, APPLICATION).await.ok()?;
-        let is_clone = has_cloned_rows(config, &publisher, &subscriber)
-            .await
-            .ok()?;
-        // After a switch, the former clone has no stream either.
-        Some(is_clone && explain_absence(config, &subscriber).await.is_none())
-    };
-    timeout(PATIENCE, Box::pin(ask)).await == Ok(Some(true))
-}
-
-/// Gives the error of a missing stream the hint for a clone, if that is the cause.
-pub async fn advise_joining(config: &Config, stop: Stop) -> Stop {
-    if stop.kind != StopKind::NotSetUp {
-        return stop;
-    }
-    match PendingClone::find(config).await {
-        Some(PendingClone::Awaited(awaited)) => awaited.to_stop(),
-        Some(PendingClone::Unjoined) => stop.hint(format!(
-            "The subscriber is a clone of the publisher. {JOIN_HINT}"
-        )),
-        None => stop,
-    }
+        .hint(
+            "Unless applications write to the clone, run \"walbraid setup --from-clone\". A new \
+             stream needs \"walbraid setup --for-clone\" before the clone is taken. To copy the \
+             rows instead, use an empty database as the subscriber.",
+        )
 }
 
 #[cfg(test)]

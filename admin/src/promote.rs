@@ -23,7 +23,7 @@ use walbraid_reader::log::release::{ApplyLimit, ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::promotions::{self, AppliedHistory};
-use walbraid_subscriber::store::streams::{self, StreamEnd};
+use walbraid_subscriber::store::streams::StreamEnd;
 use walbraid_subscriber::store::switches;
 
 use self::history::{HistoryAudit, SubscriberStream};
@@ -33,13 +33,13 @@ use crate::config::Config;
 use crate::cutover::gate;
 use crate::cutover::materialized_views::{self, ViewList};
 use crate::cutover::obstacle::CutoverObstacle;
+use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::promotion::PromoteArgs;
 use crate::published::describe_search_path;
 use crate::startup::refusal::PATIENCE;
 use crate::subscriber::statistics;
-use crate::switch_state::{GuardedCommand, UnfinishedSwitch};
 use crate::write_gate::{self, WriteGate};
 
 const APPLICATION: &str = "walbraid promote";
@@ -108,10 +108,10 @@ impl PromoteCommand<'_> {
     async fn run(&mut self, report: &mut PromotionReport) -> Result<(), Stop> {
         let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
         promotions::require_rights(sql).await?;
-        self.admit_beside_switch().await?;
+        let phase = self.admit().await?;
         let mut sealed = promotions::read(sql, name).await?;
         if sealed.is_none() {
-            self.checked_lsn = self.check_start().await?;
+            self.checked_lsn = self.check_start(&phase).await?;
         }
         if !self.options.check {
             self.set_synchronous_commit("on").await?;
@@ -158,19 +158,17 @@ impl PromoteCommand<'_> {
         Ok(promotions::finish(sql, name, is_safe).await?)
     }
 
-    /// Returns the unfinished switch, or fails if the promotion would contradict it.
-    async fn admit_beside_switch(&self) -> Result<Option<UnfinishedSwitch>, Stop> {
-        let switch = UnfinishedSwitch::read(&self.stream.config, &self.stream.sql).await?;
-        if let Some(switch) = &switch {
-            let force = self.options.force;
-            switch.admit(GuardedCommand::Promote { force })?;
-        }
-        Ok(switch)
+    /// Returns the stream's phase, or fails if the promotion would contradict it.
+    async fn admit(&self) -> Result<StreamPhase, Stop> {
+        let command = StreamCommand::Promote {
+            force: self.options.force,
+        };
+        lifecycle::admit(&self.stream.config, &self.stream.sql, command).await
     }
 
     /// Removes the record of an interrupted switch, and reports its leftovers. Needs the lock.
     async fn give_up_switch(&self) -> Result<(), Stop> {
-        let Some(switch) = self.admit_beside_switch().await? else {
+        let StreamPhase::Switching(switch) = self.admit().await? else {
             return Ok(());
         };
         let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
@@ -191,11 +189,11 @@ impl PromoteCommand<'_> {
     }
 
     /// Makes every refusal that is possible before the fence. Returns `checked_lsn`.
-    async fn check_start(&self) -> Result<Lsn, Stop> {
+    async fn check_start(&self, phase: &StreamPhase) -> Result<Lsn, Stop> {
         let (stream, options) = (&self.stream, self.options);
-        let end = streams::read_end(&stream.sql, &stream.config.stream).await?;
+        let has_ended = matches!(phase, StreamPhase::Ended(_));
         let needs_lost_publisher =
-            !(end.is_some() || options.check || options.force || options.until.is_some());
+            !(has_ended || options.check || options.force || options.until.is_some());
         if needs_lost_publisher {
             publisher::refuse_reachable(&stream.config, self.operator).await?;
         }

@@ -9,10 +9,11 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::out_of_sync;
 use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
-use walbraid_subscriber::store::streams::{self, Stream, StreamEnd};
+use walbraid_subscriber::store::streams::{Stream, StreamEnd};
 
 use crate::config::Config;
 use crate::copies::copy_targets::{self, count, list};
+use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::{Operator, confirm};
 use crate::options::ResyncArgs;
 use crate::published::{explain_publisher_name, locate_tables};
@@ -20,8 +21,7 @@ use crate::publisher::capture::{self, CAPTURE_NAME};
 use crate::recovery::{self, RecoveryAction};
 use crate::schema::restore::{self, SchemaRestorer};
 use crate::session::{self, Session};
-use crate::startup::reversed;
-use crate::subscriber::unknown_stream;
+use crate::subscriber::location;
 use crate::writers::{self, SharedTable};
 
 const APPLICATION: &str = "walbraid resync";
@@ -50,16 +50,14 @@ pub async fn request_copies(
     operator: &'static dyn Operator,
 ) -> Result<bool, Stop> {
     let subscriber = session::subscriber(config, APPLICATION).await?;
-    let stream = unknown_stream::require(config, &subscriber).await?;
     let is_whole = options.all && config.sides.publisher;
-    let end = streams::read_end(&subscriber, &stream.name).await?;
-    if let Some(end) = end {
-        if !is_whole {
-            let detail = "Only --all, with \"publisher.url\", makes it a subscriber again.";
-            return Err(end.describe(&stream.name).detail(detail));
-        }
-        reversed::refuse_loop(config, &subscriber).await?;
-    }
+    let end =
+        match lifecycle::admit(config, &subscriber, StreamCommand::Resync { is_whole }).await? {
+            StreamPhase::Ended(ending) => Some(ending.record.end),
+            _ => None,
+        };
+    let stream = lifecycle::read_stream(config, &subscriber).await?;
+    location::refuse_copy(&subscriber, &stream.name).await?;
     let mut tables = tables(config, options, &subscriber).await?;
     let shared = remove_shared(config, options, &subscriber, &mut tables).await?;
     let mut restorer = None;

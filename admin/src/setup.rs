@@ -60,14 +60,15 @@ use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copied;
+use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::{SchemaExtent, SetupArgs};
 use crate::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
-use crate::startup::{resume, reversed};
+use crate::startup::resume;
 use crate::stream_slot;
-use crate::subscriber::refuse_foreign_schema;
 use crate::subscriber::{conflicts, fan_out, out_of_sync, statistics};
+use crate::subscriber::{has_foreign_schema, refuse_foreign_schema};
 
 /// The schema holds row values, so its tables cannot be readable for every role that takes backups.
 const BACKUP_NOTE: &str = "to back up the subscriber, run pg_dump as a superuser or a member of \
@@ -110,6 +111,9 @@ async fn set_up(
         identity: &identity,
     };
     if options.for_clone {
+        let inquiry = PhaseInquiry::new(config, StreamCommand::SetupForClone);
+        let phase = inquiry.with_publisher(publisher).connect_and_read().await;
+        phase.admit(&config.stream, StreamCommand::SetupForClone)?;
         return Box::pin(source.set_up_for_clone(operator)).await;
     }
     if let Some(export) = config.lone_export() {
@@ -126,6 +130,9 @@ async fn set_up(
         identity,
         has_cloned_rows: OnceCell::new(),
     };
+    if !Box::pin(setup.admit(operator)).await? {
+        return Ok(());
+    }
     let mut made = SetupProgress::new(operator);
     match options.from_clone {
         Some(given) if !setup.is_stream_ready().await? => {
@@ -224,20 +231,33 @@ impl SetupRun<'_> {
         }
     }
 
+    /// Fails if the stream's phase forbids a setup. Returns false if the stream has ended, after
+    /// upgrading the schema: the remedies for its other parts would overwrite the subscriber.
+    async fn admit(&self, operator: &'static dyn Operator) -> Result<bool, Stop> {
+        // A cutover has been admitted itself. A schema that this role cannot use is refused later.
+        if self.is_reversal || has_foreign_schema(self.subscriber).await? {
+            return Ok(true);
+        }
+        let inquiry = PhaseInquiry::new(self.config, StreamCommand::Setup);
+        let phase = inquiry
+            .with_publisher(self.publisher)
+            .read(Ok(self.subscriber))
+            .await;
+        phase.admit(&self.config.stream, StreamCommand::Setup)?;
+        if !(matches!(phase, StreamPhase::Ended(_)) && self.is_stream_ready().await?) {
+            return Ok(true);
+        }
+        self.install(&mut SetupProgress::new(operator)).await?;
+        let end = phase.describe(&self.config.stream).message;
+        operator.report(&format!("{end}, so there is nothing to set up"));
+        Ok(false)
+    }
+
     /// Creates the stream, joins it, or checks that all of it exists.
     async fn create_or_join(&self, made: &mut SetupProgress) -> Result<(), Stop> {
-        let (config, publisher, subscriber) = (self.config, self.publisher, self.subscriber);
-        refuse_foreign_schema(subscriber).await?;
-        if !self.is_reversal {
-            reversal::refuse_prepared(config, subscriber).await?;
-        }
-        conflicts::refuse_before_setup(config, subscriber).await?;
+        refuse_foreign_schema(self.subscriber).await?;
+        conflicts::refuse_before_setup(self.config, self.subscriber).await?;
         let stream = self.configured();
-        let is_new = publisher.inspect_slot(&stream.slot).await?.is_none()
-            || stream_slot::is_adoptable(config, publisher).await?;
-        if is_new && !self.is_reversal {
-            reversed::refuse_loop(config, subscriber).await?;
-        }
         let claim = Box::pin(self.claim_schemas(made.operator)).await?;
         let joinable = self.look_before(&stream).await?;
         self.warn_of_locale(made.operator).await;

@@ -2,6 +2,4 @@
 
 pub(crate) mod refusal;
 pub mod resume;
-pub mod reversed;
 pub(crate) mod same_database;
-pub mod switched;

@@ -42,14 +42,14 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
 use crate::drift::is_watched;
-use crate::pending_clone::{self, AwaitedClone};
+use crate::lifecycle::{self, PhaseInquiry, StreamCommand, StreamPhase};
+use crate::pending_clone::AwaitedClone;
 use crate::publisher::coverage::EmptyPublications;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
 use crate::stream_slot;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
-use crate::subscriber::{progress, unknown_stream};
-use crate::switch_state::UnfinishedSwitch;
+use crate::subscriber::progress;
 use crate::write_gate::read_closure;
 use export::ExportReport;
 use failover::FailoverReport;
@@ -87,7 +87,7 @@ pub struct SubscriberStatus {
     pub schema_change: Option<RunningSchemaChange>,
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
-    switch: Option<UnfinishedSwitch>,
+    phase: StreamPhase,
     /// Says that a switch has closed the database to writes, if one has.
     pub closure: Option<String>,
 }
@@ -127,18 +127,16 @@ impl<'a> StreamReport<'a> {
         );
         let (ends, registry_away, mut export, subscriber, mut publisher, failover, standby) =
             answers;
-        let awaited_clone = match (&subscriber, &ends) {
-            (Ok(Some(_)), _) | (_, Err(_)) => None,
-            _ => AwaitedClone::read_roster(config).await,
+        let awaited_clone = match &subscriber {
+            Ok(Some(_)) => None,
+            other => admit_without_stream(config, other.as_ref().err(), ends.is_ok()).await?,
         };
         let subscriber = match awaited_clone {
             Some(_) => Ok(None),
             None => subscriber,
         };
         match &subscriber {
-            Err(stop) if stop.kind == StopKind::NotSetUp => {
-                return Err(Box::pin(pending_clone::advise_joining(config, stop.clone())).await);
-            }
+            Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
             // The slot that setup recorded counts, whatever the configuration says now.
             Ok(Some((found, _)))
                 if found.stream.slot != *slot && matches!(publisher, Ok(Some(_))) =>
@@ -176,6 +174,11 @@ impl<'a> StreamReport<'a> {
         }
         // If Kafka is unreachable, that is reported once.
         away.extend(export.as_ref().err().filter(|_| ends.is_ok()).cloned());
+        if let Some(subscriber) = &subscriber {
+            for stop in &mut away {
+                subscriber.phase.correct_remedy(&config.stream, stop);
+            }
+        }
         Ok(Self {
             config,
             now: (publisher.as_ref()).map_or_else(SystemTime::now, |one| one.now),
@@ -322,9 +325,30 @@ fn describe_silence(server: &str) -> Stop {
     Stop::new(StopKind::ServerUnreachable, message)
 }
 
+/// Fails if the subscriber lacks the stream, unless that waits for the returned clone. `failure` is
+/// the subscriber's error, if one is configured.
+async fn admit_without_stream(
+    config: &Config,
+    failure: Option<&Stop>,
+    has_topic: bool,
+) -> Result<Option<AwaitedClone>, Stop> {
+    let inquiry = PhaseInquiry::new(config, StreamCommand::Status);
+    let phase = match failure {
+        Some(stop) if stop.kind == StopKind::NotSetUp => inquiry.connect_and_read().await,
+        _ if !has_topic => return Ok(None),
+        Some(stop) => inquiry.read(Err(stop)).await,
+        None => inquiry.connect_and_read().await,
+    };
+    phase.admit(&config.stream, StreamCommand::Status)?;
+    match phase {
+        StreamPhase::AwaitingClone(awaited) => Ok(Some(awaited)),
+        _ => Ok(None),
+    }
+}
+
 async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamState), Stop> {
     let session = session::subscriber(config, "walbraid status").await?;
-    let stream = unknown_stream::require(config, &session).await?;
+    let stream = lifecycle::read_stream(config, &session).await?;
     let mut state = StreamState::read_consumers(&session, &stream.name).await?;
     let positions = progress::applied_by_lane(&session, &stream.name).await?;
     for row in &mut state.lanes {
@@ -351,7 +375,7 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
-        switch: UnfinishedSwitch::read(config, &session).await?,
+        phase: lifecycle::read_stored_phase(config, &session).await?,
         closure: describe_closure(&session).await?,
         marks,
         prepared,

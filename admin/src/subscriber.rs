@@ -4,11 +4,12 @@ pub(crate) mod conflicts;
 pub(crate) mod delay;
 pub(crate) mod fan_out;
 pub(crate) mod locale;
+pub(crate) mod location;
 pub mod out_of_sync;
 pub(crate) mod progress;
 pub(crate) mod statistics;
 pub mod tables;
-pub mod unknown_stream;
+pub(crate) mod unknown_stream;
 
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
@@ -70,6 +71,11 @@ pub(crate) async fn look(
         findings.push(origins.or_stop("subscriber")?);
     }
     Ok(set_up)
+}
+
+/// Whether [`refuse_foreign_schema`] refuses the session's role.
+pub(crate) async fn has_foreign_schema(session: &Session) -> Result<bool, Stop> {
+    Ok(session.fetch_optional(FOREIGN_SCHEMA, &[]).await?.is_some())
 }
 
 /// Fails if another role has created schema `walbraid`, and has not shared it with this one.

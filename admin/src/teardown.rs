@@ -13,6 +13,7 @@
 mod capture;
 mod clone;
 mod consumers;
+mod ending;
 mod export;
 mod ownership;
 mod reopening;
@@ -33,15 +34,15 @@ use self::export::ExportTeardown;
 use self::report::TeardownReport;
 use self::shared::StreamSharing;
 use crate::config::Config;
+use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::{TeardownArgs, TeardownCause};
-use crate::pending_clone::AwaitedClone;
 use crate::published;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::stream_state::StreamState;
 use crate::subscriber::fan_out::SHARED;
-use crate::subscriber::unknown_stream;
+use crate::subscriber::{location, unknown_stream};
 
 /// What to do about unapplied transactions.
 #[derive(Clone, Copy)]
@@ -61,7 +62,10 @@ pub async fn tear_down(
     on_loss: OnLoss,
     report: &mut TeardownReport,
 ) -> Result<(), Stop> {
-    if !options.export_only && AwaitedClone::find(config).await.is_some() {
+    if !options.export_only
+        && options.cause == TeardownCause::Command
+        && let StreamPhase::AwaitingClone(_) = Box::pin(admit(config, options)).await?
+    {
         return Box::pin(clone::remove_unjoined(config, options, on_loss, report)).await;
     }
     let export = ExportTeardown::prepare(config, options, on_loss, report).await?;
@@ -75,6 +79,21 @@ pub async fn tear_down(
         Some(export) => Box::pin(export.remove(options, report)).await,
         None => Ok(()),
     }
+}
+
+/// Returns the stream's phase, or fails if the user may not remove the stream in it.
+async fn admit(config: &Config, options: &TeardownArgs) -> Result<StreamPhase, Stop> {
+    let command = StreamCommand::Teardown {
+        without_slot: options.without_slot,
+    };
+    let opened = open_subscriber(config).await;
+    let subscriber = opened.as_ref().map(|(subscriber, _)| subscriber);
+    let phase = PhaseInquiry::new(config, command).read(subscriber).await;
+    // An export without a subscriber has no cutover to contradict.
+    if config.lone_export().is_none() {
+        phase.admit(&config.stream, command)?;
+    }
+    Ok(phase)
 }
 
 /// Removes the stream, or all but its slot if `without_slot`. Returns what was removed, in order.
@@ -109,11 +128,15 @@ async fn remove_from(
     report: &mut TeardownReport,
 ) -> Result<(), Stop> {
     let (subscriber, found) = open_subscriber(config).await?;
+    let has_stream = found.is_some();
     if let Some((stream, ready)) = found {
         let mut sharing =
             StreamSharing::read(config, &subscriber, &stream, options.all_subscribers).await?;
         if ready {
             sharing.refuse_copy()?;
+        }
+        if options.cause == TeardownCause::Command {
+            location::refuse_copy(&subscriber, &stream.name).await?;
         }
         let connect = async || match options.without_slot {
             true => Ok(None),
@@ -164,24 +187,11 @@ async fn remove_from(
             report.kept.push(sharing.kept(&stream));
         }
         warn_of_missing_keys(&subscriber, &stream).await?;
-        if streams::remove(&subscriber, &stream.name).await? {
-            let what = format!("stream \"{}\" with its origins", stream.name);
-            report.removed.push(what);
-            if options.cause != TeardownCause::Reversal {
-                report.note_subscriber();
-            }
-        }
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!(event = "stream_unknown", "{hint}");
     }
-    let schema_name = "schema \"walbraid\" on the subscriber";
-    if triggers::drop_schema(&subscriber).await? {
-        report.removed.push(schema_name.to_owned());
-    } else if !report.removed.is_empty() {
-        let kept = format!("{schema_name}: other streams use it");
-        report.kept.push(kept);
-    }
-    Ok(())
+    let removal = ending::remove_state(config, options.cause, &subscriber, has_stream, report);
+    Box::pin(removal).await
 }
 
 /// The consumer's role can write these statements, so a role with more rights must not run them.

@@ -22,13 +22,13 @@ pub mod verdict;
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::MarkSnapshot;
-use walbraid_subscriber::store::streams;
 
 use self::align::ServerPair;
 use self::directions::OtherDirections;
 use self::outcome::{VerifyOutcome, VerifyStatus};
 use self::plan::ComparisonPlan;
 use crate::config::Config;
+use crate::lifecycle::{self, StreamCommand};
 use crate::operator::{Operator, confirm};
 use crate::options::diagnosis::VerifyArgs;
 use crate::subscriber::delay;
@@ -60,7 +60,7 @@ pub async fn unequal_tables(
     delay::refuse_delayed(config, "verify", reason)?;
     let pair = ServerPair::connect(config, options, operator).await?;
     if options.repair {
-        streams::refuse_ended(&pair.control, &config.stream).await?;
+        lifecycle::admit(config, &pair.control, StreamCommand::Repair).await?;
     }
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;

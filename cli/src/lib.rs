@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use clap::Parser;
 use walbraid_admin::config::{self, ServerSides};
-use walbraid_admin::switch_state::{self, GuardedCommand};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::{
@@ -143,25 +142,7 @@ fn needs(command: &CliCommand) -> ServerSides {
     }
 }
 
-/// The commands that must not run during a switch. `cutover` and `promote` check that themselves.
-fn find_guard(command: &CliCommand) -> Option<GuardedCommand> {
-    match command {
-        CliCommand::Setup(options) if !options.print_capture && !options.for_clone => {
-            Some(GuardedCommand::Setup)
-        }
-        CliCommand::Teardown(options) if !options.export_only => Some(GuardedCommand::Teardown {
-            without_slot: options.without_slot,
-        }),
-        CliCommand::Resync(_) => Some(GuardedCommand::Other("resync")),
-        CliCommand::Skip(_) => Some(GuardedCommand::Other("skip")),
-        _ => None,
-    }
-}
-
 async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, Stop> {
-    if let Some(guarded) = find_guard(&command) {
-        Box::pin(switch_state::guard_command(&config, guarded)).await?;
-    }
     let done = match command {
         // Its errors are in its report already.
         CliCommand::Check(options) => return check::run(&config, &options).await,

@@ -8,8 +8,9 @@ use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 use walbraid_subscriber::store::lanes::status;
 
 use crate::config::Config;
+use crate::lifecycle::{self, StreamCommand};
 use crate::session;
-use crate::subscriber::{progress, unknown_stream};
+use crate::subscriber::progress;
 
 const RECORDS: &str = "kafka: unapplied records";
 
@@ -98,7 +99,7 @@ async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), S
         config.producer.kafka.lane.unsigned_abs(),
     );
     let subscriber = session::subscriber(config, "walbraid check").await?;
-    let stream = unknown_stream::require(config, &subscriber).await?;
+    let stream = lifecycle::require_stream(config, &subscriber, StreamCommand::Inspect).await?;
     let applied = progress::applied(&subscriber, &stream.name, lane).await?;
     let applied = applied.unwrap_or(stream.start_lsn);
     let mut is_complete = sample.reaches_back_to(stream.incarnation, applied);

@@ -201,10 +201,11 @@ pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) ->
     Err(Stop::new(StopKind::Usage, message)
         .detail("With snapshot.mode = \"initial\", the target tables must be empty.")
         .hint(
-            "If they are exactly the publisher's rows, and nothing writes to them, set \
-             snapshot.mode = \"as_needed\". To keep other rows, move them elsewhere or list the \
-             tables in \"consumer.exclude_tables\". To replace them, empty the tables, or run \
-             \"walbraid setup --set snapshot.mode=never\" and then \"walbraid resync --all\".",
+            "If applications have moved to this database, do not set the stream up. If the rows \
+             are exactly the publisher's, and nothing writes to them, set snapshot.mode = \
+             \"as_needed\". To keep other rows, move them elsewhere or list the tables in \
+             \"consumer.exclude_tables\". If nobody needs them, see `walbraid help \
+             copy-and-resync requirements`.",
         ))
 }
 

@@ -7,7 +7,7 @@
 //! 3. [`completion`] finishes the reverse stream, looks for late writes, and removes the stream.
 //!
 //! The phase is stored on the subscriber before the step that it announces, and every step can be
-//! repeated. A new command therefore continues wherever an earlier one was killed ([`start`]).
+//! repeated. A new command therefore continues wherever an earlier one was killed.
 
 mod commands;
 mod completion;
@@ -15,30 +15,28 @@ mod pause;
 mod preparation;
 pub mod progress;
 mod record;
-mod start;
 
 use std::time::Duration;
 
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchChoices};
+use walbraid_subscriber::store::streams::StreamEnd;
+use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchChoices, SwitchPhase};
 
 pub use self::commands::{redirect_promoted, require_switch_command};
 use self::pause::SubscriberOpening;
 use self::preparation::DistinctReporter;
 use self::progress::{ClientLocation, SwitchProgress};
 use self::record::RecordSession;
-use self::start::SwitchStart;
 use super::obstacle::CutoverObstacle;
 use super::reverse::ReverseStream;
 use super::{CutoverProcedure, ShowRows, is_clear};
 use crate::config::Config;
+use crate::lifecycle::{StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
 use crate::signals::Interrupts;
-use crate::subscriber::unknown_stream;
-use crate::write_gate::{self, WriteGate};
-use crate::{session, switch_state};
+use crate::write_gate::WriteGate;
 
 /// How long an update of the record is retried while no client waits for it.
 const RECORD_PATIENCE: Duration = Duration::from_secs(3);
@@ -93,26 +91,29 @@ impl SwitchProcedure<'_> {
         interrupts: &mut Interrupts,
     ) -> Result<(), Stop> {
         let (config, operator) = (self.config, self.operator);
-        let (start, attempt) = interrupts.end(self.record.find_start()).await?;
-        self.progress.clients = start.locate_clients();
-        let Some(attempt) = attempt.filter(|_| start.continues_attempt()) else {
-            return match start {
-                SwitchStart::Refuse(end) => Err(end.describe(&config.stream)),
-                SwitchStart::Explain => interrupts.end(self.explain_missing_stream()).await,
-                _ => Box::pin(self.run_attempt(show_rows, interrupts)).await,
-            };
+        let attempt = interrupts.end(self.record.take_over()).await?;
+        let phase = interrupts.end(self.record.read_phase()).await?;
+        self.progress.clients = locate_clients(&phase);
+        phase.admit(&config.stream, StreamCommand::Switch)?;
+        if let StreamPhase::Removed(_) = phase {
+            let end = phase.describe(&config.stream).message;
+            operator.report(&format!("found     {end}"));
+            self.progress.is_complete = true;
+            return Ok(());
+        }
+        let StreamPhase::Switching(switch) = phase else {
+            return Box::pin(self.run_attempt(show_rows, interrupts)).await;
         };
+        let attempt = attempt.ok_or_else(record::describe_lost_record)?;
         operator.report("found     an unfinished switch");
-        if matches!(start, SwitchStart::GoBack | SwitchStart::CleanUp)
-            && !interrupts.end(self.trusts_record(&attempt)).await?
-        {
+        if !switch.phase.is_decided() && !interrupts.end(self.trusts_record(&attempt)).await? {
             self.progress.clients = Some(ClientLocation::Paused);
             return Ok(());
         }
-        if start == SwitchStart::GoBack {
+        if matches!(switch.phase, SwitchPhase::Pausing | SwitchPhase::Abandoning) {
             let mut gate = WriteGate::new(config, SqlServer::Publisher);
             pause::ignore_signals(interrupts, operator, self.go_back(&mut gate)).await?;
-        } else if start == SwitchStart::GoForward {
+        } else if switch.phase == SwitchPhase::Decided {
             let mut opening = SubscriberOpening::new(config);
             let forward = self.go_forward(&attempt, &mut opening);
             pause::ignore_signals(interrupts, operator, forward).await?;
@@ -187,28 +188,28 @@ impl SwitchProcedure<'_> {
             .await
     }
 
-    /// Succeeds if the stream is gone because it has been replaced.
-    async fn explain_missing_stream(&mut self) -> Result<(), Stop> {
-        let config = self.config;
-        let subscriber = session::subscriber(config, super::APPLICATION).await?;
-        let Some(replaced) = switch_state::find_replacement(config, &subscriber).await else {
-            return unknown_stream::require_for_switch(config, &subscriber).await;
-        };
-        self.operator
-            .report(&format!("found     {}", replaced.message));
-        // Only the gate shows that a switch moved the clients. A reverse stream does not.
-        if let Ok(publisher) = session::publisher(config, super::APPLICATION).await
-            && let Ok(Some(closure)) = write_gate::read_closure(&publisher).await
-            && closure.stream == config.stream
-        {
-            self.progress.clients = Some(ClientLocation::Subscriber);
-        }
-        self.progress.is_complete = true;
-        Ok(())
-    }
-
     fn is_clear(&self) -> bool {
         is_clear(&self.progress.obstacles, &self.options.accepted, &Ok(()))
+    }
+}
+
+/// Where the clients are when the command begins, if that is known.
+fn locate_clients(phase: &StreamPhase) -> Option<ClientLocation> {
+    match phase {
+        StreamPhase::Switching(switch) if switch.phase.may_be_paused() => {
+            Some(ClientLocation::Paused)
+        }
+        StreamPhase::Switching(switch) if switch.phase.is_decided() => {
+            Some(ClientLocation::Subscriber)
+        }
+        StreamPhase::Active
+        | StreamPhase::Switching(_)
+        | StreamPhase::PreparedReverse { is_ready: true, .. } => Some(ClientLocation::Publisher),
+        // A reversal alone does not move the clients.
+        StreamPhase::Removed(ending) if ending.record.end == StreamEnd::Switched => {
+            Some(ClientLocation::Subscriber)
+        }
+        _ => None,
     }
 }
 

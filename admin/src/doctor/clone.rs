@@ -3,14 +3,15 @@
 use super::DoctorReports;
 use super::finding::{DoctorFinding, FindingLevel};
 use crate::config::Config;
-use crate::pending_clone::AwaitedClone;
+use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 
 /// Adds the note to the publisher's report. A subscriber that is not there yet is no error.
 pub(super) async fn add_finding(config: &Config, reports: &mut DoctorReports) {
     let Some(("publisher", Ok(report))) = reports.first_mut() else {
         return;
     };
-    let Some(awaited) = AwaitedClone::find(config).await else {
+    let inquiry = PhaseInquiry::new(config, StreamCommand::Diagnose);
+    let StreamPhase::AwaitingClone(awaited) = inquiry.connect_and_read().await else {
         return;
     };
     let (stop, object) = (awaited.to_stop(), format!("stream \"{}\"", config.stream));

@@ -4,15 +4,15 @@ use walbraid_schemas::quote;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use crate::config::Config;
+use crate::lifecycle::{StreamPhase, read_stored_phase};
 use crate::session;
-use crate::switch_state::UnfinishedSwitch;
 
 /// Puts the switch first, and withdraws the advice to drop the slot that it has prepared.
 pub(super) async fn add_finding(config: &Config, findings: &mut Vec<DoctorFinding>) {
     let Ok(subscriber) = session::subscriber(config, "walbraid doctor").await else {
         return;
     };
-    let Ok(Some(switch)) = UnfinishedSwitch::read(config, &subscriber).await else {
+    let Ok(StreamPhase::Switching(switch)) = read_stored_phase(config, &subscriber).await else {
         return;
     };
     if let Some(slot) = &switch.reverse_slot {

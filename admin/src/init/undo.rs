@@ -10,7 +10,7 @@
 
 use walbraid_producer::DROP_CAPTURE_TRIGGERS;
 use walbraid_schemas::quote::literal;
-use walbraid_subscriber::store::streams;
+use walbraid_subscriber::store::{ended_streams, streams};
 
 use super::reverse::name_function;
 use super::script::IS_NEON;
@@ -134,6 +134,8 @@ impl ScriptScopes {
                 }
                 last += &keyless::restore_identities();
                 last += &write_gate::undo(&config.stream);
+            } else {
+                first.extend(["\n", &ended_streams::build_removal(&config.stream)]);
             }
         }
         if let (SqlServer::Subscriber, Some(reverse)) = (server, reverse) {

@@ -16,8 +16,8 @@ use walbraid_subscriber::store::promotions::AppliedHistory;
 use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
+use crate::lifecycle::{self, StreamCommand};
 use crate::session::{self, OrStop, Session};
-use crate::subscriber::unknown_stream;
 
 /// A stream, with a session on its subscriber.
 pub(super) struct SubscriberStream {
@@ -88,7 +88,7 @@ impl LanePositions {
 impl SubscriberStream {
     pub(super) async fn open(config: &Config, application: &str) -> Result<Self, Stop> {
         let sql = session::subscriber(config, application).await?;
-        let stream = unknown_stream::require(config, &sql).await?;
+        let stream = lifecycle::require_stream(config, &sql, StreamCommand::Inspect).await?;
         let mut config = config.clone();
         config.consumer.kafka.topic.clone_from(&stream.topic);
         config.producer.kafka.topic.clone_from(&stream.topic);

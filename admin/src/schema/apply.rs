@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::{DeferredStatement, MigrationPlan, MigrationStep, ObjectId, ObjectKind};
+use walbraid_catalog::{DeferredStatement, MigrationPlan, MigrationStep, ObjectKind};
 use walbraid_consumer::ddl::{DdlReport, clear_reports};
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
@@ -21,6 +21,7 @@ use super::replicated::ReplicatedDdl;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, count, list};
 use crate::ddl::reports;
+use crate::lifecycle::{self, StreamCommand};
 use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
 use crate::published::locate_tables;
@@ -50,8 +51,8 @@ pub async fn migrate_schema(
     if stream.is_some() {
         let reason = "It would bring the publisher's changes early, including a mistaken one.";
         delay::refuse_delayed(config, "change the schema of", reason)?;
-        streams::refuse_ended(&servers.subscriber, &config.stream).await?;
     }
+    lifecycle::admit(config, &servers.subscriber, StreamCommand::ApplySchema).await?;
     let (comparison, replicated) =
         ReplicatedDdl::compare(config, &mut servers, stream.is_some(), options.timeout).await?;
     let backlog = match stream {
@@ -199,18 +200,14 @@ impl ApplyCommand<'_> {
         let mut tables = Vec::from_iter(found.into_iter().map(|mark| mark.table));
         // An unseen command can have replaced an attribute of a row type, and left its definition.
         let reports = reports::read(self.config, &self.migration.servers.subscriber).await?;
-        for report in reports.iter().filter(|one| one.is_unseen()) {
-            for (kind, word) in [
-                (ObjectKind::Composite, "type "),
-                (ObjectKind::Table, "table "),
-            ] {
-                if let Some(name) = report.object.strip_prefix(word) {
-                    // The description may quote names that the report does not.
-                    let label = ObjectId::new(kind, name).label();
-                    for named in source.of_kind(kind).filter(|one| one.id.label() == label) {
-                        tables.extend(executor.list_replicated_holders(&named.id));
-                    }
-                }
+        let unseen = reports.iter().filter(|one| one.is_unseen());
+        for (schema, name) in unseen.filter_map(|one| one.subject()?.find_row_type()) {
+            let label = format!("{schema}.{name}");
+            let types = source
+                .of_kind(ObjectKind::Composite)
+                .chain(source.of_kind(ObjectKind::Table));
+            for named in types.filter(|one| one.id.label() == label) {
+                tables.extend(executor.list_replicated_holders(&named.id));
             }
         }
         Ok(tables)

@@ -21,7 +21,7 @@ use super::{SetupProgress, SetupRun, set_up_stream};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::session::{self, OrStop, Session};
+use crate::session::{self, OrStop};
 use crate::startup::resume;
 use crate::subscriber::out_of_sync;
 
@@ -97,23 +97,6 @@ pub(crate) async fn finish(
     }
     let options = resume::producer_options(config);
     Box::pin(slot_position::look_with_options(&config.producer, &options)).await
-}
-
-/// Fails if only a cutover may finish the stream.
-pub(super) async fn refuse_prepared(config: &Config, subscriber: &Session) -> Result<(), Stop> {
-    if !streams::is_prepared_reversal(subscriber, &config.stream).await? {
-        return Ok(());
-    }
-    let message = format!(
-        "stream \"{}\" belongs to a cutover that has not finished",
-        config.stream
-    );
-    Err(Stop::new(StopKind::Usage, message)
-        .detail("If it started now, it would send the subscriber's own changes back.")
-        .hint(
-            "Repeat that cutover, with the configuration of the stream in the other direction. If \
-             that stream is gone, remove this one with \"walbraid teardown\".",
-        ))
 }
 
 impl SetupRun<'_> {

@@ -18,10 +18,10 @@ use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::Config;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
+use crate::lifecycle::{StreamEnding, StreamPhase, UnfinishedSwitch};
 use crate::pending_clone::AwaitedClone;
 use crate::stream_slot;
 use crate::stream_state::{StreamAnswer, StreamState};
-use crate::switch_state::UnfinishedSwitch;
 
 /// The answers of all servers. A server that is not configured or not reachable has no part.
 pub struct StreamReport<'a> {
@@ -62,7 +62,24 @@ impl StreamReport<'_> {
 
     /// The switch that is running or was interrupted, if the subscriber has answered.
     pub fn switch(&self) -> Option<&UnfinishedSwitch> {
-        self.subscriber.as_ref()?.switch.as_ref()
+        match &self.subscriber.as_ref()?.phase {
+            StreamPhase::Switching(switch) => Some(switch),
+            _ => None,
+        }
+    }
+
+    /// How the stream has ended, if the subscriber says that it has.
+    pub(super) fn ending(&self) -> Option<&StreamEnding> {
+        match &self.subscriber.as_ref()?.phase {
+            StreamPhase::Ended(ending) => Some(ending),
+            _ => None,
+        }
+    }
+
+    fn name_phase(&self) -> Option<&'static str> {
+        let awaiting = self.awaited_clone.clone().map(StreamPhase::AwaitingClone);
+        let stored = self.subscriber.as_ref().map(|one| &one.phase);
+        stored.or(awaiting.as_ref()).map(StreamPhase::name)
     }
 
     /// The end of the last transaction in the topic.
@@ -171,6 +188,8 @@ impl StreamReport<'_> {
             "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
             "failover": self.failover.to_json(),
             "standby": self.standby.as_ref().map(StandbyReport::to_json),
+            "phase": self.name_phase(),
+            "end": self.ending().map(StreamEnding::to_json),
             "awaited_clone": self.awaited_clone.as_ref().map(AwaitedClone::to_json),
             "switch": self.switch().map(|switch| switch.to_json(render_hint)),
             "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),

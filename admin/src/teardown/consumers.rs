@@ -1,7 +1,7 @@
 //! Refuses a teardown while the stream is consumed, on this database or on another one.
 //!
-//! A physical copy of a subscriber has the original's state, like a standby that has replaced it.
-//! Only a consumer that still runs elsewhere shows that the original is in use.
+//! A consumer that runs elsewhere shows that this database is a copy, also if the stream's location
+//! is not recorded or is the same for both.
 
 use std::time::Duration;
 

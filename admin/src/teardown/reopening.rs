@@ -3,9 +3,11 @@
 //! A switch leaves the stream's publisher closed. That server is the subscriber of the reverse
 //! stream, so the configuration of either stream can reopen it.
 
+use walbraid_producer::source::slot;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::streams;
 
+use super::ending;
 use super::report::TeardownReport;
 use crate::config::Config;
 use crate::options::{SqlServer, TeardownArgs};
@@ -15,7 +17,8 @@ use crate::write_gate::{GateState, WriteGate};
 
 const APPLICATION: &str = "walbraid teardown";
 
-/// The stream must have been removed from its subscriber.
+/// The stream must have been removed from its subscriber. Once its slot is gone too, the publisher
+/// forgets the stream that this one had replaced.
 pub(super) async fn reopen_databases(
     config: &Config,
     options: &TeardownArgs,
@@ -37,13 +40,19 @@ pub(super) async fn reopen_databases(
         report.kept.push(kept.to_owned());
         return Ok(());
     };
+    // A reverse stream has its slot on the primary, so this needs no standby.
+    let slot = &config.producer.publisher.slot;
+    if slot::inspect(&publisher, slot)
+        .await
+        .or_stop("publisher")?
+        .is_none()
+    {
+        ending::forget_predecessor(config, &publisher, report).await?;
+    }
     if !is_left_by(&publisher, &config.stream).await? {
         return Ok(());
     }
-    let own_slot = publisher
-        .inspect_slot(&config.producer.publisher.slot)
-        .await?;
-    let has_slot = own_slot.is_some();
+    let has_slot = publisher.inspect_slot(slot).await?.is_some();
     let has_reverse = streams::find_if_installed(&publisher, &reverse)
         .await?
         .is_some();

@@ -27,7 +27,8 @@ SELECT set_config('lock_timeout', '50ms', false)
 FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid
 WHERE pronamespace = 'walbraid'::regnamespace AND relnamespace <> pronamespace LIMIT 1";
 
-/// Returns whether it dropped the schema. Does nothing while the database has a stream.
+/// Returns whether it dropped the schema. Does nothing while the database has a stream. If it
+/// remembers an ended one, only the triggers go.
 pub(super) async fn drop_schema(subscriber: &Session) -> Result<bool, Stop> {
     if schema::version(subscriber).await?.is_none() {
         return Ok(schema::remove(subscriber).await?);

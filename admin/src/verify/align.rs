@@ -17,12 +17,13 @@ use super::side::{PageMeter, VerifySide};
 use super::snapshot;
 use super::standby::{self, StandbyWait, StandbyWaiters};
 use crate::config::Config;
+use crate::lifecycle::{self, StreamCommand};
 use crate::operator::Operator;
 use crate::options::diagnosis::VerifyArgs;
 use crate::session::{self, OrStop, Session};
 use crate::stream_slot;
 use crate::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
-use crate::subscriber::{progress, unknown_stream};
+use crate::subscriber::progress;
 
 const POLL: Duration = Duration::from_millis(15);
 /// How long an attempt may go without any progress of the consumer.
@@ -96,7 +97,7 @@ impl<'a> ServerPair<'a> {
                 options.jobs
             ),
         )?;
-        let stream = unknown_stream::require(config, &control).await?;
+        let stream = lifecycle::require_stream(config, &control, StreamCommand::Inspect).await?;
         if !hold::is_available(&control).await.or_stop("subscriber")? {
             let message = "cannot verify: schema \"walbraid\" is out of date";
             return Err(Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT));

@@ -22,12 +22,12 @@ use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::running::RunningSchemaChange;
+use crate::lifecycle::{self, StreamCommand};
 use crate::session::{self, Session};
 use crate::startup::refusal::{self, PATIENCE};
 use crate::stream_slot;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
-use crate::subscriber::{progress, unknown_stream};
-use crate::switch_state;
+use crate::subscriber::progress;
 
 /// The pause between polls is a tenth of the time waited so far, within these bounds.
 const POLL_MIN: Duration = Duration::from_millis(4);
@@ -142,14 +142,14 @@ struct SubscriberWait<'a> {
 impl<'a> SubscriberWait<'a> {
     async fn begin(config: &'a Config, lsn: Option<Lsn>) -> Result<(Self, Session), Stop> {
         let subscriber = session::subscriber(config, APPLICATION).await?;
-        let stream = unknown_stream::require(config, &subscriber).await?;
+        let command = lsn.map_or(StreamCommand::Wait, |_| StreamCommand::Inspect);
+        let stream = lifecycle::require_stream(config, &subscriber, command).await?;
         let (inventory, target) = match lsn {
             Some(lsn) => {
                 progress::wake_producer(config, APPLICATION).await;
                 (None, WalTarget::at(lsn))
             }
             None => {
-                switch_state::refuse_fenced(config, &subscriber).await?;
                 let inventory = copies::inventory(config).await?;
                 let publisher = session::primary(config, APPLICATION).await?;
                 let target = request_present(config, (&publisher, &subscriber)).await?;

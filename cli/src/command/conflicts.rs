@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value, json};
 use walbraid_admin::config::Config;
+use walbraid_admin::lifecycle::{self, StreamCommand};
 use walbraid_admin::published::explain_publisher_name;
 use walbraid_admin::session;
-use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::conflicts::{self, Filter};
 
@@ -18,7 +18,9 @@ pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Resul
         return Err(stop);
     }
     let subscriber = session::subscriber(config, "walbraid conflicts").await?;
-    let stream = unknown_stream::require(config, &subscriber).await?.name;
+    let stream = lifecycle::require_stream(config, &subscriber, StreamCommand::Inspect)
+        .await?
+        .name;
     let begin = "SET TimeZone = 'UTC'; BEGIN ISOLATION LEVEL REPEATABLE READ";
     subscriber.run(begin).await?;
     let mut filter = Filter::default();

@@ -13,12 +13,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use walbraid_admin::config::Config;
+use walbraid_admin::lifecycle::{self, StreamCommand};
 use walbraid_admin::session::{self, Session};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::diagnostics::explain;
 use walbraid_subscriber::diagnostics::recording::{self, Answer, Recording, Request};
-use walbraid_subscriber::store::{schema, streams};
 
 use crate::args;
 use crate::report::output::{block, json as print_json, line};
@@ -137,8 +137,8 @@ async fn ask(
     config: &Config,
     options: &args::DagArgs,
 ) -> Result<Vec<Request>, Failure> {
-    schema::require(subscriber).await?;
-    streams::require(subscriber, &config.stream).await?;
+    let stream = lifecycle::require_stream(config, subscriber, StreamCommand::Inspect);
+    stream.await.map_err(Failure::Definite)?;
     let transactions = usize::try_from(options.transactions).unwrap_or(usize::MAX);
     recording::ask(subscriber, &config.stream, transactions, options.timeout).await
 }

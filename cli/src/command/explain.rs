@@ -10,6 +10,7 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use walbraid_admin::config::Config;
+use walbraid_admin::lifecycle::{self, StreamCommand};
 use walbraid_admin::session;
 use walbraid_admin::text::{printable, time};
 use walbraid_reader::error::Failure;
@@ -17,7 +18,6 @@ use walbraid_schemas::Stop;
 use walbraid_subscriber::diagnostics::explain::{
     self, Counted, Explained, LaneExplained, LaneShare, Serial, TableExplained, Transactions,
 };
-use walbraid_subscriber::store::{schema, streams};
 
 use self::lanes::LanesSummary;
 use crate::report::output::{block, json as print_json};
@@ -53,8 +53,8 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
 async fn read(config: &Config) -> Result<(Vec<LaneExplained>, Vec<LaneShare>), Failure> {
     let subscriber = session::subscriber(config, "walbraid explain").await;
     let subscriber = subscriber.map_err(Failure::Definite)?;
-    schema::require(&subscriber).await?;
-    streams::require(&subscriber, &config.stream).await?;
+    let stream = lifecycle::require_stream(config, &subscriber, StreamCommand::Inspect);
+    stream.await.map_err(Failure::Definite)?;
     let lanes = explain::read(&subscriber, &config.stream).await?;
     Ok((
         lanes,

@@ -1,9 +1,9 @@
 //! `walbraid mark-synced`: clears out-of-sync marks after a manual repair. It compares no rows.
 
 use walbraid_admin::config::Config;
+use walbraid_admin::lifecycle::{self, StreamCommand};
 use walbraid_admin::published::explain_publisher_name;
 use walbraid_admin::session::{self, OrStop};
-use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::queries;
@@ -14,7 +14,9 @@ use crate::report::output::line;
 /// Clears the marks of the named tables, or none if one of the tables has no mark.
 pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(), Stop> {
     let subscriber = session::subscriber(config, "walbraid mark-synced").await?;
-    let stream = unknown_stream::require(config, &subscriber).await?.name;
+    let stream = lifecycle::require_stream(config, &subscriber, StreamCommand::Inspect)
+        .await?
+        .name;
     let mut marks = out_of_sync::read(&subscriber, &stream).await?;
     let name = |mark: &Mark| mark.table.to_string();
     let marked: Vec<String> = marks.iter().map(name).collect();

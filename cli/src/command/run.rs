@@ -17,12 +17,11 @@ use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
 use walbraid_admin::export::require_export;
-use walbraid_admin::pending_clone;
+use walbraid_admin::lifecycle::{StreamCommand, conclude_process};
 use walbraid_admin::promote::target::consume_until;
 use walbraid_admin::session::as_producer;
 use walbraid_admin::signals::listen;
-use walbraid_admin::startup::{resume, reversed, switched};
-use walbraid_admin::switch_state;
+use walbraid_admin::startup::resume;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -55,6 +54,7 @@ pub(crate) async fn produce(config: Config) -> Result<(), Stop> {
     let mut monitor = ProcessMonitor::default();
     let shutdown = CancellationToken::new();
     let pipeline = producer(config.clone(), &mut monitor, shutdown.clone());
+    let pipeline = conclude(&config, StreamCommand::Produce, shutdown.clone(), pipeline);
     run("producer", &config, monitor, shutdown, pipeline).await
 }
 
@@ -107,34 +107,21 @@ pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
         .into_iter()
         .map(|part| part.inspect(|_| shutdown.cancel()));
     let parts = join_all(parts).map(Result::from_iter);
-    let pipeline = accept_reversal(&config, parts);
+    let pipeline = conclude(&config, StreamCommand::Run, shutdown.clone(), parts);
     run(role, &config, monitor, shutdown.clone(), pipeline).await
 }
 
-/// Ends without an error if the stream has been reversed or switched. The error itself does not
-/// show that: the consumer may find the fence, or either part may find the stream removed.
-async fn accept_reversal(
+/// Runs the pipeline. If it fails, the stream's phase decides the outcome.
+async fn conclude(
     config: &Config,
+    command: StreamCommand,
+    shutdown: CancellationToken,
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
-    let ended = pipeline.await;
-    if ended.is_ok() {
-        return ended;
+    match pipeline.await {
+        Ok(()) => Ok(()),
+        Err(stop) => Box::pin(conclude_process(config, command, stop, &shutdown)).await,
     }
-    if !reversed::is_reversed(config).await {
-        if !Box::pin(switch_state::is_switched(config)).await {
-            return ended;
-        }
-        switched::log_switched(config);
-        return Ok(());
-    }
-    tracing::info!(
-        event = "stream_reversed",
-        hint = "Use the configuration file that \"walbraid cutover --reverse\" wrote.",
-        "stream \"{}\" has been reversed, so there is nothing left to run",
-        config.stream
-    );
-    Ok(())
 }
 
 /// Logs the export's error, and then lasts until the shutdown.
@@ -174,12 +161,7 @@ fn producer(
     monitor
         .readiness
         .require_part(ProcessPart::Producer, is_ready);
-    async move {
-        match early::alongside(early::of_publisher(&early), pipeline).await {
-            Ok(()) => Ok(()),
-            Err(stop) => Err(Box::pin(switch_state::explain_producer_error(&early, stop)).await),
-        }
-    }
+    async move { early::alongside(early::of_publisher(&early), pipeline).await }
 }
 
 fn consumer(
@@ -203,14 +185,8 @@ fn consumer(
     );
     let pipeline = drift::watch_beside(watched, drifted, pipeline);
     async move {
-        match early::alongside(early::of_subscriber(&early), pipeline).await {
-            Ok(()) => Ok(()),
-            Err(stop) => {
-                let stop = Box::pin(pending_clone::advise_joining(&early, stop)).await;
-                let stop = Box::pin(switch_state::explain_error(&early, stop)).await;
-                Box::pin(switched::outlast_switch(&early, stop, &shutdown)).await
-            }
-        }
+        let pipeline = early::alongside(early::of_subscriber(&early), pipeline);
+        conclude(&early, StreamCommand::Consume, shutdown, pipeline).await
     }
 }
 

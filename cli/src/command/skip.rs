@@ -1,8 +1,8 @@
 //! `walbraid skip`: discards the transaction that stopped the stream.
 
 use walbraid_admin::config::Config;
+use walbraid_admin::lifecycle::{self, StreamCommand};
 use walbraid_admin::session;
-use walbraid_admin::subscriber::unknown_stream;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::conflicts;
 use walbraid_subscriber::database::holder;
@@ -12,7 +12,9 @@ use crate::report::output::block;
 /// Records the request, which the consumer carries out when it next reaches the transaction.
 pub(crate) async fn run(config: &Config, lsn: Lsn) -> Result<(), Stop> {
     let subscriber = session::subscriber(config, "walbraid skip").await?;
-    let stream = unknown_stream::require(config, &subscriber).await?.name;
+    let stream = lifecycle::require_stream(config, &subscriber, StreamCommand::Skip)
+        .await?
+        .name;
     let next = if holder::waiting_holders(&subscriber, &stream)
         .await?
         .is_empty()

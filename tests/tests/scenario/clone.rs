@@ -85,11 +85,15 @@ mod long {
         copy.clone_from("clone", CloneMethod::BaseBackup).await;
         let url = format!("--set=subscriber.url={}", copy.url());
         let teardown = ["teardown", "--yes", "--without-slot", &url];
+        for command in [&teardown, &["resync", "--all", "--yes", &url]] {
+            let refusal = original.run(command).await.expect(19).stderr;
+            assert_has(&refusal, &["copy of another subscriber", "last used in"]);
+        }
+        // As in a copy that is older than schema version 7.
+        let forget = "UPDATE walbraid.lanes SET location_server = NULL";
+        Session::open(&copy.url()).await.run(forget).await;
         let refusal = original.run(&teardown).await.expect(19).stderr;
         assert_has(&refusal, &["copy of another subscriber", "holds no lane"]);
-        let resync = ["resync", "--all", "--yes", &url];
-        let report = original.run(&resync).await.expect(0).stdout;
-        assert!(!report.contains("created slot"), "{report}");
     }
 
     #[tokio::test]

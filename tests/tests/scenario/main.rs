@@ -42,6 +42,7 @@ mod installation;
 mod invalid_text;
 mod keyless;
 mod leaving;
+mod lifecycle;
 mod log;
 mod logical_messages;
 mod members;

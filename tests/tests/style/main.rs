@@ -4,6 +4,7 @@
 
 mod events;
 mod kafka;
+mod lifecycle;
 mod messages;
 mod schema_map;
 mod selection;

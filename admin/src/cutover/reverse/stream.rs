@@ -125,31 +125,6 @@ impl ReverseStream {
         operator.report(&format!("reversed  start the reverse stream with `{run}`"));
     }
 
-    /// Fails if an earlier cutover has fenced the stream. Its writes can no longer be checked.
-    pub(in crate::cutover) async fn refuse_repetition(
-        &self,
-        forward: &Config,
-        subscriber: &Session,
-    ) -> Result<(), Stop> {
-        let found = slot::inspect(subscriber, &self.config.producer.publisher.slot).await;
-        if found.or_stop("subscriber")?.is_none()
-            || streams::find_if_installed(subscriber, &forward.stream)
-                .await?
-                .is_some()
-                && streams::read_end(subscriber, &forward.stream)
-                    .await?
-                    .is_none()
-        {
-            return Ok(());
-        }
-        let message = format!("stream \"{}\" has been reversed already", forward.stream);
-        let [run, verify] = ["run", "verify"].map(|command| self.name_command(command));
-        Err(Stop::new(StopKind::Usage, message).hint(format!(
-            "Remove what is left of it with `walbraid teardown --yes`. Start the reverse stream \
-             with `{run}`, and compare the servers with `{verify}`."
-        )))
-    }
-
     /// Tries everything that can be rolled back.
     pub(super) async fn rehearse(&self, forward: &Config, old: &Session) -> Vec<CutoverObstacle> {
         let mut findings = Vec::new();

@@ -16,13 +16,13 @@ use crate::cutover::schema_version::{SchemaVersion, WatchedSchemas};
 use crate::cutover::sequences::SequencePlan;
 use crate::cutover::unreplicated::UnreplicatedData;
 use crate::cutover::{CutoverProcedure, PreparationMode, gate};
+use crate::lifecycle::{self, StreamCommand};
 use crate::operator::{Operator, ProgressDisplay};
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
 use crate::published::{ForeignSchemas, describe_search_path};
 use crate::publisher::scope::PublishedScope;
 use crate::session::{OrStop, Session};
-use crate::switch_state;
 use crate::write_gate::WriteGate;
 
 /// The first drains before the pause aim at this duration. Later ones may take half the limit.
@@ -96,7 +96,7 @@ impl<'a> CutoverProcedure<'a> {
     /// Checks the privileges and the other writers. Returns whether the publisher will be closed.
     async fn check_switch(&self, found: &mut Vec<CutoverObstacle>) -> Result<bool, Stop> {
         let (config, publisher) = (self.config, &self.publisher);
-        switch_state::refuse_opposite(config, publisher, "cutover --switch").await?;
+        lifecycle::admit(config, &self.subscriber, StreamCommand::Switch).await?;
         promotions::require_rights(&self.subscriber).await?;
         let has_pause = config.cutover.pause.is_some();
         let plan = gate::rehearse(config, publisher, has_pause, self.operator).await?;
@@ -115,7 +115,6 @@ impl<'a> CutoverProcedure<'a> {
         &mut self,
         found: &mut Vec<CutoverObstacle>,
     ) -> Result<(), Stop> {
-        switch_state::refuse_opposite(self.config, &self.publisher, "cutover --switch").await?;
         if !self.read_tables(found).await? || !Box::pin(self.await_stream(found)).await? {
             return Ok(());
         }

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::streams;
 use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchPhase, SwitchRecord};
 
 use super::RECORD_PATIENCE;
 use super::commands::SwitchTarget;
-use super::start::SwitchStart;
 use crate::config::Config;
 use crate::cutover::APPLICATION;
+use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::session::{self, Session};
 
@@ -124,27 +123,31 @@ impl<'a> RecordSession<'a> {
         Ok(record.await?.filter(|record| record.attempt == *attempt))
     }
 
-    /// Takes the lock, and finds out where to begin.
-    pub(super) async fn find_start(
-        &mut self,
-    ) -> Result<(SwitchStart, Option<SwitchAttempt>), Stop> {
+    /// Takes the lock, and returns the attempt that an earlier command has left.
+    pub(super) async fn take_over(&mut self) -> Result<Option<SwitchAttempt>, Stop> {
         self.lock().await?;
         let stream = &self.config.stream;
         self.run(async |session| {
-            let has_stream = streams::find_if_installed(session, stream).await?.is_some();
-            let (mut phase, mut end, mut attempt) = (None, None, None);
-            if has_stream {
-                end = streams::read_end(session, stream).await?;
-                let record = switches::read(session, stream).await?;
-                (phase, attempt) = record.map(|one| (one.phase, one.attempt)).unzip();
-            }
-            if let (Some(from @ SwitchPhase::Pausing), Some(attempt)) = (phase, &attempt) {
+            let Some(record) = switches::read(session, stream).await? else {
+                return Ok(None);
+            };
+            if record.phase == SwitchPhase::Pausing {
                 // Its command may still be running without the lock, and must not decide.
-                phase = (attempt.advance(session, from, SwitchPhase::Abandoning)).await?;
+                (record
+                    .attempt
+                    .advance(session, record.phase, SwitchPhase::Abandoning))
+                .await?;
             }
-            Ok((SwitchStart::choose(has_stream, phase, end), attempt))
+            Ok(Some(record.attempt))
         })
         .await
+    }
+
+    /// Reads the stream's phase in the session that has the lock.
+    pub(super) async fn read_phase(&mut self) -> Result<StreamPhase, Stop> {
+        let inquiry = PhaseInquiry::new(self.config, StreamCommand::Switch);
+        self.run(async |session| Ok(inquiry.read(Ok(session)).await))
+            .await
     }
 }
 

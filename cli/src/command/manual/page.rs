@@ -63,6 +63,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Operations", "operations", "kubernetes"),
     page!("Operations", "operations", "upgrading"),
     page!("Reference", "reference", "commands"),
+    page!("Reference", "reference", "phases"),
     page!("Reference", "reference", "json-output"),
     page!("Reference", "reference", "explain"),
     page!("Reference", "reference", "configuration"),

@@ -1,0 +1,92 @@
+//! Decides how `produce`, `consume` and `run` exit once their pipeline has stopped with an error.
+//!
+//! A process does not ask for the phase before it starts: the fence keeps it from doing harm, and
+//! it must start while a server is unavailable.
+
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::admission::{CommandAdmission, StreamCommand};
+use super::facts::PhaseInquiry;
+use super::phase::{OpenQuestion, StreamPhase};
+use crate::config::Config;
+
+const SWITCH_POLL: Duration = Duration::from_millis(250);
+
+/// Succeeds if a switch or a reversal has ended the stream. Otherwise it returns the error, with
+/// the phase's advice if the phase is its cause. The exit code stays the error's.
+pub async fn conclude_process(
+    config: &Config,
+    command: StreamCommand,
+    mut stop: Stop,
+    shutdown: &CancellationToken,
+) -> Result<(), Stop> {
+    let is_of_phase = stop.kind.is_loss_of_stream() || stop.kind == StopKind::LaneOwnedElsewhere;
+    // No phase makes a producer succeed, and its host may not reach the subscriber.
+    if command == StreamCommand::Produce && !is_of_phase {
+        return Err(stop);
+    }
+    let inquiry = PhaseInquiry::new(config, command);
+    let phase = inquiry.connect_and_read().await;
+    match phase.judge(command) {
+        CommandAdmission::Finish => log_end(&config.stream, &phase),
+        CommandAdmission::AwaitSwitch => {
+            let wait = shutdown.run_until_cancelled(Box::pin(await_switch(&inquiry)));
+            if wait.await.is_some() {
+                log_end(&config.stream, &phase);
+            }
+        }
+        CommandAdmission::Refuse(_) if is_of_phase => {
+            return Err(phase.describe_refusal(&config.stream, command, stop.kind));
+        }
+        CommandAdmission::Refuse(_) | CommandAdmission::Proceed => {
+            phase.correct_remedy(&config.stream, &mut stop);
+            return Err(stop);
+        }
+    }
+    Ok(())
+}
+
+/// A switch looks for late writes in the topic and waits for the export. So `run` must keep its
+/// producer and its export after the switch has fenced its consumer.
+async fn await_switch(inquiry: &PhaseInquiry<'_>) {
+    tracing::info!(
+        event = "stream_switching",
+        hint = "If \"walbraid cutover --switch\" was interrupted, run it again.",
+        "a switch has stopped the consumer; waiting for the switch to finish"
+    );
+    loop {
+        let subscriber = inquiry.connect_subscriber().await;
+        loop {
+            tokio::time::sleep(SWITCH_POLL).await;
+            match inquiry.read(subscriber.as_ref()).await {
+                StreamPhase::Unknown(OpenQuestion::Existence, _) => break,
+                phase if phase.judge(StreamCommand::Consume) == CommandAdmission::AwaitSwitch => {}
+                _ => return,
+            }
+        }
+    }
+}
+
+fn log_end(stream: &str, phase: &StreamPhase) {
+    let is_reversed = match phase {
+        StreamPhase::Ended(_) => true,
+        StreamPhase::Removed(ending) => ending.record.successor.is_some(),
+        _ => false,
+    };
+    if is_reversed {
+        tracing::info!(
+            event = "stream_reversed",
+            hint = "Use the configuration file that \"walbraid cutover --reverse\" wrote.",
+            "stream \"{stream}\" has been reversed, so there is nothing left to run"
+        );
+    } else {
+        tracing::info!(
+            event = "stream_switched",
+            hint = "If the switch had --reverse, use the configuration file that it wrote.",
+            "stream \"{stream}\" has been switched, so there is nothing left to run"
+        );
+    }
+}

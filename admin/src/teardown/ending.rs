@@ -1,0 +1,91 @@
+//! Removes a stream's rows, and writes or deletes the records of ended streams.
+//!
+//! A cutover leaves a record on the server that has got the clients. The user's teardown deletes it
+//! with either stream's configuration, once no reverse stream reads that server. A cutover back
+//! deletes it too, because the clients have left.
+
+use walbraid_schemas::Stop;
+use walbraid_subscriber::store::{ended_streams, streams};
+
+use super::report::TeardownReport;
+use super::triggers;
+use crate::config::Config;
+use crate::config::draft::reverse_name;
+use crate::lifecycle::{self, StreamPhase};
+use crate::options::TeardownCause;
+use crate::session::{self, Session};
+
+/// Removes the stream from the subscriber, and then the schema if nothing else needs it.
+pub(super) async fn remove_state(
+    config: &Config,
+    cause: TeardownCause,
+    subscriber: &Session,
+    has_stream: bool,
+    report: &mut TeardownReport,
+) -> Result<(), Stop> {
+    let name = &config.stream;
+    let has_successor =
+        cause == TeardownCause::Reversal || lifecycle::has_reverse_slot(config, subscriber).await?;
+    let keeps_record = has_successor || cause == TeardownCause::Switch;
+    let phase = lifecycle::read_stored_phase(config, subscriber).await?;
+    let end = phase.find_lasting_end().filter(|_| keeps_record);
+    let is_removed = if let Some(end) = end {
+        if cause != TeardownCause::Command {
+            let publisher = session::primary(config, "walbraid teardown").await?;
+            forget_predecessor(config, &publisher, report).await?;
+        }
+        let successor = has_successor.then(|| reverse_name(name));
+        ended_streams::replace_stream(subscriber, name, end, successor.as_deref()).await?
+    } else {
+        has_stream && streams::remove(subscriber, name).await?
+    };
+    if is_removed {
+        report
+            .removed
+            .push(format!("stream \"{name}\" with its origins"));
+        if cause != TeardownCause::Reversal {
+            report.note_subscriber();
+        }
+    }
+    if !keeps_record && ended_streams::delete(subscriber, name).await? {
+        report.removed.push(describe_record(name));
+    }
+    let has_record = end.is_some()
+        || keeps_record
+            && matches!(phase, StreamPhase::Removed(ending) if ending.record.last_lsn.is_some());
+    let schema = name_schema(subscriber);
+    if triggers::drop_schema(subscriber).await? {
+        report.removed.push(schema);
+    } else if has_record {
+        report.kept.push(format!(
+            "{schema}: it records the stream's end, so that setup cannot overwrite that database"
+        ));
+    } else if !report.removed.is_empty() {
+        report.kept.push(format!("{schema}: other streams use it"));
+    }
+    Ok(())
+}
+
+/// Deletes the publisher's record of the stream that the configured one has replaced.
+pub(super) async fn forget_predecessor(
+    config: &Config,
+    publisher: &Session,
+    report: &mut TeardownReport,
+) -> Result<(), Stop> {
+    let predecessor = reverse_name(&config.stream);
+    if ended_streams::delete(publisher, &predecessor).await? {
+        report.removed.push(describe_record(&predecessor));
+        if triggers::drop_schema(publisher).await? {
+            report.removed.push(name_schema(publisher));
+        }
+    }
+    Ok(())
+}
+
+fn describe_record(stream: &str) -> String {
+    format!("the record that stream \"{stream}\" has ended; setup no longer refuses it")
+}
+
+fn name_schema(server: &Session) -> String {
+    format!("schema \"walbraid\" on the {}", server.server())
+}

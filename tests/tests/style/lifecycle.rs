@@ -1,0 +1,32 @@
+//! Commands learn a stream's end and its switch only from its phase.
+
+use crate::messages::product_sources;
+use crate::text::check;
+
+const READS: &[&str] = &[
+    "streams::read_end",
+    "refuse_ended",
+    "is_prepared_reversal",
+    "ended_streams::read",
+    "switches::read",
+];
+
+/// A switch and a promotion also read these records, while they hold their lock.
+const READERS: &[&str] = &[
+    "admin/src/lifecycle/",
+    "admin/src/cutover/switch/",
+    "admin/src/promote.rs",
+];
+
+#[test]
+fn only_the_lifecycle_reads_the_end_and_the_switch_of_a_stream() {
+    let mut findings = Vec::new();
+    for (path, text) in product_sources() {
+        let is_in = |folders: &[&str]| folders.iter().any(|folder| path.starts_with(folder));
+        if is_in(&["admin/", "cli/"]) && !is_in(READERS) {
+            let reads = READS.iter().filter(|read| text.contains(**read));
+            findings.extend(reads.map(|read| format!("{path}: {read}")));
+        }
+    }
+    check("reads that bypass the stream's phase", &findings);
+}
