@@ -57,19 +57,6 @@ mod long {
             .consumer()
             .wait_for_log(event("table_out_of_sync").with("table public.t "))
             .await;
-
-        // It returns under another name, so the subscriber cannot repeat the RENAME.
-        let script = "ALTER TABLE stage.t RENAME TO u
-            ALTER TABLE stage.u SET SCHEMA public";
-        migrate(&bed.publisher().await, script).await;
-        pipeline.catch_up().await;
-        let status = pipeline.run(&["status"]).await.stdout;
-        assert!(status.contains("copied under its new name"), "{status}");
-        let subscriber = bed.subscriber().await;
-        subscriber.run("DROP TABLE t").await;
-        let cleared = event("table_in_sync").with("table public.t ");
-        pipeline.consumer().wait_for_log(cleared).await;
-        assert_same(&bed, &pipeline).await;
         assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "1");
         pipeline.terminate().await;
     }
@@ -210,6 +197,19 @@ mod long {
             .consumer()
             .wait_for_log(event("table_out_of_sync").with("table public.t "))
             .await;
+
+        // It returns under another name, so the subscriber cannot repeat the RENAME.
+        let script = "ALTER TABLE stage.t RENAME TO u
+            ALTER TABLE stage.u SET SCHEMA public";
+        migrate(&bed.publisher().await, script).await;
+        pipeline.catch_up().await;
+        let status = pipeline.run(&["status"]).await.stdout;
+        assert!(status.contains("copied under its new name"), "{status}");
+        let subscriber = bed.subscriber().await;
+        subscriber.run("DROP TABLE t").await;
+        let cleared = event("table_in_sync").with("table public.t ");
+        pipeline.consumer().wait_for_log(cleared).await;
+        assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
 }
