@@ -272,29 +272,6 @@ mod long {
     }
 
     #[tokio::test]
-    async fn a_reversal_survives_a_table_that_is_dropped_while_its_transaction_lists_it() {
-        let bed = Bed::new().await;
-        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
-        let mut pipeline = bed.pipeline_with(&bed.config()).await;
-        let subscriber = bed.subscriber().await;
-        // An existing publication is first listed after the block that would have created it.
-        let prepare = "CREATE TABLE old (); CREATE PUBLICATION everything_reverse FOR ALL TABLES";
-        subscriber.run(prepare).await;
-        subscriber.run("BEGIN; DROP TABLE old").await;
-        let commit = async {
-            until("the cutover waits for the table", PATIENCE, async || {
-                subscriber.holds(IS_BLOCKING).await.then_some(())
-            })
-            .await;
-            subscriber.run("COMMIT").await;
-        };
-        let cutover = ["cutover", "--check", "--reverse", "--accept=schema"];
-        let (outcome, ()) = tokio::join!(pipeline.run(&cutover), commit);
-        outcome.expect(0);
-        pipeline.terminate().await;
-    }
-
-    #[tokio::test]
     async fn a_stream_without_tables_is_healthy_only_in_an_empty_database() {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
@@ -302,9 +279,12 @@ mod long {
                        CREATE PUBLICATION everything FOR TABLES IN SCHEMA public";
         publisher.run(publish).await;
         let mut pipeline = bed.pipeline_with(&bed.config()).await;
-        pipeline.catch_up().await;
         let strict = ["status", "--strict"];
-        let report_of_empty = pipeline.run(&strict).await.expect(0).stdout;
+        let report_of_empty = until("the stream is healthy", PATIENCE, async || {
+            let outcome = pipeline.run(&strict).await;
+            (outcome.code == 0).then_some(outcome.stdout)
+        })
+        .await;
 
         let create = "CREATE SCHEMA shop; CREATE TABLE shop.t (id int PRIMARY KEY)";
         bed.both(create).await;

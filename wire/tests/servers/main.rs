@@ -8,6 +8,7 @@ mod authentication;
 mod bursts;
 mod copies;
 mod large;
+mod listing;
 mod replication;
 mod server;
 mod session;
