@@ -21,6 +21,10 @@ INSERT INTO sampled (id) VALUES (1);
 INSERT INTO braces DEFAULT VALUES;
 SELECT fill(0)"#;
 
+/// The columns with samples that not every form of times can hold, such as `infinity`.
+const EXTREME_TIMES: &str =
+    r#"["*.*.*_far*", "*.*.?_timestamp_3*", "*.*.?_time_0*", "*.*.?_time_6*"]"#;
+
 fn read_defaults(event: &DecodedEvent) -> Vec<Value> {
     let schema: Value = event.schema.parse().unwrap();
     let fields = schema["fields"][0]["type"][1]["fields"].as_array().unwrap();
@@ -34,8 +38,12 @@ async fn export_defaults(settings: &[(&str, &str)]) {
     publisher.run(include_str!("../debezium/types.sql")).await;
     publisher.run(SAMPLE_DEFAULTS).await;
     let mut config = alone(&bed);
-    for (key, value) in [("format", "avro")].iter().chain(settings) {
+    config.text("export", "format", "avro");
+    for (key, value) in settings {
         config.text("export", key, value);
+        if *key == "times" {
+            config.set("export", "text_columns", EXTREME_TIMES);
+        }
     }
     let pipeline = bed.set_up(&config).await;
     // The second process finds the schemas of the first, and then one that differs in a default.
