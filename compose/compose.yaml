@@ -1,7 +1,6 @@
 # The whole pipeline in containers: two PostgreSQL servers, Kafka, a Schema Registry, the producer,
 # two consumers that share four partitions, an exporter, and the demo's shop with its rows and load.
 # README.md has the commands and the addresses.
-version: "3.8"
 
 x-postgres: &postgres
   image: postgres:18
@@ -16,12 +15,12 @@ x-postgres: &postgres
   healthcheck:
     # By TCP: while the image initializes, the server listens on its socket only.
     test: ["CMD", "pg_isready", "--host", "127.0.0.1", "--username", "postgres"]
-    interval: 1s
+    interval: 4s
     timeout: 5s
     retries: 60
 
 x-walbraid: &walbraid
-  image: walbraid-sample
+  image: ${WALBRAID_IMAGE:-walbraid-sample}
   build:
     context: ..
     dockerfile: compose/Dockerfile
@@ -41,9 +40,9 @@ x-process: &process
       - bash
       - -c
       - exec 3<>/dev/tcp/127.0.0.1/9464; printf 'GET /health HTTP/1.0\r\n\r\n' >&3; grep -q '200 OK' <&3
-    interval: 2s
+    interval: 4s
     timeout: 5s
-    retries: 30
+    retries: 60
 
 services:
   publisher:
@@ -69,7 +68,7 @@ services:
       KAFKA_HEAP_OPTS: -Xmx512m
     healthcheck:
       test: ["CMD", "bash", "-c", "</dev/tcp/localhost/9092"]
-      interval: 1s
+      interval: 4s
       timeout: 5s
       retries: 60
 
@@ -84,7 +83,7 @@ services:
         condition: service_healthy
     healthcheck:
       test: ["CMD", "curl", "--fail", "--silent", "http://localhost:9000/health/ready"]
-      interval: 2s
+      interval: 4s
       timeout: 5s
       retries: 60
 
@@ -138,9 +137,12 @@ services:
       setup:
         condition: service_completed_successfully
 
+  # Runs for an hour, compares both servers, and starts again.
   load:
     <<: *walbraid
-    command: ["demo", "--config", "/walbraid.toml", "--only", "load"]
+    command: ["demo", "--config", "/walbraid.toml", "--only", "load", "--rate=10", "--seconds=3600"]
+    restart: unless-stopped
+    stop_signal: SIGKILL
     depends_on:
       producer:
         condition: service_healthy
