@@ -37,7 +37,7 @@ use crate::session;
 use crate::startup::{refusal, resume, same_database};
 use crate::stream_slot;
 use crate::subscriber::{self, SetUp};
-use crate::subscriber::{conflicts, fan_out, locale, out_of_sync, tables};
+use crate::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};
 
 /// What is said of a thing that is to come.
 const NOT_THERE: &str = "does not exist yet; `walbraid setup` creates it";
@@ -263,6 +263,9 @@ async fn subscriber(
         findings.extend(out_of_sync::findings(config, &session).await);
         // Other checks report a schema that cannot be read.
         findings.extend(trust::check_schema(&session).await.ok().flatten());
+        if let Ok(Some(stop)) = location::find_copy(&session, &config.stream).await {
+            findings.push(lifecycle::warn_of("subscriber: location", stop));
+        }
     }
     findings.extend(conflicts::findings(config, &session).await);
     // A publisher that is away is reported already.

@@ -49,7 +49,7 @@ use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
 use crate::stream_slot;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
-use crate::subscriber::progress;
+use crate::subscriber::{location, progress};
 use crate::write_gate::read_closure;
 use export::ExportReport;
 use failover::FailoverReport;
@@ -88,6 +88,8 @@ pub struct SubscriberStatus {
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
     phase: StreamPhase,
+    /// Says that this database may be a copy of another subscriber.
+    copy_warning: Option<Stop>,
     /// Says that a switch has closed the database to writes, if one has.
     pub closure: Option<String>,
 }
@@ -375,6 +377,7 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
+        copy_warning: location::find_copy(&session, &stream.name).await?,
         phase: lifecycle::read_stored_phase(config, &session).await?,
         closure: describe_closure(&session).await?,
         marks,

@@ -1,7 +1,7 @@
 //! Reports the phase of a stream that is neither new nor active.
 
-use walbraid_schemas::StopKind;
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams::StreamEnd;
 
 use crate::lifecycle::StreamPhase;
@@ -41,9 +41,14 @@ pub(super) fn report_phase(phase: &StreamPhase, stream: &str) -> Option<Finding>
         | StreamPhase::Active
         | StreamPhase::Unknown(..) => return None,
     };
+    Some(warn_of(subject, stop))
+}
+
+/// A warning in the words of an error.
+pub(super) fn warn_of(subject: &str, stop: Stop) -> Finding {
     let finding = Finding::warning(subject, stop.message, stop.hint.unwrap_or_default());
-    Some(match stop.detail {
+    match stop.detail {
         Some(detail) => finding.detail(detail),
         None => finding,
-    })
+    }
 }

@@ -47,7 +47,7 @@ WHERE NOT current_setting('track_counts')::bool
 const FIRST_RUN: &str = "SELECT WHERE pg_last_wal_replay_lsn() <= $1::text::pg_lsn";
 
 impl SourceSetup<'_> {
-    /// Creates the stream that a clone will join. It does not connect to the subscriber.
+    /// Creates the stream that a clone will join. It does not need the subscriber.
     pub(super) async fn set_up_for_clone(
         &self,
         operator: &'static dyn Operator,

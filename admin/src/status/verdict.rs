@@ -96,12 +96,27 @@ impl StreamVerdict {
     pub fn judge(report: &StreamReport<'_>) -> Self {
         let mut verdict = Self::default();
         verdict.judge_switch(report);
+        if let Some(ending) = report.ending() {
+            let reason = Reason::from(&ending.describe_fenced(&report.config.stream));
+            verdict.add(ProblemKind::Stopped, "the stream has ended", Some(reason));
+        }
         // The consumer is stopped for good, so the usual remedies would be wrong.
-        if report.switch().is_some_and(|one| one.phase.is_decided()) {
+        if report.ending().is_some() || report.switch().is_some_and(|one| one.phase.is_decided()) {
             verdict.judge_servers(report);
             return verdict;
         }
-        verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
+        let is_unconsumed = (report.lanes.iter()).all(|lane| lane.consumer == StreamAnswer::No);
+        let subscriber = report.subscriber.as_ref().filter(|_| is_unconsumed);
+        // The lanes would advise starting a consumer, which makes a copy count as the original.
+        if let Some(warning) = subscriber.and_then(|one| one.copy_warning.as_ref()) {
+            verdict.add(
+                ProblemKind::Down,
+                "no consumer is running",
+                Some(warning.into()),
+            );
+        } else {
+            verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
+        }
         if let Some(subscriber) = &report.subscriber {
             verdict.note_causes(&subscriber.stopped);
         }

@@ -80,9 +80,30 @@ async fn a_copy_spares_the_stopped_stream_until_it_is_declared_the_original() {
         assert_has(&refusal, &["copy of another subscriber"]);
     }
     assert!(bed.topic.exists().await);
+    for command in ["status", "check"] {
+        let report = pipeline.run(&[command, &url]).await.expect(0).stdout;
+        assert_has(&report, &["Start no consumer on a copy"]);
+    }
 
     let remedy = &refusal[refusal.find("UPDATE").unwrap()..=refusal.rfind(';').unwrap()];
     copy.subscriber().await.run(remedy).await;
     pipeline.run(&["teardown", "--yes", &url]).await.expect(0);
     assert!(!bed.topic.exists().await);
+}
+
+#[tokio::test]
+async fn a_promoted_stream_that_lost_its_slot_is_not_advised_to_resync() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let pipeline = bed.set_up(&bed.config()).await;
+    pipeline.run(&["promote", "--force"]).await.expect(0);
+    let drop = format!("SELECT pg_drop_replication_slot('{}')", bed.name);
+    bed.publisher().await.run(&drop).await;
+    for command in ["produce", "status", "check", "setup"] {
+        let outcome = pipeline.run(&[command]).await;
+        let output = outcome.stdout + &outcome.stderr;
+        assert_has(&output, &["has been promoted"]);
+        assert!(!output.contains("resync"), "{command}: {output}");
+    }
+    assert_has(&pipeline.run(&["status"]).await.stdout, &["ended at 20"]);
 }
