@@ -43,7 +43,8 @@ pub(super) async fn remove_state(
         report
             .removed
             .push(format!("stream \"{name}\" with its origins"));
-        if cause != TeardownCause::Reversal {
+        // The note advises init's undo, which would delete the record.
+        if cause == TeardownCause::Command && end.is_none() {
             report.note_subscriber();
         }
     }

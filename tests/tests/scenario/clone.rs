@@ -45,8 +45,8 @@ mod long {
         pipeline.run(&["setup", "--for-clone"]).await.expect(0);
         let again = pipeline.run(&["setup", "--for-clone"]).await.expect(0);
         assert!(again.stdout.contains("already set up"), "{}", again.stdout);
-        for command in ["status", "check", "doctor"] {
-            let report = pipeline.run(&[command]).await.expect(0).stdout;
+        for command in [&["status"][..], &["check"], &["doctor", "--max-age=3600"]] {
+            let report = pipeline.run(command).await.expect(0).stdout;
             assert!(report.contains(WAITS), "{report}");
         }
         let alone = bed.write(bed.config().remove_section("subscriber"), "alone");

@@ -23,7 +23,8 @@ async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
     let pipeline = bed.set_up(&config).await;
     let mut process = Process::start(&pipeline.config, &["run"]);
     pipeline.catch_up().await;
-    pipeline.run(&["cutover", "--switch"]).await.expect(0);
+    let switched = pipeline.run(&["cutover", "--switch"]).await.expect(0);
+    assert!(!switched.stdout.contains("subscriber --undo"));
     assert_eq!(process.expect_in_log("").end().await, 0);
     let subscriber = bed.subscriber().await;
     subscriber.run("INSERT INTO o VALUES (1, 7)").await;
