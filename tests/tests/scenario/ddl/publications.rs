@@ -200,6 +200,8 @@ mod long {
 
         // It returns under another name, so the subscriber cannot repeat the RENAME.
         let script = "ALTER TABLE stage.t RENAME TO u
+            ALTER INDEX stage.t_pkey RENAME TO u_pkey
+            ALTER SEQUENCE stage.t_id_seq RENAME TO u_id_seq
             ALTER TABLE stage.u SET SCHEMA public";
         migrate(&bed.publisher().await, script).await;
         pipeline.catch_up().await;
