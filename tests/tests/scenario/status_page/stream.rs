@@ -212,8 +212,6 @@ mod long {
         let address = url.trim_start_matches("http://").trim_end_matches('/');
         let server = Process::start(&file, &["status", "--listen", address, "--watch", "3600"]);
         browser.wait_for(&[HEALTHY, "Schema differences, "]).await;
-        let taken = run(&file, &["status", "--listen", address]).await.stops(2);
-        assert!(taken.contains("Set --listen to a free address"), "{taken}");
         let carried = proxy.carried_bytes();
         let visits = "for (let n = 0; n < 50; n++) {
             const request = new XMLHttpRequest();
@@ -222,6 +220,9 @@ mod long {
             JSON.parse(request.response).view.health }";
         assert_eq!(browser.evaluate(visits).await, "healthy");
         assert_eq!(proxy.carried_bytes(), carried);
+        // This comes last, because the proxy may still carry the end of the command's session.
+        let taken = run(&file, &["status", "--listen", address]).await.stops(2);
+        assert!(taken.contains("Set --listen to a free address"), "{taken}");
         server.terminate().await;
         pipeline.terminate().await;
     }
