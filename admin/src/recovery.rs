@@ -22,6 +22,7 @@ use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::operator::Operator;
+use crate::text::append_sentence;
 
 pub(crate) use self::diagnosis::diagnose;
 use crate::config::Config;
@@ -252,8 +253,7 @@ async fn recreate(
 
 /// Adds the remedy to an error that ends a recovery halfway.
 pub(crate) fn unfinished(mut stop: Stop) -> Stop {
-    let hint = stop.hint.take().map(|hint| hint + " ").unwrap_or_default();
-    stop.hint(format!(
-        "{hint}No copy was requested: run \"walbraid resync --all\" again."
-    ))
+    let hint = "No copy was requested: run \"walbraid resync --all\" again.";
+    append_sentence(&mut stop.hint, hint);
+    stop
 }

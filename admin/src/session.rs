@@ -7,6 +7,7 @@
 mod slot_server;
 
 use std::ops::Deref;
+use std::time::Duration;
 
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
@@ -204,6 +205,12 @@ pub(crate) async fn query_subscriber_defaults(config: &Config, select: &str) -> 
 pub(crate) async fn subscriber_zone(config: &Config) -> Result<String, Stop> {
     let row = query_subscriber_defaults(config, "SHOW TimeZone").await?;
     Ok(row.get(0))
+}
+
+/// The error for a server that has not answered in time.
+pub(crate) fn describe_silence(server: &str, patience: Duration) -> Stop {
+    let message = format!("{server}: no response within {} s", patience.as_secs());
+    Stop::new(StopKind::ServerUnreachable, message)
 }
 
 /// An error of a server, in its own words.

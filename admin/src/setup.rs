@@ -60,7 +60,7 @@ use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copied;
-use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
+use crate::lifecycle::{PhaseInquiry, StreamCommand};
 use crate::operator::Operator;
 use crate::options::{SchemaExtent, SetupArgs};
 use crate::session::{self, OrStop, Session};
@@ -69,6 +69,7 @@ use crate::startup::resume;
 use crate::stream_slot;
 use crate::subscriber::{conflicts, fan_out, out_of_sync, statistics};
 use crate::subscriber::{has_foreign_schema, refuse_foreign_schema};
+use crate::text::append_sentence;
 
 /// The schema holds row values, so its tables cannot be readable for every role that takes backups.
 const BACKUP_NOTE: &str = "to back up the subscriber, run pg_dump as a superuser or a member of \
@@ -244,7 +245,7 @@ impl SetupRun<'_> {
             .read(Ok(self.subscriber))
             .await;
         phase.admit(&self.config.stream, StreamCommand::Setup)?;
-        if !(matches!(phase, StreamPhase::Ended(_)) && self.is_stream_ready().await?) {
+        if !(phase.finishes(StreamCommand::Setup) && self.is_stream_ready().await?) {
             return Ok(true);
         }
         self.install(&mut SetupProgress::new(operator)).await?;
@@ -527,13 +528,11 @@ impl SetupProgress {
             true => "The slot remains and retains WAL on the publisher",
             false => "The objects created so far remain",
         };
-        let hint = stop
-            .hint
-            .map_or_else(String::new, |hint| format!("{hint} "));
-        stop.hint = Some(format!(
-            "{hint}{stays}: run \"walbraid setup\" again{flag} to continue, or \
+        let hint = format!(
+            "{stays}: run \"walbraid setup\" again{flag} to continue, or \
              \"walbraid teardown\" to remove the stream."
-        ));
+        );
+        append_sentence(&mut stop.hint, &hint);
         stop
     }
 }

@@ -318,13 +318,7 @@ async fn limit_query<T>(
     query: impl Future<Output = Result<T, Stop>>,
 ) -> Result<T, Stop> {
     let answer = tokio::time::timeout(refusal::PATIENCE, query).await;
-    answer.map_err(|_| describe_silence(server).hint(hint))?
-}
-
-fn describe_silence(server: &str) -> Stop {
-    let seconds = refusal::PATIENCE.as_secs();
-    let message = format!("{server}: no response within {seconds} s");
-    Stop::new(StopKind::ServerUnreachable, message)
+    answer.map_err(|_| session::describe_silence(server, refusal::PATIENCE).hint(hint))?
 }
 
 /// Fails if the subscriber lacks the stream, unless that waits for the returned clone. `failure` is

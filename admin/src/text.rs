@@ -9,6 +9,12 @@ pub fn count_of(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Adds a sentence to an error's detail or hint.
+pub(crate) fn append_sentence(text: &mut Option<String>, sentence: &str) {
+    let start = text.take().map(|text| text + " ").unwrap_or_default();
+    *text = Some(start + sentence);
+}
+
 /// Quotes the text for a POSIX shell, if it needs that.
 pub fn shell_word(text: &str) -> String {
     let is_plain = |one: char| one.is_ascii_alphanumeric() || "/_-.:".contains(one);

@@ -89,6 +89,11 @@ impl StreamPhase {
         }
     }
 
+    /// Whether the command has no work left in this phase.
+    pub(crate) fn finishes(&self, command: StreamCommand) -> bool {
+        self.judge(command) == Finish
+    }
+
     pub(super) fn judge(&self, command: StreamCommand) -> CommandAdmission {
         match (self, command) {
             (Self::Active, _) => Proceed,
@@ -164,6 +169,7 @@ fn judge_ended(ending: &StreamEnding, command: StreamCommand) -> CommandAdmissio
     );
     match command {
         Run if ending.is_handover() => Finish,
+        Setup => Finish,
         // With both streams, every change would come back to its server.
         Resync { is_whole: true } | Cutover { reverse: true } if ending.has_reverse_slot => {
             CONTRADICTS
@@ -172,7 +178,7 @@ fn judge_ended(ending: &StreamEnding, command: StreamCommand) -> CommandAdmissio
         Resync { is_whole: false } | Repair | ApplySchema | Switch | Consume | Run => IS_FENCED,
         // It asks before it discards the subscriber's writes.
         Resync { is_whole: true } => Proceed,
-        Setup | SetupForClone | Teardown { .. } | Skip | Cutover { .. } | Promote { .. } => Proceed,
+        SetupForClone | Teardown { .. } | Skip | Cutover { .. } | Promote { .. } => Proceed,
         Wait | Inspect | Status | Diagnose | Produce => Proceed,
     }
 }

@@ -11,7 +11,7 @@ use super::admission::{CommandAdmission, StreamCommand};
 use super::phase::{OpenQuestion, StreamAbsence, StreamEnding, StreamPhase};
 use crate::pending_clone::describe_clone;
 use crate::text::time::rfc3339;
-use crate::text::{printable, shell_word};
+use crate::text::{append_sentence, printable, shell_word};
 
 const SETUP_HINT: &str = "Run walbraid setup.";
 
@@ -63,10 +63,10 @@ impl StreamPhase {
             }
             // Only the slot's name has shown this end.
             (Self::Removed(ending), StreamCommand::Setup)
-                if ending.record.last_lsn.is_none() && !ending.is_publisher_closed =>
+                if ending.is_inferred && !ending.is_publisher_closed =>
             {
                 let way_out = "If that stream is unrelated, choose another \"publisher.slot\".";
-                append(&mut stop.hint, way_out);
+                append_sentence(&mut stop.hint, way_out);
             }
             (Self::Unknown(OpenQuestion::Absence, cause), _) if kind != cause.kind => {
                 stop = describe_missing(stream)
@@ -79,7 +79,7 @@ impl StreamPhase {
             _ => {}
         }
         if let Some(way_out) = self.find_way_out(command) {
-            append(&mut stop.hint, way_out);
+            append_sentence(&mut stop.hint, way_out);
         }
         stop.kind = kind;
         stop
@@ -113,11 +113,6 @@ impl StreamPhase {
             stop.hint = advice.hint;
         }
     }
-}
-
-fn append(text: &mut Option<String>, sentence: &str) {
-    let start = text.take().map(|text| text + " ").unwrap_or_default();
-    *text = Some(start + sentence);
 }
 
 fn describe_missing(stream: &str) -> Stop {
@@ -191,14 +186,14 @@ impl StreamEnding {
         if let Some(time) = self.record.ended_at.map(rfc3339) {
             let position = self.record.last_lsn.map(|lsn| format!(", at LSN {lsn}"));
             let position = position.unwrap_or_default();
-            append(
+            append_sentence(
                 &mut stop.detail,
                 &format!("The stream ended at {time}{position}."),
             );
         }
         if let Some(successor) = self.record.successor.as_deref().map(printable) {
             let sentence = format!("Stream \"{successor}\" was set up to replicate the other way.");
-            append(&mut stop.detail, &sentence);
+            append_sentence(&mut stop.detail, &sentence);
         }
     }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::sync::OnceCell;
 use walbraid_producer::source::slot;
-use walbraid_schemas::{Stop, StopKind};
-use walbraid_subscriber::store::ended_streams::{self, EndRecord};
+use walbraid_schemas::Stop;
+use walbraid_subscriber::store::ended_streams;
 use walbraid_subscriber::store::schema;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 
@@ -169,10 +169,7 @@ impl<'a> PhaseInquiry<'a> {
             PATIENCE
         };
         let answer = tokio::time::timeout(patience, question).await;
-        answer.map_err(|_| {
-            let message = format!("{server}: no response within {} s", patience.as_secs());
-            Stop::new(StopKind::ServerUnreachable, message)
-        })?
+        answer.map_err(|_| session::describe_silence(server, patience))?
     }
 
     async fn connect_publisher(&self) -> Result<&Session, Stop> {
@@ -202,7 +199,7 @@ impl<'a> PhaseInquiry<'a> {
                     .take_if(|ending| Some(&ending.record) == original.as_ref());
             }
             if is_closed {
-                let switched = StreamEnding::new(EndRecord::new(StreamEnd::Switched));
+                let switched = StreamEnding::infer(StreamEnd::Switched);
                 facts.ending.get_or_insert(switched).record.end = StreamEnd::Switched;
             }
         }
@@ -243,7 +240,7 @@ async fn read_stored_facts(config: &Config, subscriber: &Session) -> Result<Stre
     let is_absent = matches!(facts.stream, StreamFact::Absent);
     facts.ending = record.map(StreamEnding::new);
     if (is_absent || facts.ending.is_some()) && has_reverse_slot(config, subscriber).await? {
-        let reversed = StreamEnding::new(EndRecord::new(StreamEnd::Reversed));
+        let reversed = StreamEnding::infer(StreamEnd::Reversed);
         let ending = facts.ending.get_or_insert(reversed);
         ending.has_reverse_slot = true;
         ending.record.successor = Some(reverse_name(name));

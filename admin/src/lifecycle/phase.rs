@@ -39,6 +39,8 @@ pub(super) struct StoredStream {
 #[derive(Clone, Debug)]
 pub(crate) struct StreamEnding {
     pub(crate) record: EndRecord,
+    /// Whether the subscriber stores no record, and only a slot or a closure shows the end.
+    pub(crate) is_inferred: bool,
     /// Whether the subscriber has the slot of the stream in the other direction.
     pub(super) has_reverse_slot: bool,
     /// The configuration file of that stream, if the publisher has named it.
@@ -51,9 +53,17 @@ impl StreamEnding {
     pub(super) fn new(record: EndRecord) -> Self {
         Self {
             record,
+            is_inferred: false,
             has_reverse_slot: false,
             reverse_file: None,
             is_publisher_closed: false,
+        }
+    }
+
+    pub(super) fn infer(end: StreamEnd) -> Self {
+        Self {
+            is_inferred: true,
+            ..Self::new(EndRecord::new(end))
         }
     }
 

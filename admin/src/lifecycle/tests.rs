@@ -67,12 +67,12 @@ ready decided                  | switching        | C. CC CCCFF CC. CC F... .w.
 ready resumed switching        | switching        | C. C. CCCFF CC. CC F... .w.
 ready resumed running          | switching        | C. CC CCCFF CC. CC F... .w.
 ready resumed switched         | switching        | C. C. CCCFF CC. CC F... .00
-ready promoted                 | ended            | .. .. F..FF ..F .. .... .FF
-ready pausing promoted         | ended            | .. .. F..FF ..F .. .... .FF
-ready reversing slot           | ended            | .. .. FC.FF .CF .. .... .FF
-ready reversed slot            | ended            | .. .. FC.FF .CF .. .... .F0
-ready failed                   | ended            | .. .. F..FF ..F .. .... .FF
-ready switched                 | ended            | .. .. FF.FF ..F .. F... .F0
+ready promoted                 | ended            | 0. .. F..FF ..F .. .... .FF
+ready pausing promoted         | ended            | 0. .. F..FF ..F .. .... .FF
+ready reversing slot           | ended            | 0. .. FC.FF .CF .. .... .FF
+ready reversed slot            | ended            | 0. .. FC.FF .CF .. .... .F0
+ready failed                   | ended            | 0. .. F..FF ..F .. .... .FF
+ready switched                 | ended            | 0. .. FF.FF ..F .. F... .F0
 switched                       | removed          | CC .. NNNCN NN0 NN NNN. NN0
 switched no-publisher no-kafka | removed          | CC .. NNNCN NN0 NN NNN. NN0
 reversed slot                  | removed          | CC .. NNNCN NC0 NN NNN. NN0

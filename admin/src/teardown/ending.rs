@@ -52,8 +52,7 @@ pub(super) async fn remove_state(
         report.removed.push(describe_record(name));
     }
     let has_record = end.is_some()
-        || keeps_record
-            && matches!(phase, StreamPhase::Removed(ending) if ending.record.last_lsn.is_some());
+        || keeps_record && matches!(phase, StreamPhase::Removed(ending) if !ending.is_inferred);
     let schema = name_schema(subscriber);
     if triggers::drop_schema(subscriber).await? {
         report.removed.push(schema);
