@@ -239,11 +239,7 @@ mod long {
             .run(&format!("{TABLE}; {}", insert(1, ROWS, "repeat('a', 30)")))
             .await;
         let mut config = alone(&bed);
-        config.set("export", "transaction_timeout_ms", 4_000).set(
-            "export",
-            "transaction_metadata",
-            true,
-        );
+        config.set("export", "transaction_metadata", true);
         let mut pipeline = bed.set_up(&config).await;
         pipeline.start_producer();
         let mut exporter = start(&pipeline, "export");
@@ -254,6 +250,14 @@ mod long {
         };
         until("rows are committed", PATIENCE, is_copying).await;
         exporter.kill().await;
+        exporter = start(&pipeline, "export");
+        exporter.expect_in_log(event("retry_started"));
+        wait(&pipeline).await;
+
+        // A chunk of the copy is never split, and can outlast this timeout on a busy machine.
+        exporter.terminate().await;
+        config.set("export", "transaction_timeout_ms", 4_000);
+        config.write(&pipeline.config);
         exporter = start(&pipeline, "export");
         exporter
             .expect_in_log(event("export_transaction_split"))
