@@ -1,7 +1,7 @@
 //! Turns a table's changes into the keys and values of Debezium's events.
 //!
 //! The crate is pure: no I/O, clock, randomness or async. The output of Debezium's PostgreSQL
-//! connector is its specification, and `docs/guides/coming-from-debezium.md` lists the differences.
+//! connector is its specification, and `docs/reference/export-behavior.md` lists the differences.
 //!
 //! A [`TableEncoder`] derives a table's Kafka Connect schemas once, and then writes each change
 //! directly as Avro or JSON into an [`EventBuffer`]. A value that its field cannot hold is refused.

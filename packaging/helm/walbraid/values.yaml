@@ -34,7 +34,7 @@ producer:
   port: 9464
   extraArgs: []
   resources: {}
-# The consumers share the lanes. Those without a lane stand by.
+# In dependency order, the consumers share the lanes. Those without a lane stand by.
 consumer:
   enabled: true
   replicas: 2
