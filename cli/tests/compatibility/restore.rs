@@ -54,14 +54,23 @@ pub(crate) fn from_hex(value: &Value) -> Vec<u8> {
 
 /// An empty registry assigns the original ids if the schemas arrive in the original order.
 pub(crate) async fn restore_schemas(schemas: &[Value], registry_url: &str) {
-    let client = reqwest::Client::new();
     for schema in schemas {
         let subject = schema["subject"].as_str().unwrap();
-        let request = client.post(format!("{registry_url}/subjects/{subject}/versions"));
-        let response = request.json(&json!({ "schema": schema["schema"] })).send();
-        let answer: Value = response.await.unwrap().json().await.unwrap();
-        assert_eq!(answer["id"], schema["id"], "{answer}");
+        let text = schema["schema"].as_str().unwrap();
+        assert_eq!(
+            register_schema(registry_url, subject, text).await,
+            schema["id"]
+        );
     }
+}
+
+/// Returns the schema's id.
+pub(crate) async fn register_schema(registry_url: &str, subject: &str, schema: &str) -> u64 {
+    let url = format!("{registry_url}/subjects/{subject}/versions");
+    let request = reqwest::Client::new().post(url);
+    let response = request.json(&json!({ "schema": schema })).send();
+    let answer: Value = response.await.unwrap().json().await.unwrap();
+    answer["id"].as_u64().unwrap_or_else(|| panic!("{answer}"))
 }
 
 /// The bytes in the member `text`, or else in the hexadecimal member `hex`. A tombstone has none.

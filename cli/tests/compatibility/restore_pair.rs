@@ -6,11 +6,12 @@ use std::path::PathBuf;
 
 use futures_util::future::join_all;
 use serde_json::Value;
+use walbraid_schemas::envelope::Version;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::session::{Session, with_database};
 use walbraid_tests::stack::Stack;
 
-use crate::restore::{restore_records, side_topic};
+use crate::restore::{register_schema, restore_records, side_topic};
 use crate::{R72E94695, Release};
 
 /// The names of the replication origins contain the OID.
@@ -114,6 +115,15 @@ impl RestoredPair {
             let mut own = records.clone();
             own.retain(|record| record["suffix"] == stored["suffix"]);
             restore_records(&topic, 1, &own).await;
+            // The registry is shared, so the id in the records may belong to any schema.
+            if own
+                .iter()
+                .any(|record| record["headers"]["walbraid.kind"].is_string())
+            {
+                let subject = format!("{}-value", topic.name);
+                let registry_url = &self.bed.stack.addresses.registry_url;
+                register_schema(registry_url, &subject, Version::V1.schema()).await;
+            }
             let (key, value) = stored["setting"].as_str().unwrap().split_once('=').unwrap();
             topic.configure(key, value).await;
         };
