@@ -40,6 +40,7 @@ use crate::options::promotion::PromoteArgs;
 use crate::published::describe_search_path;
 use crate::startup::refusal::PATIENCE;
 use crate::subscriber::statistics;
+use crate::text::append_sentence;
 use crate::write_gate::{self, WriteGate};
 
 const APPLICATION: &str = "walbraid promote";
@@ -349,9 +350,10 @@ pub fn find_first_lost(history: &AppliedHistory) -> Lsn {
 
 /// Adds the way around a topic that cannot be applied.
 fn offer_applied(mut stop: Stop) -> Stop {
-    let hint = stop.hint.take().map(|hint| hint + " ").unwrap_or_default();
-    stop.hint(format!(
-        "{hint}Then run \"walbraid promote\" again. To give up the rest of the topic, add \
-         --without-kafka."
-    ))
+    append_sentence(
+        &mut stop.hint,
+        "Then run \"walbraid promote\" again. To give up the rest of the topic, add \
+         --without-kafka.",
+    );
+    stop
 }

@@ -5,6 +5,7 @@ use walbraid_schemas::Stop;
 
 use crate::config::Config;
 use crate::operator::Operator;
+use crate::text::append_sentence;
 
 pub(super) const CONSEQUENCE: &str =
     "If the export has lost changes too, it starts again and marks its tables.";
@@ -25,10 +26,11 @@ pub(super) async fn reset_if_lost(config: &Config, operator: &dyn Operator) -> R
         Ok(())
     };
     reset.await.map_err(|mut stop: Stop| {
-        let hint = stop.hint.take().map(|hint| hint + " ").unwrap_or_default();
-        stop.hint(format!(
-            "{hint}The subscriber needs nothing more. If the export stops with error 29 or 34, \
-             run \"walbraid export --reset\"."
-        ))
+        append_sentence(
+            &mut stop.hint,
+            "The subscriber needs nothing more. If the export stops with error 29 or 34, run \
+             \"walbraid export --reset\".",
+        );
+        stop
     })
 }

@@ -13,17 +13,17 @@ use walbraid_wire::STANDBY_SERVER;
 
 use super::{OrStop, SETTINGS, Session};
 use crate::config::Config;
+use crate::text::append_sentence;
 
 const LOST_STANDBY_HINT: &str = "The stream's slot is on the standby. If that server is lost for \
     good, see \"walbraid help standby a-lost-standby\".";
 
 /// Adds the cost of a lost standby to the error, if the slot's standby cannot be reached.
-pub(crate) fn add_lost_standby_hint(stop: Stop) -> Stop {
-    if stop.kind != StopKind::ServerUnreachable {
-        return stop;
+pub(crate) fn add_lost_standby_hint(mut stop: Stop) -> Stop {
+    if stop.kind == StopKind::ServerUnreachable {
+        append_sentence(&mut stop.hint, LOST_STANDBY_HINT);
     }
-    let hint = stop.hint.clone().map(|hint| hint + " ");
-    stop.hint(hint.unwrap_or_default() + LOST_STANDBY_HINT)
+    stop
 }
 
 /// The standby of a session with the publisher.
