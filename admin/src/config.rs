@@ -13,6 +13,7 @@ mod key;
 pub(crate) mod nearest;
 mod property;
 mod raw;
+mod servers;
 mod sides;
 mod syntax;
 mod validated;
@@ -24,6 +25,7 @@ use std::path::Path;
 
 use walbraid_wire::{ConnectOptions, Environment};
 
+pub use servers::StreamServers;
 pub use sides::ServerSides;
 pub use validated::Config;
 pub(crate) use validated::{ClientCommand, KeylessTables, TARGET_VARIABLES};

@@ -49,6 +49,7 @@ use crate::session::{self, OrStop, Session};
 use crate::subscriber::{delay, statistics};
 use crate::verify::outcome::VerifyReport;
 use crate::write_gate::{OPENED_SUBSCRIBER, WriteGate};
+use crate::write_watch;
 
 const APPLICATION: &str = "walbraid cutover";
 
@@ -191,6 +192,9 @@ impl<'a> CutoverProcedure<'a> {
         if let Some(reverse) = self.reverse.as_ref().filter(|_| self.is_clear(found)) {
             Box::pin(self.switch_direction(reverse, &unreplicated, found)).await?;
         }
+        if self.is_clear(found) {
+            Box::pin(write_watch::end_watch(self.config, &self.subscriber)).await?;
+        }
         let mut gate = WriteGate::new(self.config, SqlServer::Subscriber);
         if self.is_clear(found) && Box::pin(gate.reopen()).await? {
             self.operator.report(OPENED_SUBSCRIBER);
@@ -284,7 +288,10 @@ impl<'a> CutoverProcedure<'a> {
         let reports = reports::read(config, subscriber).await?;
         let comparison = servers.compare_once(config).await?;
         let scope = CutoverScope::read(config, &servers, &comparison).await?;
-        found.extend(schema::obstacles(&servers, &comparison, &scope, reports, operator).await?);
+        found.extend(
+            schema::obstacles(config, &servers, &comparison, &scope, reports, operator).await?,
+        );
+        found.extend(gate::check_watch(config).await);
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
         let unreplicated = UnreplicatedData::locate(publisher, &scope, self.options).await?;
         found.extend(Box::pin(unreplicated.find_new(publisher, &[], &[])).await?);
@@ -334,6 +341,8 @@ impl<'a> CutoverProcedure<'a> {
                 .report("skipped   the comparison of rows (--verify)");
             return Ok(());
         }
+        // The comparison clears only the marks that exist before it. `prepare` reports a failure.
+        gate::check_watch(self.config).await;
         let options = VerifyArgs::with_timeout(self.options.timeout);
         let show = |report: &VerifyReport<'_>| (self.show_rows)(report, &options);
         let (clears_marks, operator) = (!self.options.check, self.operator);

@@ -45,4 +45,5 @@ pub mod text;
 pub mod verify;
 pub mod wait;
 mod write_gate;
+pub mod write_watch;
 mod writers;

@@ -42,6 +42,7 @@ use crate::startup::refusal::PATIENCE;
 use crate::subscriber::statistics;
 use crate::text::append_sentence;
 use crate::write_gate::{self, WriteGate};
+use crate::write_watch;
 
 const APPLICATION: &str = "walbraid promote";
 
@@ -149,6 +150,9 @@ impl PromoteCommand<'_> {
         let outcome = self.complete(&mut consumer, report).await;
         let is_safe = crate::cutover::is_clear(&report.obstacles, &self.options.accepted, &outcome);
         outcome?;
+        if is_safe {
+            Box::pin(write_watch::end_watch(config, sql)).await?;
+        }
         if is_safe
             && WriteGate::new(config, SqlServer::Subscriber)
                 .reopen()
@@ -295,6 +299,7 @@ impl PromoteCommand<'_> {
         found.extend(report.history.iter().flat_map(obstacles::describe_gaps));
         found.extend(prepared::list_obstacles(stream, self.options, self.target.is_some()).await?);
         let (config, sql) = (&stream.config, &stream.sql);
+        found.extend(gate::check_watch(config).await);
         found.extend(gate::check_target(config).await?);
         if let Some(text) = describe_search_path(config.schema_map()) {
             operator.report(&format!("warning   {text}"));

@@ -193,9 +193,31 @@ pub(crate) async fn subscriber_with_any_map(
 
 /// The row of a query in a session that keeps the subscriber's defaults, unlike the others.
 pub(crate) async fn query_subscriber_defaults(config: &Config, select: &str) -> Result<Row, Stop> {
-    let options = config.consumer.subscriber.connect.clone();
-    let options = options.with_default_application_name("walbraid");
-    let session = Session::connect("subscriber", &options, &[]).await?;
+    Box::pin(query_defaults(
+        "subscriber",
+        &config.consumer.subscriber.connect,
+        select,
+    ))
+    .await
+}
+
+/// Like [`query_subscriber_defaults`], on the publisher.
+pub(crate) async fn query_publisher_defaults(config: &Config, select: &str) -> Result<Row, Stop> {
+    Box::pin(query_defaults(
+        "publisher",
+        &config.producer.publisher.connect,
+        select,
+    ))
+    .await
+}
+
+async fn query_defaults(
+    server: &'static str,
+    options: &ConnectOptions,
+    select: &str,
+) -> Result<Row, Stop> {
+    let options = options.clone().with_default_application_name("walbraid");
+    let session = Session::connect(server, &options, &[]).await?;
     let row = session.fetch_one(select, &[]).await?;
     session.close().await?;
     Ok(row)

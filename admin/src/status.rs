@@ -36,6 +36,7 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
 use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
 use walbraid_subscriber::store::streams::Stream;
+use walbraid_subscriber::store::write_watches::{self, WatchRecord};
 
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
@@ -88,6 +89,7 @@ pub struct SubscriberStatus {
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
     phase: StreamPhase,
+    write_watch: Option<WatchRecord>,
     /// Says that this database may be a copy of another subscriber.
     copy_warning: Option<Stop>,
     /// Says that a switch has closed the database to writes, if one has.
@@ -373,6 +375,7 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
         copy_warning: location::find_copy(&session, &stream.name).await?,
         phase: lifecycle::read_stored_phase(config, &session).await?,
+        write_watch: write_watches::read(&session, &stream.name).await?,
         closure: describe_closure(&session).await?,
         marks,
         prepared,

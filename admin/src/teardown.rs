@@ -43,6 +43,7 @@ use crate::startup::refusal::PATIENCE;
 use crate::stream_state::StreamState;
 use crate::subscriber::fan_out::SHARED;
 use crate::subscriber::{location, unknown_stream};
+use crate::write_watch;
 
 /// What to do about unapplied transactions.
 #[derive(Clone, Copy)]
@@ -186,6 +187,7 @@ async fn remove_from(
         } else {
             report.kept.push(sharing.kept(&stream));
         }
+        Box::pin(write_watch::end_watch(config, &subscriber)).await?;
         warn_of_missing_keys(&subscriber, &stream).await?;
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!(event = "stream_unknown", "{hint}");

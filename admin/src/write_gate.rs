@@ -2,12 +2,14 @@
 //!
 //! Closing sets `default_transaction_read_only` on the database. A session reads that only when it
 //! logs in, so the present sessions are ended, both after closing and after opening. walbraid's own
-//! sessions override the default. So can any client: the gate guards against accidents.
+//! sessions override the default. So do some drivers, and closing can therefore also take CONNECT
+//! from the roles that can write.
 //!
 //! Every method can be repeated, and canceled at any point. It then drops its session, which rolls
 //! an uncommitted step back.
 
 mod closure;
+mod logins;
 mod sessions;
 pub(crate) mod step;
 
@@ -18,6 +20,7 @@ use walbraid_schemas::quote::literal;
 use walbraid_schemas::{Stop, StopKind};
 
 pub(crate) use self::closure::{GateState, query_closure, read_closure};
+pub(crate) use self::logins::{DatabaseLogin, LoginChange};
 pub(crate) use self::sessions::{OTHER_SESSIONS, OtherSession};
 use self::step::{GATE_FUNCTION, GATE_SCHEMA, GateStep, LOCK};
 use crate::config::Config;
@@ -85,7 +88,11 @@ impl<'a> WriteGate<'a> {
     /// cannot be ended.
     pub(crate) async fn close(&mut self, accepted: &[ObstacleWaiver]) -> Result<(), Stop> {
         let (gate, stream) = (self.take_session().await?, &self.config.stream);
-        gate.commit_step(GateStep::Close, stream).await?;
+        gate.begin_step(GateStep::Close, stream).await?;
+        if self.config.cutover.refuses_writers {
+            gate.refuse_writers(stream).await?;
+        }
+        gate.session.run("COMMIT").await?;
         let mut others = gate.end_sessions(stream).await?;
         others.retain(|one| one.can_be_ended || !is_accepted(accepted, &one.role));
         sessions::await_end(&gate.session, others).await?;
@@ -144,6 +151,29 @@ impl<'a> WriteGate<'a> {
         Ok(refusal)
     }
 
+    /// Closes the database to writers, and rolls that back. `None` if init's function cannot.
+    pub(crate) async fn rehearse_refusal(&mut self) -> Result<Option<LoginChange>, Stop> {
+        let gate = self.take_session().await?;
+        let before = logins::list(&gate.session, gate.actor).await?;
+        gate.begin_step(GateStep::Close, &self.config.stream)
+            .await?;
+        gate.refuse_writers(&self.config.stream).await?;
+        let after = logins::list(&gate.session, gate.actor).await?;
+        let record = gate.read_state().await?.record;
+        gate.session.run("ROLLBACK").await?;
+        self.idle = Some(gate);
+        let revoked = record.and_then(|record| record.revoked);
+        Ok(revoked.map(|_| LoginChange { before, after }))
+    }
+
+    /// Ends the sessions that have reached the closed database before its address moved.
+    pub(crate) async fn end_late_sessions(&mut self) -> Result<(), Stop> {
+        let gate = self.take_session().await?;
+        gate.end_sessions(&self.config.stream).await?;
+        self.idle = Some(gate);
+        Ok(())
+    }
+
     /// The sessions that closing would have to end now.
     pub(crate) async fn list_sessions(&mut self) -> Result<Vec<OtherSession>, Stop> {
         let gate = self.take_session().await?;
@@ -179,12 +209,24 @@ impl GateSession {
         state.or_stop(self.session.server())
     }
 
+    fn build_statement(&self, step: GateStep, stream: &str) -> String {
+        if self.has_function {
+            step.build_call(stream)
+        } else {
+            format!("DO {}", literal(&step.build_block(stream)))
+        }
+    }
+
+    /// Continues the transaction that closes the database.
+    async fn refuse_writers(&self, stream: &str) -> Result<(), Stop> {
+        self.session
+            .run(&self.build_statement(GateStep::RefuseWriters, stream))
+            .await
+    }
+
     /// Leaves the transaction open, also after an error.
     async fn begin_step(&self, step: GateStep, stream: &str) -> Result<(), Stop> {
-        let statement = match self.has_function {
-            true => step.build_call(stream),
-            false => format!("DO {}", literal(&step.build_block(stream))),
-        };
+        let statement = self.build_statement(step, stream);
         let (server, batch) = (self.session.server(), format!("{BEGIN}; {statement}"));
         let outcome = self.session.batch_execute(&batch).await;
         let error = outcome.as_ref().err().and_then(Error::as_db_error);

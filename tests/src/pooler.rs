@@ -25,12 +25,13 @@ impl PgBouncer {
         let (host, port) = address.split_once(':').unwrap();
         let service = Service::start("pgbouncer", &[role, host, port, database]).await;
         let (listener, home) = (service.address("listener"), service.address("home"));
-        let passwords = service.write("pgpass", "*:*:pgbouncer:admin:secret");
+        let passwords = service.write("pgpass", "*:*:*:*:secret");
         std::fs::set_permissions(&passwords, Permissions::from_mode(0o600)).unwrap();
         let path = Client::find("psql").await.search_path();
         let environment = format!("export PGPASSFILE='{passwords}' PATH='{path}'\nconsole=");
         let script = read_guide_block("Usage: pooler ")
             .replace("console=", &environment)
+            .replace("(app)", &format!("({role})"))
             .replace("localhost:6432", listener)
             .replace("/etc/pgbouncer", home);
         write_script(&Path::new(home).join("pooler"), &script);

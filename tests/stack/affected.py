@@ -115,7 +115,8 @@ TABLE: dict[str, tuple[str, ...]] = {
         "lifecycle": "lifecycle clone unfinished_switch compatibility:stream_ends.rs "
                      "compatibility:stored_phases.rs",
         "text": "reports tutorials/terminal",
-        "write_gate": "tutorials/write_gate switch_commands",
+        "write_gate": "tutorials/write_gate switch_commands tutorials/switch/closure",
+        "write_watch": "tutorials/switch/closure switch_commands",
     }),
     **_map_modules("catalog/src", {
         ".": "schema_changes.rs schema_changes/random schema_changes/owners create_schema ddl.rs",
@@ -300,6 +301,8 @@ TABLE: dict[str, tuple[str, ...]] = {
        for name in ("FlinkSql.java", "clickhouse.py", "flink-pom.xml", "flink.py")},
     **dict.fromkeys(("tests/src/pooler", "tests/src/receipts", "tests/stack/pgbouncer.py"),
                     _scenarios("tutorials/switch")),
+    **dict.fromkeys(("tests/drivers", "tests/stack/drivers.py"),
+                    _scenarios("tutorials/switch/drivers")),
     "tests/stack/django_history.py": _scenarios("schema_map/migrations"),
     "tests/src/site": _faults("site"),
     "tests/interop": _scenarios("log"),

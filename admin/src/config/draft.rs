@@ -50,6 +50,11 @@ impl ConfigDraft {
         self.0.get(key).map(|setting| setting.raw.spelled())
     }
 
+    pub(crate) fn is_from_environment(&self, key: &str) -> bool {
+        let source = self.0.get(key).map(|setting| &setting.source);
+        matches!(source, Some(SettingSource::Environment { .. }))
+    }
+
     pub(crate) fn get_list(&self, key: &str) -> Vec<String> {
         match self.0.get(key).map(|setting| &setting.raw) {
             Some(RawValue::List(items)) => items.clone(),

@@ -172,6 +172,12 @@ const KEYS: &[ConfigKey] = &[
         Optional,
         "",
     ),
+    key(
+        "publisher.on_switch",
+        Choice(&["read_only", "refuse_writers"]),
+        Default("read_only"),
+        "",
+    ),
     key("kafka.topic", Text, Required, ""),
     key("kafka.partitions", int(1, 64), Default("1"), "partitions"),
     key(

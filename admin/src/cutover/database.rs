@@ -5,12 +5,14 @@ use walbraid_schemas::Stop;
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use super::{gate, roles};
+use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema_diff::SchemaComparer;
 use crate::subscriber::locale::LocaleComparison;
 
 pub(super) async fn obstacles(
+    config: &Config,
     servers: &SchemaComparer,
     scope: &CutoverScope<'_>,
     operator: &dyn Operator,
@@ -26,6 +28,6 @@ pub(super) async fn obstacles(
     } else if let Some(note) = locales.describe_versions() {
         operator.report(&format!("note      {note}"));
     }
-    found.extend(roles::obstacles(servers, scope, operator).await?);
+    found.extend(roles::obstacles(config, servers, scope, operator).await?);
     Ok(found)
 }

@@ -3,6 +3,8 @@
 //! A database is closed only if the stream moves all of it. Otherwise the applications that stay
 //! there must keep writing.
 
+mod logins;
+
 use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
@@ -22,7 +24,7 @@ use crate::published::{ForeignSchemas, locate_tables};
 use crate::session::{self, OrStop, Session};
 use crate::write_gate::step::GateStep;
 use crate::write_gate::{self, GateState, OtherSession, WriteGate};
-use crate::writers;
+use crate::{write_watch, writers};
 
 /// Defines `listed`: the tables whose schemas and names are in `$1` and `$2`.
 const WITH_LISTED: &str = "
@@ -89,7 +91,7 @@ pub(crate) async fn rehearse(
     operator: &dyn Operator,
 ) -> Result<GatePlan, Stop> {
     let mut plan = Box::pin(plan_closing(config, publisher, has_pause_command, operator)).await?;
-    let locked_out = Box::pin(find_locked_out(config, publisher)).await?;
+    let locked_out = Box::pin(find_locked_out(config, publisher, operator)).await?;
     plan.obstacles.extend(locked_out);
     Ok(plan)
 }
@@ -98,10 +100,11 @@ pub(crate) async fn rehearse(
 async fn find_locked_out(
     config: &Config,
     publisher: &Session,
+    operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let subscriber = Box::pin(session::subscriber(config, "walbraid cutover")).await?;
     let is_way_back = streams::is_reversal(&subscriber, &config.stream).await?;
-    let mut found = roles::find_locked_out(publisher, &subscriber, is_way_back).await?;
+    let mut found = roles::find_locked_out(publisher, &subscriber, is_way_back, operator).await?;
     if !found.is_empty() && find_unpublished(config, publisher).await?.is_some() {
         let (schemas, names) = list_replicated(config, publisher).await?;
         let logins = Vec::from_iter(found.iter().map(|one| one.name.clone()));
@@ -167,9 +170,10 @@ async fn plan_closing(
         return stay_open(vec![obstacle]);
     }
     let mut others = gate.list_sessions().await?;
+    let mut obstacles = Box::pin(logins::rehearse(config, &mut gate, &others, operator)).await?;
     others.retain(|one| !one.can_be_ended);
     others.dedup_by(|one, other| one.role == other.role);
-    let mut obstacles = Vec::from_iter(others.iter().map(describe_session));
+    obstacles.extend(others.iter().map(describe_session));
     obstacles.extend(find_other_writers(config, publisher, operator).await?);
     operator.report("checked   that the publisher can be closed to writes");
     Ok(GatePlan {
@@ -199,6 +203,19 @@ pub(crate) async fn check_target(config: &Config) -> Result<Vec<CutoverObstacle>
     Ok(texts.into_iter().map(describe).collect())
 }
 
+/// Marks the latest foreign writes to a closed subscriber. A failure is an obstacle, which the
+/// operator can accept when the way back is urgent.
+pub(crate) async fn check_watch(config: &Config) -> Vec<CutoverObstacle> {
+    let describe = |stop: Stop| {
+        let text = format!(
+            "{}. Remove the cause, or compare the rows instead.",
+            stop.message
+        );
+        CutoverObstacle::new(ObstacleKind::LateWrites, "watch", text)
+    };
+    Vec::from_iter(write_watch::check_writes(config).await.err().map(describe))
+}
+
 /// Finds the roles that could not write after a promotion, which has no publisher to compare with.
 pub(crate) async fn check_promoted_roles(
     subscriber: &Session,
@@ -217,7 +234,7 @@ pub(super) async fn note_closed_subscriber(
     if write_gate::read_closure(subscriber).await?.is_some() {
         operator.report(
             "note      a switch has closed the subscriber to writes. To run a statement there, \
-             begin your session with: SET default_transaction_read_only = off;",
+             connect as an administrator, and begin with: SET default_transaction_read_only = off;",
         );
     }
     Ok(())

@@ -6,7 +6,9 @@
 
 mod catalog;
 mod comparison;
+mod defaults;
 mod logins;
+mod secrets;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -17,6 +19,7 @@ use self::catalog::RoleCatalog;
 use self::comparison::RoleComparison;
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
+use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::published::ForeignSchemas;
@@ -26,7 +29,8 @@ use crate::session::Session;
 /// The session's role, its database, and whether every role may connect to that.
 const SESSION: &str = "
 SELECT current_user::text, current_database()::text,
-    has_database_privilege('public', current_database(), 'CONNECT')";
+    has_database_privilege('public', current_database(), 'CONNECT'),
+    quote_ident(current_database()) AS quoted_database";
 
 /// The effect of a remedy, in the order in which the remedies must run.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -50,6 +54,7 @@ struct RoleDifference {
 /// One obstacle for each difference. Logins get only a note, because they may differ on purpose
 /// until the applications start again. [`find_locked_out`] is stricter.
 pub(super) async fn obstacles(
+    config: &Config,
     servers: &SchemaComparer,
     scope: &CutoverScope<'_>,
     operator: &dyn Operator,
@@ -69,13 +74,16 @@ pub(super) async fn obstacles(
     let target_roles = RoleCatalog::read(subscriber, &own).await?;
     let comparison = RoleComparison::new(&source_roles, &target_roles, servers.is_way_back);
     let names = comparison.list_compared();
-    let mut wanted = settings::read(publisher, database, &names).await?;
-    let mut present = settings::read(subscriber, database, &names).await?;
+    let defaults = defaults::compare(config, target.get("quoted_database")).await?;
+    let mut wanted = settings::read(publisher, database, &names, &defaults.compared).await?;
+    let mut present = settings::read(subscriber, database, &names, &defaults.compared).await?;
     // With a map, the publisher's search path would be wrong. The command says that instead.
     for settings in [&mut wanted, &mut present] {
         settings.retain(|one| scope.map.is_empty() || one.name != "search_path");
     }
     let (mut differences, mut notes) = settings::compare(&wanted, &present);
+    differences.extend(defaults.differences);
+    notes.extend(defaults.notes);
     differences.extend(comparison.list_differences());
     notes.extend(comparison.list_notes());
     for note in notes {
@@ -94,6 +102,7 @@ pub(super) async fn find_locked_out(
     publisher: &Session,
     subscriber: &Session,
     is_way_back: bool,
+    operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let source = publisher.fetch_one(SESSION, &[]).await?;
     let target = subscriber.fetch_one(SESSION, &[]).await?;
@@ -103,7 +112,15 @@ pub(super) async fn find_locked_out(
     let comparison = RoleComparison::new(&source_roles, &target_roles, is_way_back);
     let wanted = logins::read(publisher, &[]).await?;
     let present = logins::read(subscriber, &[]).await?;
-    Ok(logins::find_locked_out(&comparison, &wanted, &present))
+    let mut found = logins::find_locked_out(&comparison, &wanted, &present);
+    let must_move = |name: &str| logins::is_client(&comparison, name, &wanted[name], &present);
+    let clients = wanted
+        .iter()
+        .filter(|(name, login)| login.has_sessions || must_move(name));
+    let clients = Vec::from_iter(clients.map(|(name, _)| name.as_str()));
+    let missing = secrets::compare((publisher, subscriber), &clients, must_move, operator).await?;
+    found.extend(missing);
+    Ok(found)
 }
 
 /// One obstacle for each login that may write to a table, but is read-only by its own setting.

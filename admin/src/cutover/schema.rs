@@ -8,6 +8,7 @@ use walbraid_schemas::inventory::TableName;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
+use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::ddl::reports;
 use crate::operator::Operator;
@@ -24,6 +25,7 @@ ORDER BY 1, 2";
 /// One obstacle for each difference between the two schemas, and for each unreplicated command that
 /// the comparison cannot see.
 pub(super) async fn obstacles(
+    config: &Config,
     servers: &SchemaComparer,
     comparison: &SchemaComparison,
     scope: &CutoverScope<'_>,
@@ -65,7 +67,7 @@ pub(super) async fn obstacles(
         let text = format!("{report}. {}", reports::MANUAL_REMEDY);
         CutoverObstacle::new(ObstacleKind::Report, &report.object, text)
     }));
-    found.extend(super::database::obstacles(servers, scope, operator).await?);
+    found.extend(super::database::obstacles(config, servers, scope, operator).await?);
     for object in servers.list_uncompared(comparison).await? {
         if object.is_missing {
             let text = format!("{object}. Create it there if the application needs it.");

@@ -9,12 +9,15 @@
 //! The phase is stored on the subscriber before the step that it announces, and every step can be
 //! repeated. A new command therefore continues wherever an earlier one was killed.
 
+mod clients;
 mod commands;
 mod completion;
 mod pause;
 mod preparation;
 pub mod progress;
 mod record;
+mod type_oids;
+mod watch;
 
 use std::time::Duration;
 

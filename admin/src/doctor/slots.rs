@@ -7,6 +7,7 @@ use walbraid_schemas::quote;
 use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::{FEEDBACK_HINT, OLD_TRANSACTIONS, ResourceHolder};
 use crate::options::diagnosis::DoctorArgs;
+use crate::write_watch::slot::NAME_PREFIX as WATCH_PREFIX;
 
 /// Columns that only newer versions have are read through JSON. A slot that is synchronized from
 /// the primary is never active. A logical slot without a confirmed LSN is still being created.
@@ -68,6 +69,9 @@ fn finding(row: &Row, own_slot: Option<&str>, options: &DoctorArgs) -> Option<Do
     let is_behind = retained >= Some(i64::from(options.max_wal) << 20)
         || age >= Some(OLD_TRANSACTIONS)
         || seconds >= Some(options.max_age.as_secs_f64());
+    // A write watch reads its slot only for a moment at a time.
+    let is_watch = name.starts_with(WATCH_PREFIX);
+    let is_active = is_active || is_watch && !is_behind;
     let level = match row.get("endangered") {
         true => FindingLevel::Critical,
         // The stream's own slot is inactive during every restart of the producer.
@@ -82,6 +86,11 @@ fn finding(row: &Row, own_slot: Option<&str>, options: &DoctorArgs) -> Option<Do
             "lagging_slot",
             "retains dead rows for subscriptions",
             "Let the subscriptions catch up, or turn their retain_dead_tuples off.",
+        ),
+        (false, _) if is_watch => (
+            "inactive_slot",
+            "is inactive",
+            "Start the reverse stream's consumer, or remove that stream with walbraid teardown.",
         ),
         (false, _) if is_own => ("inactive_slot", "is inactive", "Run walbraid produce."),
         (false, _) => (

@@ -57,7 +57,7 @@ ELSIF to_regnamespace('{GATE_SCHEMA}') IS NULL THEN
 END IF;
 is_new := NOT EXISTS (SELECT {found});
 CREATE OR REPLACE FUNCTION {GATE_SCHEMA}.{GATE_FUNCTION}(step text, stream_name text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {body};
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS {body};
 REVOKE ALL ON FUNCTION {function} FROM PUBLIC;
 -- Default privileges may have granted it to further roles.
 FOR holder IN SELECT pg_get_userbyid(grantee) FROM aclexplode((SELECT proacl {found}))

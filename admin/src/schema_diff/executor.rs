@@ -20,6 +20,7 @@ use super::value_types::{has_reused_label, list_holders};
 use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
 use crate::session::OrStop;
+use crate::write_watch;
 
 /// Statements after which a transaction ends. Far more would overflow the server's lock table.
 const BATCH_STEPS: usize = 1000;
@@ -112,6 +113,7 @@ impl StepExecutor<'_> {
         }
         for attempt in 1.. {
             subscriber.run(BEGIN).await?;
+            write_watch::claim_writes(subscriber, &self.config.stream).await?;
             let (step, error) = match self.try_batch(batch).await {
                 Ok(emptied) => {
                     copied.extend(emptied);

@@ -15,7 +15,7 @@ use super::silence::ProducerLag;
 use super::standby::StandbyReport;
 use super::verdict::StreamVerdict;
 use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
-use crate::config::Config;
+use crate::config::{Config, StreamServers};
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
 use crate::lifecycle::{StreamEnding, StreamPhase, UnfinishedSwitch};
@@ -167,6 +167,7 @@ impl StreamReport<'_> {
         let schema_change = subscriber.and_then(|one| one.schema_change.as_ref());
         json!({
             "stream": stream,
+            "servers": StreamServers::of(self.config).to_json(),
             "health": verdict.health().name(),
             "problems": Vec::from_iter(verdict.problems.iter().map(|one| one.summarize())),
             "stage_lag_ms": self.stage_lags_to_json(),

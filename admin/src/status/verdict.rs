@@ -18,6 +18,7 @@ use crate::status::health::StreamHealth;
 use crate::stream_state::StreamAnswer;
 use crate::subscriber::delay::describe_delay;
 use crate::text::count_of;
+use crate::write_watch;
 
 /// The length of a message in the verdict's line.
 const SUMMARY_CHARS_MAX: usize = 100;
@@ -129,6 +130,7 @@ impl StreamVerdict {
         verdict.judge_tables(report);
         verdict.judge_publications(report);
         verdict.judge_drift(report);
+        verdict.judge_write_watch(report);
         verdict.judge_export(report);
         verdict.remarks.extend(report.failover.remark());
         verdict.problems.sort_by_key(|problem| problem.kind);
@@ -408,6 +410,33 @@ impl StreamVerdict {
                 "the schemas were not compared",
                 reason,
             );
+        }
+    }
+
+    fn judge_write_watch(&mut self, report: &StreamReport<'_>) {
+        let Some(subscriber) = &report.subscriber else {
+            return;
+        };
+        match &subscriber.write_watch {
+            Some(watch) if watch.age > write_watch::AGE_MAX => {
+                let seconds = watch.age.as_secs();
+                let reason = Reason {
+                    message: format!("the last complete check was {seconds} s ago"),
+                    detail: watch.error.clone(),
+                    hint: Some(format!(
+                        "A running consumer makes these checks. Until then, slot \"{}\" retains \
+                         WAL on the subscriber.",
+                        watch.slot
+                    )),
+                };
+                let title = "the old server was not checked for writes";
+                self.add(ProblemKind::Unknown, title, Some(reason));
+            }
+            None if subscriber.closure.is_some() => {
+                self.remarks
+                    .push("the old server is not watched for writes".to_owned());
+            }
+            _ => {}
         }
     }
 

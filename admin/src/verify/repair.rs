@@ -15,7 +15,7 @@ use super::plan::{ComparedColumn, ComparisonPlan};
 use super::recheck::{self, BATCH_ROWS};
 use super::row_writer::{self, TextParameter};
 use crate::session::OrStop;
-use crate::writers;
+use crate::{write_watch, writers};
 
 const PIPELINED_MAX: usize = 32;
 
@@ -107,6 +107,7 @@ async fn repair_batch(
         repaired += write(pair, plan, group).await?;
     }
     check_generated(pair, plan, batch).await?;
+    write_watch::claim_writes(subscriber, &pair.config.stream).await?;
     subscriber.run("COMMIT").await?;
     Ok(repaired)
 }

@@ -4,6 +4,8 @@
 //! setting, and needs the same privilege. No event trigger fires, no publication or ordinary dump
 //! contains it, and every role can read it without running another role's code.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 use tokio_postgres::{Client, Error};
 use walbraid_schemas::Stop;
@@ -24,6 +26,8 @@ pub(crate) struct DatabaseClosure {
     former_setting: Option<bool>,
     /// The setting is restored, but read-only sessions may remain.
     is_opening: bool,
+    /// The roles that have lost CONNECT, each with its grant option. `public` stands for all.
+    pub(crate) revoked: Option<BTreeMap<String, bool>>,
 }
 
 impl DatabaseClosure {

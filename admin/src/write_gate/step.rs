@@ -1,6 +1,6 @@
 //! The SQL that closes and opens a database, as the body of init's function or as a DO statement.
 //!
-//! Each step is a transaction of its own, because only sessions that log in after its commit have
+//! Sessions are ended in a separate transaction, because only those that log in after a commit have
 //! the new setting. The arguments are compared or stored as JSON, and never become SQL.
 
 use walbraid_schemas::quote::literal;
@@ -20,7 +20,11 @@ pub(super) const LOCK: &str = "pg_advisory_xact_lock(hashtext('walbraid'), hasht
 pub(crate) enum GateStep {
     /// Makes new sessions read-only, and stores the record.
     Close,
-    /// Restores the setting. The record stays until the read-only sessions have been ended.
+    /// Takes CONNECT from the roles that can write, in the transaction of `Close`. The function of
+    /// 0.4.0 ignores it.
+    RefuseWriters,
+    /// Restores the setting and the privileges. The record stays until the read-only sessions have
+    /// been ended.
     Open,
     /// Signals the sessions that have the previous setting. It follows each of the others.
     EndSessions,
@@ -30,6 +34,7 @@ impl GateStep {
     fn name(self) -> &'static str {
         match self {
             Self::Close => "close",
+            Self::RefuseWriters => "refuse writers",
             Self::Open => "open",
             Self::EndSessions => "end sessions",
         }
@@ -51,6 +56,8 @@ impl GateStep {
 /// A PL/pgSQL block that reads the variables `step` and `stream_name`.
 pub(crate) fn build_body() -> String {
     include_str!("step.sql")
+        .replace("{refusal}", include_str!("refusal.sql").trim_end())
+        .replace("{logins}", &super::logins::build_select("current_user"))
         .replace("{lock}", LOCK)
         .replace("{state}", STATE.trim_end())
         .replace("{sessions}", OTHER_SESSIONS.trim_end())

@@ -4,12 +4,26 @@ DECLARE
     is_closed boolean;
     next_setting boolean;
     other_pid integer;
+    holder text;
 BEGIN
 PERFORM {lock};
 SELECT * INTO found_state FROM ({state}) s;
 kept := found_state.closure::jsonb;
 next_setting := found_state.setting;
 is_closed := (found_state.setting AND NOT (kept ->> 'is_opening')::boolean) IS TRUE;
+IF kept ? 'revoked' AND (step = 'open' OR NOT is_closed)
+    AND (step = 'close' OR kept ->> 'stream' = stream_name)
+THEN
+    FOR holder IN SELECT rolname FROM pg_roles UNION ALL SELECT 'public' LOOP
+        IF kept -> 'revoked' ? holder THEN
+            EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I %s', current_database(), holder,
+                CASE kept -> 'revoked' ->> holder WHEN 'true' THEN 'WITH GRANT OPTION' END);
+        ELSIF kept -> 'granted' ? holder THEN
+            EXECUTE format('REVOKE CONNECT ON DATABASE %I FROM %I', current_database(), holder);
+        END IF;
+    END LOOP;
+    kept := kept - 'revoked' - 'granted';
+END IF;
 IF step = 'close' THEN
     IF stream_name IS NULL OR is_closed AND kept ->> 'stream' <> stream_name THEN
         RAISE object_in_use USING MESSAGE = 'another stream''s switch has closed the database';
@@ -25,6 +39,8 @@ ELSIF (kept ->> 'stream' = stream_name) IS NOT TRUE THEN
 ELSIF NOT (is_closed OR (kept ->> 'is_opening')::boolean) THEN
     -- An administrator has opened the database, and its sessions are the application's.
     kept := NULL;
+ELSIF step = 'refuse writers' AND is_closed AND NOT kept ? 'revoked' THEN
+{refusal}
 ELSIF step = 'open' THEN
     IF is_closed THEN
         next_setting := kept ->> 'former_setting';

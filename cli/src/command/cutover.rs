@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use walbraid_admin::config::Config;
+use walbraid_admin::config::{Config, StreamServers};
 use walbraid_admin::cutover::cut_over;
 use walbraid_admin::cutover::switch::progress::{ClientLocation, SwitchProgress};
 use walbraid_admin::cutover::switch::switch_clients;
@@ -11,7 +11,7 @@ use walbraid_admin::verify::outcome::VerifyReport;
 use walbraid_schemas::Stop;
 
 use crate::command::verify;
-use crate::report::output::{self, line};
+use crate::report::output;
 use crate::report::switch::{SwitchReport, choose_operator};
 
 pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCode, Stop> {
@@ -35,6 +35,7 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
     let report = SwitchReport {
         obstacles: &progress.obstacles,
         accepted: &options.accepted,
+        servers: StreamServers::of(config),
         is_rehearsal: options.check,
         outcome,
     };
@@ -46,7 +47,7 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
         output::json(&value);
     } else {
         report.print_obstacles();
-        line(match (options.switch, options.check, report.is_clear()) {
+        report.print_verdict(match (options.switch, options.check, report.is_clear()) {
             (true, false, is_clear) => {
                 describe_switch(progress.clients, progress.is_complete, is_clear)
             }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use serde_json::json;
-use walbraid_admin::config::Config;
+use walbraid_admin::config::{Config, StreamServers};
 use walbraid_admin::cutover::is_clear;
 use walbraid_admin::cutover::switch::progress::{ClientLocation, SwitchProgress};
 use walbraid_admin::cutover::switch::{redirect_promoted, require_switch_command};
@@ -14,7 +14,7 @@ use walbraid_schemas::Stop;
 use walbraid_subscriber::store::promotions::AppliedHistory;
 
 use crate::report::hint::advice;
-use crate::report::output::{self, line};
+use crate::report::output;
 use crate::report::switch::{SwitchReport, choose_operator};
 
 pub(crate) async fn run(config: &Config, options: &PromoteArgs) -> Result<ExitCode, Stop> {
@@ -23,6 +23,7 @@ pub(crate) async fn run(config: &Config, options: &PromoteArgs) -> Result<ExitCo
     let report = SwitchReport {
         obstacles: &found.obstacles,
         accepted: &options.accepted,
+        servers: StreamServers::of(config),
         is_rehearsal: options.check,
         outcome,
     };
@@ -39,7 +40,7 @@ pub(crate) async fn run(config: &Config, options: &PromoteArgs) -> Result<ExitCo
     } else {
         report.print_obstacles();
         history.into_iter().for_each(print_history);
-        line(match progress.clients {
+        report.print_verdict(match progress.clients {
             Some(ClientLocation::Paused) => {
                 "The subscriber is promoted, but the clients may NOT have moved to it."
             }

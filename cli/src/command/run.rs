@@ -22,6 +22,7 @@ use walbraid_admin::promote::target::consume_until;
 use walbraid_admin::session::as_producer;
 use walbraid_admin::signals::listen;
 use walbraid_admin::startup::resume;
+use walbraid_admin::write_watch::monitor_writes;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -186,7 +187,11 @@ fn consumer(
     let pipeline = drift::watch_beside(watched, drifted, pipeline);
     async move {
         let pipeline = early::alongside(early::of_subscriber(&early), pipeline);
-        conclude(&early, StreamCommand::Consume, shutdown, pipeline).await
+        let watching = Box::pin(monitor_writes(&early)).then(|()| std::future::pending());
+        tokio::select! {
+            ended = conclude(&early, StreamCommand::Consume, shutdown, pipeline) => ended,
+            never = watching => never,
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
+use walbraid_admin::config::StreamServers;
 use walbraid_admin::cutover::is_clear;
 use walbraid_admin::cutover::obstacle::CutoverObstacle;
 use walbraid_admin::operator::{Operator, ProgressDisplay};
@@ -12,6 +13,7 @@ use walbraid_admin::options::diagnosis::ObstacleWaiver;
 use walbraid_schemas::Stop;
 
 use super::hint::{advice, qualify_commands};
+use super::output::line;
 use super::terminal::Terminal;
 use super::verdict::NegativeVerdict;
 
@@ -55,6 +57,7 @@ pub(crate) fn choose_operator(is_json: bool) -> &'static dyn Operator {
 pub(crate) struct SwitchReport<'a> {
     pub(crate) obstacles: &'a [CutoverObstacle],
     pub(crate) accepted: &'a [ObstacleWaiver],
+    pub(crate) servers: StreamServers,
     pub(crate) is_rehearsal: bool,
     pub(crate) outcome: Result<(), Stop>,
 }
@@ -70,12 +73,17 @@ impl SwitchReport<'_> {
         }
     }
 
+    pub(crate) fn print_verdict(&self, verdict: &str) {
+        line(format_args!("{verdict} ({})", self.servers.describe()));
+    }
+
     /// The names are stable. A rehearsal can pass, but is never safe.
     pub(crate) fn to_json(&self) -> Value {
         let describe = |one: &CutoverObstacle| one.to_json(self.accepted, qualify_commands);
         let error = self.outcome.as_ref().err();
         json!({
             "safe": self.is_clear() && !self.is_rehearsal,
+            "servers": self.servers.to_json(),
             "rehearsal": self.is_rehearsal,
             "passed": self.is_clear(),
             "obstacles": Vec::from_iter(self.obstacles.iter().map(describe)),

@@ -27,3 +27,5 @@ pub mod switches;
 pub mod table_sync;
 pub mod tracking;
 pub mod watermarks;
+#[doc(hidden)]
+pub mod write_watches;

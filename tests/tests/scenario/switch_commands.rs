@@ -156,6 +156,8 @@ mod long {
         let (code, output) = switch.release(command).await;
         assert_eq!(code, 8, "{output}");
         assert_has(&output, &["marked    public.t, public.u as", "resync"]);
+        assert!(old.try_rows("SELECT").await.is_err());
+        let old = bed.publisher().await;
         // Changes that remain in the slot would count as writes to unknown tables.
         let end = old.value("SELECT pg_current_wal_lsn()").await;
         bed.until_confirmed(&end).await;
@@ -170,6 +172,7 @@ mod long {
         let refusal = run(&back, &["cutover", "--check"]).await.expect(8).stdout;
         assert_has(&refusal, &["mark:public.t]", "mark:public.u]"]);
         assert!(!refusal.contains("mark:public.untouched"), "{refusal}");
+        let old = bed.publisher().await;
         assert_eq!(old.value("SELECT count(*) FROM t").await, "1");
         let resync = ["resync", "--yes", "public.t", "public.u"];
         run(&back, &resync).await.expect(0);

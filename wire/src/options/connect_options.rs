@@ -172,6 +172,13 @@ impl ConnectOptions {
         &self.database
     }
 
+    /// The hosts, their ports and the database, as in a URL.
+    #[doc(hidden)]
+    pub fn name_database(&self) -> String {
+        let hosts = Vec::from_iter(self.hosts.iter().map(Host::to_string));
+        format!("{}/{}", hosts.join(","), self.database)
+    }
+
     /// The role.
     pub fn user(&self) -> &str {
         &self.user
@@ -260,12 +267,7 @@ impl ConnectOptions {
 
 impl fmt::Display for ConnectOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "postgresql://{}@", self.user)?;
-        for (index, host) in self.hosts.iter().enumerate() {
-            let comma = if index > 0 { "," } else { "" };
-            write!(f, "{comma}{host}")?;
-        }
-        write!(f, "/{}", self.database)
+        write!(f, "postgresql://{}@{}", self.user, self.name_database())
     }
 }
 

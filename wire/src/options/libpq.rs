@@ -34,16 +34,15 @@ impl ConnectOptions {
         if self.target == SessionTarget::Primary {
             pairs.push(("target_session_attrs", "primary"));
         }
-        let pair = |(name, value): (&str, &str)| {
-            format!(
-                "{name}='{}'",
-                value.replace('\\', "\\\\").replace('\'', "\\'")
-            )
-        };
-        (
-            pairs.into_iter().map(pair).collect::<Vec<_>>().join(" "),
-            variables,
-        )
+        (join_pairs(pairs), variables)
+    }
+
+    /// The connection string without its password. `None` if the string itself has none.
+    #[doc(hidden)]
+    pub fn omit_password(&self) -> Option<String> {
+        let pairs = self.written.iter().filter(|(name, _)| name != "password");
+        let pairs = Vec::from_iter(pairs.map(|(name, value)| (name.as_str(), value.as_str())));
+        (pairs.len() < self.written.len()).then(|| join_pairs(pairs))
     }
 
     /// The parameters that put the last host first, because libpq waits for a silent one.
@@ -64,6 +63,16 @@ impl ConnectOptions {
         }
         lists
     }
+}
+
+fn join_pairs(pairs: Vec<(&str, &str)>) -> String {
+    let pair = |(name, value): (&str, &str)| {
+        format!(
+            "{name}='{}'",
+            value.replace('\\', "\\\\").replace('\'', "\\'")
+        )
+    };
+    Vec::from_iter(pairs.into_iter().map(pair)).join(" ")
 }
 
 #[cfg(test)]

@@ -30,6 +30,8 @@ pub(crate) struct CutoverSettings {
     pub(crate) switch: Option<ClientCommand>,
     pub(crate) resume: Option<ClientCommand>,
     pub(crate) pause_limit: Duration,
+    /// Closing the publisher also takes CONNECT from the roles that can write.
+    pub(crate) refuses_writers: bool,
 }
 
 pub(super) fn read_section(check: &mut ConfigValidator) -> CutoverSettings {
@@ -50,5 +52,6 @@ pub(super) fn read_section(check: &mut ConfigValidator) -> CutoverSettings {
         switch,
         resume,
         pause_limit: Duration::from_millis(check.number("cutover.pause_limit")),
+        refuses_writers: check.text("publisher.on_switch") == "refuse_writers",
     }
 }

@@ -13,7 +13,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;
 use crate::init::request::SqlRequest;
-use crate::text::shell_word;
+use crate::text::{printable, shell_word};
 
 const HEADER: &str = "# Written by walbraid cutover --reverse.\n";
 
@@ -31,6 +31,8 @@ pub(super) struct ReverseFile {
     /// The absolute path of the forward stream's file.
     pub(super) forward_path: Option<PathBuf>,
     text: String,
+    /// What the user must supply beside the file.
+    pub(super) notes: Vec<String>,
     /// Whether the file of an earlier round trip, with the same settings, was there at first.
     pub(super) replaces_earlier: bool,
 }
@@ -51,13 +53,43 @@ impl ReverseFile {
         if has_command(forward) && !has_command(reverse) {
             text += OMITTED_COMMAND;
         }
-        text += &reverse.given.to_toml();
+        let mut keys = reverse.given.clone();
+        let mut notes = Vec::new();
+        for (source, side, connect) in [
+            (
+                "subscriber.url",
+                "publisher",
+                &reverse.producer.publisher.connect,
+            ),
+            (
+                "publisher.url",
+                "subscriber",
+                &reverse.consumer.subscriber.connect,
+            ),
+        ] {
+            if forward.given.is_from_environment(source)
+                && let Some(url) = connect.omit_password()
+            {
+                keys.set(&format!("{side}.url"), url);
+                let note = format!(
+                    "the reverse stream's file lacks the password for {}, which came from the \
+                     environment. Put it into ~/.pgpass, or set WALBRAID_{}_URL to that server's \
+                     whole URL.",
+                    printable(&connect.name_database()),
+                    side.to_uppercase()
+                );
+                text.extend(["# Note: ", &note, "\n"]);
+                notes.push(note);
+            }
+        }
+        text += &keys.to_toml();
         let found = read_regular(&path);
         let replaces_earlier = found.is_some_and(|found| is_unedited(&found, &text));
         Self {
             path,
             forward_path: request.reverse_of,
             text,
+            notes,
             replaces_earlier,
         }
     }
@@ -175,6 +207,7 @@ mod tests {
     fn only_a_file_that_a_cutover_wrote_is_changed_or_removed() {
         let file = ReverseFile {
             forward_path: None,
+            notes: Vec::new(),
             path: std::env::temp_dir().join(format!("{}.toml", Uuid::new_v4())),
             text: format!("{HEADER}{EXPORT_SECTION}"),
             replaces_earlier: false,

@@ -109,6 +109,10 @@ impl ReverseStream {
         Some(self.file.forward_path.as_ref()?.to_str()?.to_owned())
     }
 
+    pub(in crate::cutover) fn name(&self) -> &str {
+        &self.config.stream
+    }
+
     /// A command line for this stream.
     fn name_command(&self, command: &str) -> String {
         format!("walbraid --config {} {command}", self.file.quote_path())
@@ -120,6 +124,9 @@ impl ReverseStream {
             operator.report(&format!(
                 "note      unset {variable} for the reverse stream, whose file it would override"
             ));
+        }
+        for note in &self.file.notes {
+            operator.report(&format!("note      {note}"));
         }
         let run = self.name_command("run");
         operator.report(&format!("reversed  start the reverse stream with `{run}`"));

@@ -7,14 +7,17 @@ use walbraid_schemas::Stop;
 use super::comparison::RoleComparison;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::Session;
-use crate::write_gate::OTHER_SESSIONS;
+use crate::session::{OrStop, Session};
+use crate::write_gate::{GateState, OTHER_SESSIONS};
 
 /// Only a monitor or a read-only role needs the search for a table that it may change. A superuser
-/// may change all tables, so it must own one. Tables in the schemas `$1` do not count.
+/// may change all tables, so it must own one. Tables in the schemas `$1` do not count. Reopening
+/// the database gives CONNECT back to the roles `$2`.
 const LOGINS: &str = "
 SELECT rolname::text, quote_ident(rolname), quote_ident(datname), rolcanlogin,
-    has_database_privilege(r.oid, d.oid, 'CONNECT'), (rolvaliduntil < now()) IS TRUE,
+    has_database_privilege(r.oid, d.oid, 'CONNECT') OR 'public' = ANY ($2::text[]) OR EXISTS (
+        SELECT FROM pg_roles g WHERE g.rolname = ANY ($2) AND pg_has_role(r.oid, g.oid, 'USAGE')),
+    (rolvaliduntil < now()) IS TRUE,
     quote_literal(coalesce(rolvaliduntil, 'infinity')::text), rolconnlimit,
     r.oid IN (SELECT usesysid FROM ({sessions}) s), is_monitor, everywhere, here,
     CASE WHEN rolname <> current_user AND (is_monitor OR coalesce(here, everywhere)) THEN EXISTS (
@@ -94,7 +97,13 @@ impl RoleLogin {
 pub(super) async fn read(server: &Session, ignored_schemas: &[String]) -> Result<RoleLogins, Stop> {
     let select = LOGINS.replace("{sessions}", OTHER_SESSIONS);
     let mut logins = RoleLogins::new();
-    for row in server.fetch_all(&select, &[&ignored_schemas]).await? {
+    let state = GateState::read(server).await.or_stop(server.server())?;
+    let revoked = state.record.and_then(|record| record.revoked);
+    let revoked = Vec::from_iter(revoked.unwrap_or_default().into_keys());
+    for row in server
+        .fetch_all(&select, &[&ignored_schemas, &revoked])
+        .await?
+    {
         let login = RoleLogin {
             quoted: row.get(1),
             database: row.get(2),
@@ -182,7 +191,7 @@ pub(super) fn find_locked_out(
 }
 
 /// Whether the publisher's role is a login of the application, or has sessions in its database.
-fn is_client(
+pub(super) fn is_client(
     roles: &RoleComparison<'_>,
     name: &str,
     login: &RoleLogin,

@@ -11,7 +11,7 @@ use crate::session::Session;
 
 /// The settings of the database, which is called `$1` on the subscriber, and of the roles `$2`. An
 /// application's own setting can be a secret, so its value is not shown. A list such as
-/// `search_path` is stored in SQL syntax.
+/// `search_path` is stored in SQL syntax. The database's settings `$3` are compared elsewhere.
 const SETTINGS: &str = "
 SELECT name,
     CASE setrole WHEN 0 THEN 'database' ELSE 'role ' || setrole::regrole END,
@@ -30,6 +30,7 @@ FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(s
          OR name IN ('role', 'row_security', 'session_replication_role'))) kind (is_compared)
 WHERE (d.datname = current_database() OR setdatabase = 0 AND is_listed)
     AND (is_compared OR is_listed OR setrole = 0 AND name <> 'default_transaction_read_only')
+    AND NOT (setrole = 0 AND name = ANY ($3::text[]))
 ORDER BY 3, 1";
 
 pub(super) struct StoredSetting {
@@ -51,8 +52,11 @@ pub(super) async fn read(
     server: &Session,
     database: &str,
     roles: &[&str],
+    omitted: &[String],
 ) -> Result<Vec<StoredSetting>, Stop> {
-    let rows = server.fetch_all(SETTINGS, &[&database, &roles]).await?;
+    let rows = server
+        .fetch_all(SETTINGS, &[&database, &roles, &omitted])
+        .await?;
     let convert = |row: &Row| StoredSetting {
         name: row.get(0),
         subject: row.get(1),

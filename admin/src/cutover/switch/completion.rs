@@ -3,14 +3,17 @@
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 use walbraid_subscriber::store::switches::{SwitchAttempt, SwitchPhase, SwitchRecord};
+use walbraid_subscriber::store::write_watches;
 
 use super::record::describe_lost_record;
 use super::{RECORD_PATIENCE, SwitchProcedure};
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::reverse::{self, ReverseStream};
 use crate::cutover::{APPLICATION, is_clear, writes};
+use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
-use crate::{session, write_gate};
+use crate::write_gate::{self, WriteGate};
+use crate::{session, write_watch};
 
 impl SwitchProcedure<'_> {
     /// The attempt's reverse stream. This command's options do not count.
@@ -74,6 +77,12 @@ impl SwitchProcedure<'_> {
         let subscriber = session::subscriber(config, APPLICATION).await?;
         if write_gate::read_closure(&publisher).await?.is_some() {
             operator.report("closed    the publisher to writes");
+            Box::pin(WriteGate::new(config, SqlServer::Publisher).end_late_sessions()).await?;
+        }
+        Box::pin(write_watch::end_watch(config, &subscriber)).await?;
+        // The watch must overlap with the following check.
+        if let Some(reverse) = reverse {
+            write_watches::begin(&publisher, reverse.name()).await?;
         }
         // The reverse stream writes to the publisher too, so it must not start before this.
         let late = writes::find_late(config, (&publisher, &subscriber), drained, limit);

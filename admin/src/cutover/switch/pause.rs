@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join4;
+use futures_util::future::{join, try_join4};
 use tokio::time::{Instant, sleep_until, timeout};
 use walbraid_consumer::pipeline::sole::SoleConsumer;
 use walbraid_producer::inspect;
@@ -15,6 +15,7 @@ use walbraid_subscriber::store::streams::StreamEnd;
 use walbraid_subscriber::store::switches::SwitchPhase::{Abandoning, Decided, Pausing};
 use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchPhase};
 
+use super::clients::ClientList;
 use super::commands::SwitchTarget;
 use super::preparation::{PreparedPause, add_new};
 use super::progress::{ClientLocation, PauseTimes};
@@ -27,6 +28,7 @@ use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::session::{OrStop, Session};
 use crate::signals::Interrupts;
+use crate::text::append_sentence;
 use crate::write_gate::{OPENED_SUBSCRIBER, WriteGate};
 
 /// How long the clients wait for the subscriber to record that they go back.
@@ -197,6 +199,17 @@ async fn hold_clients(
     Ok(procedure.is_clear(found).then_some(drained))
 }
 
+/// Adds the open transactions to the error of a pause that has reached its limit.
+async fn name_delay(procedure: &CutoverProcedure<'_>, outcome: &mut Result<(), Stop>) {
+    if let Err(stop) = outcome
+        && stop.kind == StopKind::WaitTimedOut
+        && let Ok(Ok(clients)) = timeout(REOPEN_LIMIT, ClientList::read(&procedure.publisher)).await
+        && let Some(sentence) = clients.explain_delay(procedure.config.cutover.pause_limit)
+    {
+        append_sentence(&mut stop.detail, &sentence);
+    }
+}
+
 impl SwitchProcedure<'_> {
     /// Pauses the clients, and resumes them on one of the servers.
     pub(super) async fn pause_and_switch(
@@ -231,7 +244,7 @@ impl SwitchProcedure<'_> {
             decision = Some(limiter.run("decide", self.record.run(decide)).await);
         }
         let ending = async {
-            let (phase, outcome) = match decision {
+            let (phase, mut outcome) = match decision {
                 Some(Ok(phase)) => (phase, Err(describe_lost_record())),
                 Some(Err(stop)) => (self.settle_decision(attempt).await?, Err(stop)),
                 None => (self.abandon(attempt).await, held.map(drop)),
@@ -243,7 +256,10 @@ impl SwitchProcedure<'_> {
             if phase.is_decided() {
                 return self.go_forward(attempt, &mut ready.opening).await;
             }
-            let resumed = self.go_back(&mut ready.publisher_gate).await;
+            let naming = Box::pin(name_delay(procedure, &mut outcome));
+            let resumed = join(naming, self.go_back(&mut ready.publisher_gate))
+                .await
+                .1;
             if let (Err(_), Err(cause)) = (&resumed, &outcome) {
                 operator.report(&format!("failed    {}", cause.message));
             }

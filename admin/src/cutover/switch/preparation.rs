@@ -9,7 +9,9 @@ use tokio::time::{Instant, timeout};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::promotions;
 
+use super::clients::ClientList;
 use super::pause::SubscriberOpening;
+use super::type_oids;
 use crate::cutover::drain::SwitchDrain;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::schema_version::{SchemaVersion, WatchedSchemas};
@@ -84,13 +86,24 @@ impl<'a> CutoverProcedure<'a> {
         &self,
         found: &mut Vec<CutoverObstacle>,
     ) -> Result<(), Stop> {
-        self.check_switch(found).await?;
+        Box::pin(self.examine_clients(found)).await?;
         let drain = SwitchDrain::open(self.config, self.sessions(), &self.tables).await?;
         found.extend(drain.find_prepared(&self.publisher).await?);
         match self.is_clear(found) {
             true => self.reduce_lag(&drain).await,
             false => Ok(()),
         }
+    }
+
+    /// Like [`Self::check_switch`], with the reports that a switch gives only once.
+    async fn examine_clients(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
+        let clients = ClientList::read(&self.publisher).await?;
+        clients.report(self.config.cutover.pause_limit, self.operator);
+        type_oids::report_differences(&self.publisher, &self.subscriber, self.operator).await?;
+        if self.check_switch(found).await? {
+            found.extend(self.rehearse_watch().await?);
+        }
+        Ok(())
     }
 
     /// Checks the privileges and the other writers. Returns whether the publisher will be closed.
@@ -119,7 +132,7 @@ impl<'a> CutoverProcedure<'a> {
             return Ok(());
         }
         Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
-        self.check_switch(found).await?;
+        Box::pin(self.examine_clients(found)).await?;
         // The comparison clears the marks of equal tables. The others are found again later.
         let may_clear = |one: &CutoverObstacle| {
             self.options.verify && one.kind == ObstacleKind::Mark && !one.concerns_export
@@ -174,12 +187,16 @@ impl<'a> CutoverProcedure<'a> {
         let Some(mut sequences) = sequences.filter(|_| self.is_clear(found)) else {
             return Ok(None);
         };
+        if closes_publisher {
+            add_new(found, Box::pin(self.prepare_watch()).await?);
+        }
         let mut publisher_gate = WriteGate::new(config, SqlServer::Publisher);
         publisher_gate.connect().await?;
         let mut opening = SubscriberOpening::new(config);
         Box::pin(opening.connect()).await?;
         let moved = sequences.follow_early_changes(config, sessions).await?;
         add_new(found, moved);
+        add_new(found, gate::check_watch(config).await);
         // The pause repeats these checks, but the clients need not wait for a known refusal.
         add_new(found, schemas.find_migrations(sessions).await?);
         add_new(found, drain.find_new_work(&self.subscriber).await?);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use walbraid_admin::config::StreamServers;
 use walbraid_admin::copies::copy_progress::{CopyProgress, describe};
 use walbraid_admin::ddl::reports;
 use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
@@ -44,6 +45,10 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     for paragraph in errors.chain(describe_activity(&report.lanes)) {
         print_paragraph(&paragraph);
     }
+    line(format_args!(
+        "servers: {}",
+        StreamServers::of(report.config).describe()
+    ));
     line(format_args!("producer: {}", report.describe_producer()));
     let map = report.config.schema_map();
     if !map.is_empty() {

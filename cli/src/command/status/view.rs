@@ -4,6 +4,7 @@
 //! a default can contain a secret.
 
 use indicatif::{DecimalBytes, HumanBytes, HumanCount, HumanDuration};
+use walbraid_admin::config::StreamServers;
 use walbraid_admin::copies::copy_progress::CopyProgress;
 use walbraid_admin::ddl::reports::MANUAL_REMEDY;
 use walbraid_admin::status::health::StreamHealth;
@@ -59,6 +60,11 @@ pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
         problems: problems.collect(),
         ..StreamView::default()
     };
+    let servers = StreamServers::of(report.config);
+    view.facts
+        .extend(servers.publisher.map(|name| ("Publisher", name)));
+    view.facts
+        .extend(servers.subscriber.map(|name| ("Subscriber", name)));
     let map = report.config.schema_map();
     if !map.is_empty() {
         view.facts.push(("Schemas", map.to_string()));

@@ -1,5 +1,7 @@
 //! The guide to `cutover --switch`, with clients that write through a real PgBouncer.
 
+mod closure;
+mod drivers;
 mod faults;
 
 use std::time::Duration;
@@ -10,6 +12,7 @@ use walbraid_tests::receipts::{ReceiptLoad, create_receipts};
 use walbraid_tests::session::Session;
 
 use super::reader::TutorialReader;
+use crate::ddl_commands::as_role;
 
 const LOAD: ReceiptLoad = ReceiptLoad {
     clients: 4,
@@ -46,8 +49,24 @@ async fn await_exit(reader: &mut TutorialReader) {
 }
 
 /// Whether a new session of the application can write to the database of `url`.
-async fn is_open(reader: &TutorialReader, url: &str) -> bool {
-    try_write(&reader.open_application(url).await).await
+pub(super) async fn is_open(url: &str) -> bool {
+    match Session::try_open(&as_role(url, "app")).await {
+        Ok(session) => try_write(&session).await,
+        Err(error) => {
+            assert_eq!(
+                error.code().map(|code| code.code()),
+                Some("42501"),
+                "{error:?}"
+            );
+            false
+        }
+    }
+}
+
+async fn read_privileges(server: &Session) -> String {
+    let select = "SELECT array_agg(item::text ORDER BY item::text)
+        FROM pg_database, unnest(datacl) item WHERE datname = current_database()";
+    server.value(select).await
 }
 
 /// The statement changes no row, but a closed database refuses it.
@@ -92,7 +111,7 @@ mod long {
         await_exit(&mut reader).await;
         clients.await_progress().await;
         assert!(direct.batch_execute("SELECT 1").await.is_err());
-        assert!(!is_open(&reader, &old).await);
+        assert!(!is_open(&old).await);
 
         let run = read_guide_block("run &");
         reader.start(run.trim_end().strip_suffix(" &").unwrap());
@@ -101,7 +120,7 @@ mod long {
         let port = reader.bed.subscriber().await.value("SHOW port").await;
         let applied = format!("SELECT count(*) > 0 FROM receipts_0 WHERE port = {port}");
         assert!(reader.bed.publisher().await.holds(&applied).await);
-        assert!(!is_open(&reader, &old).await);
+        assert!(!is_open(&old).await);
 
         let returned = follow_guide(&reader, "reverse.toml cutover").await;
         assert_has(&returned.stdout, &[COMPLETE]);
@@ -109,12 +128,12 @@ mod long {
         clients.stop().await;
         let server = reader.bed.publisher().await;
         clients.assert_received(&server, 2).await;
-        assert!(!is_open(&reader, &new).await);
+        assert!(!is_open(&new).await);
         assert!(!returned.stderr.contains("capture_not_removed"));
         let missing = reader.type_command("walbraid status").await.expect(37);
         assert_has(&missing.stderr, &["closed the subscriber to writes"]);
 
         follow_guide(&reader, "teardown").await;
-        assert!(is_open(&reader, &old).await && is_open(&reader, &new).await);
+        assert!(is_open(&old).await && is_open(&new).await);
     }
 }

@@ -5,7 +5,7 @@ mod long {
     use walbraid_tests::managed::Provider;
     use walbraid_tests::session::Session;
 
-    use crate::ddl_commands::assert_has;
+    use crate::ddl_commands::{as_role, assert_has};
     use crate::tutorials::WORK;
     use crate::tutorials::reader::TutorialReader;
 
@@ -15,12 +15,7 @@ mod long {
 
     /// Whether a new session of the application can write to the first publisher.
     async fn is_open(reader: &TutorialReader) -> bool {
-        let session = reader.open_application(&reader.bed.publisher_url).await;
-        let Err(error) = session.try_rows("DELETE FROM visits WHERE false").await else {
-            return true;
-        };
-        assert_eq!(error.code(), Some(&SqlState::READ_ONLY_SQL_TRANSACTION));
-        false
+        crate::tutorials::switch::is_open(&reader.bed.publisher_url).await
     }
 
     async fn assert_ended(session: &Session) {
@@ -64,7 +59,10 @@ mod long {
 
     /// Closes the database as a switch does, with init's function.
     async fn close(reader: &TutorialReader) {
-        let call = format!("{AS_ADMIN} -c \"SELECT walbraid_gate.run_step('close', 'shop')\"");
+        let call = format!(
+            "{AS_ADMIN} -c \"SELECT walbraid_gate.run_step(step, 'shop')
+             FROM unnest(ARRAY['close', 'refuse writers']) step\""
+        );
         reader.type_command(&call).await.expect(0);
         assert!(!is_open(reader).await);
     }
@@ -113,7 +111,7 @@ mod long {
         assert!(!is_open(&reader).await);
 
         reader.background.take().unwrap().terminate().await;
-        let read_only = reader.open_application(&old).await;
+        let read_only = Session::open(&as_role(&old, "admin")).await;
         let promote = format!("{BACK} promote --force");
         let promoted = reader.type_command(&promote).await.expect(0);
         let note = "SET default_transaction_read_only = off;";

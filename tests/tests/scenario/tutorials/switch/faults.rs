@@ -20,7 +20,7 @@ mod long {
     use crate::ddl_commands::assert_has;
     use crate::tutorials::reader::TutorialReader;
     use crate::tutorials::switch::{
-        COMPLETE, LOAD, PAUSE_LIMIT, await_exit, is_open, start_migration,
+        COMPLETE, LOAD, PAUSE_LIMIT, await_exit, is_open, read_privileges, start_migration,
     };
 
     const ABANDONED: &str = "The clients are on the publisher. Nothing was switched.";
@@ -58,6 +58,8 @@ mod long {
         poolers: [PgBouncer; 2],
         reader: TutorialReader,
         config: PathBuf,
+        /// Those on the first publisher's database, before any attempt.
+        privileges: String,
     }
 
     impl FaultySwitch {
@@ -77,6 +79,7 @@ mod long {
             let urls = poolers.each_ref().map(|one| one.url.as_str());
             Self {
                 clients: ReceiptClients::start(&urls, LOAD).await,
+                privileges: read_privileges(&reader.bed.publisher().await).await,
                 poolers,
                 reader,
                 config,
@@ -159,6 +162,14 @@ mod long {
             assert!(subscriber.holds(&is_old).await);
             let slots = "SELECT count(*) FROM pg_replication_slots";
             assert_eq!(subscriber.value(slots).await, "0");
+            let publisher = bed.publisher().await;
+            assert_eq!(
+                publisher
+                    .value(&format!("{slots} WHERE NOT temporary"))
+                    .await,
+                "1"
+            );
+            assert_eq!(read_privileges(&publisher).await, self.privileges);
             let status = run(&self.config, &["status"]).await.expect(0).stdout;
             assert!(!status.contains("cutover --switch"), "{status}");
         }
@@ -191,7 +202,9 @@ mod long {
                     let client = reader.open_application(&self.poolers[0].url).await;
                     client.run("BEGIN; SELECT 1").await;
                     self.remove("held");
-                    expect_end(command, 3, ABANDONED).await;
+                    let output = expect_end(command, 3, ABANDONED).await;
+                    let pid = client.value("SELECT pg_backend_pid()").await;
+                    assert_has(&output, &[&format!("session {pid} (role \"app\"")]);
                     client.run("COMMIT").await;
                 }
                 EarlyFault::Termination => {
@@ -307,9 +320,11 @@ mod long {
         }
     }
 
-    async fn expect_end(mut command: Process, code: i32, verdict: &str) {
+    async fn expect_end(mut command: Process, code: i32, verdict: &str) -> String {
         assert_eq!(command.end_within(PATIENCE * 2).await, code, "{verdict}");
-        assert_has(&command.log().join("\n"), &[verdict]);
+        let output = command.log().join("\n");
+        assert_has(&output, &[verdict]);
+        output
     }
 
     #[tokio::test]
@@ -319,6 +334,7 @@ mod long {
         eprintln!("WALBRAID_SEED={seed}");
         let mut random = StdRng::seed_from_u64(seed);
         let mut switch = FaultySwitch::start().await;
+        let of_subscriber = read_privileges(&switch.reader.bed.subscriber().await).await;
         let mut faults = [
             EarlyFault::KillWhilePreparing,
             EarlyFault::PauseFails,
@@ -337,7 +353,7 @@ mod long {
         }
         switch.inject_late_faults().await;
         switch.finish("walbraid.reverse.toml").await;
-        assert!(!is_open(&switch.reader, &switch.reader.bed.publisher_url).await);
+        assert!(!is_open(&switch.reader.bed.publisher_url).await);
 
         for _ in 0..soak::count(1, 12) {
             switch.kill_at_random(&mut random).await;
@@ -349,9 +365,17 @@ mod long {
         for server in [reader.bed.publisher().await, reader.bed.subscriber().await] {
             switch.clients.assert_received(&server, 2).await;
         }
-        assert!(!is_open(reader, &reader.bed.subscriber_url).await);
+        assert!(!is_open(&reader.bed.subscriber_url).await);
         reader.background.take().unwrap().terminate().await;
         run(&switch.config, &["teardown", "--yes"]).await.expect(0);
-        assert!(is_open(reader, &reader.bed.subscriber_url).await);
+        assert!(is_open(&reader.bed.subscriber_url).await);
+        assert_eq!(
+            read_privileges(&reader.bed.publisher().await).await,
+            switch.privileges
+        );
+        assert_eq!(
+            read_privileges(&reader.bed.subscriber().await).await,
+            of_subscriber
+        );
     }
 }

@@ -1,0 +1,151 @@
+//! The rehearsal's account of the clients, the roles that a closed server refuses, and the writes
+//! that still reach it.
+
+mod long {
+    use walbraid_tests::pooler::read_guide_block;
+    use walbraid_tests::session::Session;
+    use walbraid_tests::wait::{PATIENCE, until};
+
+    use crate::ddl_commands::{as_role, assert_has};
+    use crate::tutorials::WORK;
+    use crate::tutorials::reader::TutorialReader;
+    use crate::tutorials::switch::{await_exit, read_privileges};
+
+    const SWITCH: &str = "walbraid cutover --switch --reverse --set cutover.switch_command=true \
+        --set cutover.pause_limit=60s";
+    const BACK: &str = "walbraid --config walbraid.reverse.toml";
+    const MARKS: &str =
+        "SELECT array(SELECT table_name FROM walbraid.out_of_sync ORDER BY 1)::text";
+
+    async fn rehearse(reader: &TutorialReader) {
+        let old = reader.bed.publisher().await;
+        old.run("ALTER SYSTEM SET TimeZone = 'Asia/Tokyo'").await;
+        old.run("SELECT pg_reload_conf(); GRANT analyst TO loader")
+            .await;
+        old.run("BEGIN; PREPARE TRANSACTION 'payment'").await;
+        let worker = reader.open_application(&reader.bed.publisher_url).await;
+        worker
+            .run("SET application_name = jobs; BEGIN; SELECT pg_advisory_lock(1); LISTEN a")
+            .await;
+        let refused = reader.type_command(&format!("{SWITCH} --check")).await;
+        let refused = refused.expect(8).stdout;
+        let zone = reader.localize("ALTER DATABASE shop SET TimeZone = 'Asia/Tokyo'");
+        assert_has(
+            &refused,
+            &[
+                "1 session (role \"app\", application \"jobs\", from 127.0.0.1)",
+                "a long transaction",
+                "an advisory lock",
+                "a listener",
+                "first: 'payment'",
+                "OIDs on the subscriber: public.citext, public.state.",
+                "logins are untested: app",
+                "\"postgres\" can still write",
+                "writer:loader]",
+                &zone,
+            ],
+        );
+        assert!(!refused.contains("SCRAM-SHA"), "{refused}");
+        old.run("ROLLBACK PREPARED 'payment'").await;
+        old.run("REVOKE analyst FROM loader").await;
+        reader.bed.subscriber().await.run(&zone).await;
+        reader
+            .type_command(&read_guide_block("pg_authid"))
+            .await
+            .expect(0);
+    }
+
+    async fn write_to_the_closed_server(reader: &TutorialReader) {
+        let run = async |command: &str| reader.type_command(&format!("{BACK} {command}")).await;
+        let old = reader.bed.publisher().await;
+        old.run("SET default_transaction_read_only = off").await;
+        old.run(r#"INSERT INTO "a: ""b"", c" VALUES (1); TRUNCATE notes, visits"#)
+            .await;
+        until("the tables are marked", PATIENCE, async || {
+            (old.value(MARKS).await == r#"{"a: \"b\", c",notes,visits}"#).then_some(())
+        })
+        .await;
+        let servers = reader.localize("publisher db2.example/shop, subscriber db1.example/shop");
+        assert_has(
+            &run("status").await.stdout,
+            &["is not healthy", "public.visits", &servers],
+        );
+
+        // Neither a copy, a repair nor a replicated row is such a write.
+        run("resync --yes public.visits").await.expect(0);
+        run("wait").await.expect(0);
+        run("verify --repair --yes").await.expect(0);
+        reader
+            .open_application(&reader.bed.subscriber_url)
+            .await
+            .run(WORK)
+            .await;
+        run("cutover --check").await.expect(0);
+
+        let drop = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots";
+        until("the slot is dropped", PATIENCE, async || {
+            old.try_rows(drop).await.ok()
+        })
+        .await;
+        let refused = run("cutover --check").await.expect(8).stdout;
+        assert_has(&refused, &["was lost", "mark:public.orders]"]);
+    }
+
+    #[tokio::test]
+    async fn the_old_server_refuses_writers_and_a_write_that_arrives_is_marked() {
+        let mut reader = TutorialReader::open("migration.md", None).await;
+        let url = reader.bed.publisher_url.clone();
+        let site = reader.localize(
+            r#"CREATE USER analyst PASSWORD 'secret' IN ROLE pg_read_all_data;
+            CREATE USER loader NOINHERIT PASSWORD 'secret' IN ROLE pg_write_all_data;
+            ALTER USER loader INHERIT; GRANT CONNECT ON DATABASE shop TO loader WITH GRANT OPTION;
+            SET ROLE app; CREATE TABLE "a: ""b"", c" (id int PRIMARY KEY);
+            CREATE TABLE notes (id int PRIMARY KEY)"#,
+        );
+        reader.bed.publisher().await.run(&site).await;
+        reader.follow_until("walbraid wait").await;
+        let privileges = read_privileges(&reader.bed.publisher().await).await;
+        rehearse(&reader).await;
+
+        let file = std::fs::read_to_string(reader.locate("walbraid.toml")).unwrap();
+        let own_url = file
+            .split('"')
+            .find(|text| text.contains("password="))
+            .unwrap();
+        let switch = format!("WALBRAID_PUBLISHER_URL='{own_url}' {SWITCH}");
+        let switched = reader.type_command(&switch).await.expect(0).stdout;
+        assert_has(&switched, &["set WALBRAID_SUBSCRIBER_URL"]);
+        let path = reader.locate("walbraid.reverse.toml");
+        let written = std::fs::read_to_string(&path).unwrap();
+        let password = own_url.rsplit_once('?').unwrap().1;
+        assert!(!written.contains(&password["password=".len()..]));
+        std::fs::write(
+            path,
+            written.replace("dbname=", &format!("{password} dbname=")),
+        )
+        .unwrap();
+        let verdict = "complete. (publisher db1.example/shop, subscriber db2.example/shop)";
+        assert_has(&switched, &[&reader.localize(verdict)]);
+        assert!(!switched.contains("untested"), "{switched}");
+        await_exit(&mut reader).await;
+        for (role, may_connect) in [("app", false), ("loader", false), ("analyst", true)] {
+            let login = Session::try_open(&as_role(&url, role)).await;
+            assert_eq!(login.is_ok(), may_connect, "{role}");
+        }
+        reader.start(&format!("{BACK} run"));
+        reader.background.as_mut().unwrap().expect_in_log("");
+        write_to_the_closed_server(&reader).await;
+
+        reader.background.take().unwrap().terminate().await;
+        reader
+            .type_command(&format!("{BACK} teardown --yes"))
+            .await
+            .expect(0);
+        let old = reader.bed.publisher().await;
+        assert_eq!(read_privileges(&old).await, privileges);
+        assert_eq!(
+            old.value("SELECT count(*) FROM pg_replication_slots").await,
+            "0"
+        );
+    }
+}
