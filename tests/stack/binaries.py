@@ -24,6 +24,8 @@ REGISTRY = "2.6.13.Final"
 CONNECT = {"worker": "4.3.0", "source": "3.6.1.Final", "sink": "3.5.0.Final", "avro": REGISTRY}
 FLINK = "2.2.0"
 FLINK_KAFKA = "5.0.0-2.2"
+JDBC = {"org.postgresql:postgresql": "42.7.15", "com.zaxxer:HikariCP": "7.1.0",
+        "org.slf4j:slf4j-api": "2.0.20"}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64v8"}
 
 
@@ -47,6 +49,11 @@ def connect():
 def flink() -> Path:
     """Flink SQL, its Kafka connector and Debezium's formats in `libs`."""
     return _once(f"flink-{FLINK}-{FLINK_KAFKA}", _fetch_flink)
+
+
+def jdbc() -> Path:
+    """The jars of PostgreSQL's JDBC driver and of HikariCP."""
+    return _once(f"jdbc-{'-'.join(JDBC.values())}", _fetch_jdbc)
 
 
 def everything():
@@ -133,6 +140,11 @@ def _fetch_flink(folder: Path) -> None:
         f"-Dconnector.version={FLINK_KAFKA}", "-DincludeScope=runtime",
         f"-DoutputDirectory={folder}/libs",
     )
+
+
+def _fetch_jdbc(folder: Path) -> None:
+    for name, version in JDBC.items():
+        _copy(f"{name}:{version}", folder)
 
 
 def _fetch_registry(folder):

@@ -26,6 +26,9 @@ FETCHING = (
 JAVA_COMPILER = (
     Package("default-jdk-headless", "it compiles the program that runs Flink SQL", "javac"),
 )
+NODE = (
+    Package("npm", "it installs node-postgres", "npm"),
+)
 BUILDING = (
     Package("gcc", "it compiles the C parts", "cc"),
     Package("g++", "librdkafka is built with it", "c++"),

@@ -20,6 +20,7 @@ ENVIRONMENTS = {
     "kafka": ["confluent-kafka[avro]==2.16.2"],
     "lint": ["ruff==0.17.8", "mypy==2.5.0"],
     "patroni": ["patroni[etcd3]==4.1.5", "psycopg[binary]==3.3.11"],
+    "sqlalchemy": ["sqlalchemy==2.1.10", "psycopg[binary]==3.3.11"],
 }
 
 
