@@ -61,13 +61,18 @@ async fn status_opens_with_the_verdict_and_reports_an_error_of_all_lanes_once() 
         );
     }
     assert!(text.contains("1 of 1 copies finished; 2 rows"), "{text}");
-    assert!(!text.contains("public.t") && !text.contains('/'), "{text}");
+    let count_lsns =
+        |text: &str| text.matches('/').count() - text.matches(&format!("/{}", bed.name)).count();
+    assert!(
+        !text.contains("public.t") && count_lsns(&text) == 0,
+        "{text}"
+    );
     let verbose = pipeline
         .run(&["status", "--verbose"])
         .await
         .expect(0)
         .stdout;
-    assert_eq!(verbose.matches('/').count(), 3 * 6, "{verbose}");
+    assert_eq!(count_lsns(&verbose), 3 * 6, "{verbose}");
     let json = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
     let json: Value = serde_json::from_str(&json).unwrap();
     assert!(

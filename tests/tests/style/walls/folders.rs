@@ -43,7 +43,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "config shell signals text < options < operator < session < published write_gate \
+        "text < config shell signals < options < operator < session < published write_gate \
          < copies script startup subscriber < pending_clone stream_slot write_watch < lifecycle \
          < export publisher recovery < schema_diff stream_state < ddl schema_map writers < drift \
          < check doctor init setup status teardown verify wait < cutover schema \
