@@ -46,12 +46,13 @@ FROM pg_class w, LATERAL (SELECT w.oid UNION SELECT relid::oid FROM pg_partition
 JOIN pg_class c ON c.oid = a.oid JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE w.oid = ANY ($1) AND w.relkind IN ('r', 'p') ORDER BY w.oid, c.oid <> w.oid";
 
-const WRITTEN: &str = "it took writes on this server after the clients were switched away. A \
-    repair discards them, so first repeat those that you need on the publisher";
-const UNNAMED: &str = "a table that has since been renamed or dropped took writes on this server \
-    after the clients were switched away, and it may be this one";
-const UNWATCHED: &str = "it may have taken writes on this server, because the slot that watches \
-    for them was lost or unreadable (`walbraid help switch late-writes`)";
+const WRITTEN: &str = "it took writes on the old server after the clients were switched away. \
+    `walbraid verify` lists the rows. A repair discards those writes, so first repeat the ones \
+    that you need on the new server";
+const UNNAMED: &str = "a table that has since been renamed or dropped took writes on the old \
+    server after the clients were switched away, and it may be this one";
+const UNWATCHED: &str = "it may have taken writes on the old server, because the slot that \
+    watches for them was lost or unreadable (`walbraid help switch late-writes`)";
 
 /// Checks for writes regularly. Returns if the stream has no watch.
 pub async fn monitor_writes(config: &Config) {

@@ -65,7 +65,8 @@ pub(super) async fn obstacles(
     if !source.get::<_, bool>(2) && target.get(2) {
         operator.report(
             "note      every role may connect to the subscriber's database, but not to the \
-             publisher's",
+             publisher's. To restrict it, grant CONNECT there to walbraid's role and the clients' \
+             roles, and then revoke it from PUBLIC.",
         );
     }
     let own: Vec<&str> = vec![source.get(0), target.get(0)];
