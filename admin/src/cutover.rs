@@ -40,7 +40,6 @@ use crate::ddl::pending::PendingProbe;
 use crate::ddl::reports;
 use crate::lifecycle::{self, StreamCommand};
 use crate::operator::Operator;
-use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::published::describe_search_path;
 use crate::publisher::coverage::EmptyPublications;
@@ -48,8 +47,6 @@ use crate::schema_diff::SchemaComparer;
 use crate::session::{self, OrStop, Session};
 use crate::subscriber::{delay, statistics};
 use crate::verify::outcome::VerifyReport;
-use crate::write_gate::{OPENED_SUBSCRIBER, WriteGate};
-use crate::write_watch;
 
 const APPLICATION: &str = "walbraid cutover";
 
@@ -193,11 +190,12 @@ impl<'a> CutoverProcedure<'a> {
             Box::pin(self.switch_direction(reverse, &unreplicated, found)).await?;
         }
         if self.is_clear(found) {
-            Box::pin(write_watch::end_watch(self.config, &self.subscriber)).await?;
-        }
-        let mut gate = WriteGate::new(self.config, SqlServer::Subscriber);
-        if self.is_clear(found) && Box::pin(gate.reopen()).await? {
-            self.operator.report(OPENED_SUBSCRIBER);
+            Box::pin(gate::open_subscriber(
+                self.config,
+                &self.subscriber,
+                self.operator,
+            ))
+            .await?;
         }
         Ok(())
     }

@@ -35,14 +35,11 @@ use crate::cutover::materialized_views::{self, ViewList};
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::Operator;
-use crate::options::SqlServer;
 use crate::options::promotion::PromoteArgs;
 use crate::published::describe_search_path;
 use crate::startup::refusal::PATIENCE;
 use crate::subscriber::statistics;
 use crate::text::append_sentence;
-use crate::write_gate::{self, WriteGate};
-use crate::write_watch;
 
 const APPLICATION: &str = "walbraid promote";
 
@@ -151,14 +148,7 @@ impl PromoteCommand<'_> {
         let is_safe = crate::cutover::is_clear(&report.obstacles, &self.options.accepted, &outcome);
         outcome?;
         if is_safe {
-            Box::pin(write_watch::end_watch(config, sql)).await?;
-        }
-        if is_safe
-            && WriteGate::new(config, SqlServer::Subscriber)
-                .reopen()
-                .await?
-        {
-            self.operator.report(write_gate::OPENED_SUBSCRIBER);
+            Box::pin(gate::open_subscriber(config, sql, self.operator)).await?;
         }
         Ok(promotions::finish(sql, name, is_safe).await?)
     }

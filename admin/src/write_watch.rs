@@ -199,10 +199,11 @@ async fn name_tables(
     Ok(tables)
 }
 
-async fn mark_tables(
+/// Marks tables of the old server for late writes.
+pub(crate) async fn mark_tables(
     config: &Config,
     session: &Session,
-    tables: &BTreeSet<TableName>,
+    tables: impl IntoIterator<Item = &TableName>,
     reason: &str,
 ) -> Result<(), Stop> {
     for table in tables {

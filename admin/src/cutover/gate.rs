@@ -216,6 +216,22 @@ pub(crate) async fn check_watch(config: &Config) -> Vec<CutoverObstacle> {
     Vec::from_iter(write_watch::check_writes(config).await.err().map(describe))
 }
 
+/// Lets the clients write to the subscriber after a safe cutover or promotion.
+pub(crate) async fn open_subscriber(
+    config: &Config,
+    subscriber: &Session,
+    operator: &dyn Operator,
+) -> Result<(), Stop> {
+    write_watch::end_watch(config, subscriber).await?;
+    if WriteGate::new(config, SqlServer::Subscriber)
+        .reopen()
+        .await?
+    {
+        operator.report(write_gate::OPENED_SUBSCRIBER);
+    }
+    Ok(())
+}
+
 /// Finds the roles that could not write after a promotion, which has no publisher to compare with.
 pub(crate) async fn check_promoted_roles(
     subscriber: &Session,

@@ -31,7 +31,7 @@ pub(super) struct ReverseFile {
     /// The absolute path of the forward stream's file.
     pub(super) forward_path: Option<PathBuf>,
     text: String,
-    /// What the user must supply beside the file.
+    /// One note for each password that the file omits.
     pub(super) notes: Vec<String>,
     /// Whether the file of an earlier round trip, with the same settings, was there at first.
     pub(super) replaces_earlier: bool,

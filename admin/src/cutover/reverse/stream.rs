@@ -9,9 +9,7 @@ use std::time::Duration;
 use walbraid_producer::source::{facts, publication as published, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::streams;
 
 use super::file::ReverseFile;
@@ -35,7 +33,7 @@ use crate::setup::reversal;
 use crate::subscriber::tables;
 use crate::subscriber::{self, SetUp};
 use crate::teardown::report::TeardownReport;
-use crate::{check, stream_slot, writers};
+use crate::{check, stream_slot, write_watch, writers};
 
 const APPLICATION: &str = "walbraid cutover";
 
@@ -425,10 +423,7 @@ impl ReverseStream {
             None => "it may have taken writes on this server after the clients were switched away",
         };
         old.run("BEGIN").await?;
-        for table in &tables {
-            let mark = Mark::with_cause(table.clone(), MarkCause::LateWrites, reason);
-            out_of_sync::insert(&old, &config.stream, &mark).await?;
-        }
+        write_watch::mark_tables(config, &old, &tables, reason).await?;
         old.run("COMMIT").await?;
         if !tables.is_empty() {
             let names = list(&tables);
