@@ -14,6 +14,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from pathlib import Path
@@ -29,18 +30,32 @@ NODE_DRIVER = "pg@8.23.1"
 PATIENCE_S = 120
 
 
+def find_go() -> str:
+    return shutil.which("go") or str(conda.install("go", "go-nocgo") / "go")
+
+
+def run_step(command: list[str]) -> None:
+    subprocess.run(command, cwd=SOURCES, env=os.environ | {"CGO_ENABLED": "0"}, check=True,
+                   stdin=subprocess.DEVNULL, stdout=sys.stderr)
+
+
+def lint_programs() -> None:
+    """Checks the Go and Java programs, for `.ci/lint-scripts`."""
+    packages.require(packages.JAVA_COMPILER)
+    run_step([find_go(), "vet"])
+    with tempfile.TemporaryDirectory() as classes:
+        run_step(["javac", "-Xlint:all", "-Werror", "-d", classes,
+                  "-cp", f"{binaries.jdbc()}/*", "Receipts.java"])
+
+
 def install_programs() -> list[list[str]]:
     """Returns the command of each program."""
     folder = layout.cache() / f"drivers-{NODE_DRIVER}"
     with layout.held(layout.cache() / "lock"):
         packages.require(packages.JAVA_COMPILER + packages.NODE)
-    go = shutil.which("go") or str(conda.install("go", "go-nocgo") / "go")
-    steps = [[go, "build", "-o", f"{folder}/receipts"]]
+    run_step([find_go(), "build", "-o", f"{folder}/receipts"])
     if not (folder / "package-lock.json").exists():
-        steps.append(["npm", "install", "--no-audit", "--prefix", str(folder), NODE_DRIVER])
-    for step in steps:
-        subprocess.run(step, cwd=SOURCES, env=os.environ | {"CGO_ENABLED": "0"}, check=True,
-                       stdin=subprocess.DEVNULL, stdout=sys.stderr)
+        run_step(["npm", "install", "--no-audit", "--prefix", str(folder), NODE_DRIVER])
     return [
         [f"{folder}/receipts"],
         ["java", *processes.SHORT_LIVED_JVM, "-cp", f"{binaries.jdbc()}/*", "Receipts.java"],
