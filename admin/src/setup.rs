@@ -161,7 +161,7 @@ async fn set_up(
         ));
     }
     made.conclude();
-    if !made.nothing {
+    if !made.nothing && !options.is_reversal {
         operator.report(BACKUP_NOTE);
     }
     Ok(())
