@@ -46,6 +46,12 @@ FROM pg_class w, LATERAL (SELECT w.oid UNION SELECT relid::oid FROM pg_partition
 JOIN pg_class c ON c.oid = a.oid JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE w.oid = ANY ($1) AND w.relkind IN ('r', 'p') ORDER BY w.oid, c.oid <> w.oid";
 
+/// A subscription's rows have an origin like the stream's own, so the slot does not show them.
+const SUBSCRIBED_TABLES: &str = "SELECT ARRAY(SELECT srrelid FROM pg_subscription_rel
+    JOIN pg_subscription s ON s.oid = srsubid WHERE subenabled) AS relations";
+
+const SUBSCRIBED: &str = "a subscription on the old server writes to it, although the clients were \
+    switched away. Disable that subscription, and compare the rows with `walbraid verify`";
 const WRITTEN: &str = "it took writes on the old server after the clients were switched away. \
     `walbraid verify` lists the rows. A repair discards those writes, so first repeat the ones \
     that you need on the new server";
@@ -132,16 +138,12 @@ async fn mark_writes(
     watch: &WatchRecord,
     end: PgLsn,
 ) -> Result<(), Stop> {
+    let subscribed = session.fetch_one(SUBSCRIBED_TABLES, &[]).await?;
+    let subscribed: Vec<Option<Oid>> = subscribed.get("relations");
+    mark_relations(config, session, &subscribed, SUBSCRIBED).await?;
     loop {
         let found = write_watches::find_writes(session, watch, end).await?;
-        if !found.relations.is_empty() {
-            let published = list_published(config, session).await?;
-            let tables = name_tables(session, &found.relations, &published).await?;
-            mark_tables(config, session, &tables, WRITTEN).await?;
-            if found.relations.contains(&None) {
-                mark_tables(config, session, &published, UNNAMED).await?;
-            }
-        }
+        mark_relations(config, session, &found.relations, WRITTEN).await?;
         let is_complete = found.end_lsn >= end;
         write_watches::record_check(session, &config.stream, found.end_lsn, is_complete).await?;
         slot::advance(session, watch, found.end_lsn).await?;
@@ -149,6 +151,25 @@ async fn mark_writes(
             return Ok(());
         }
     }
+}
+
+/// `None` stands for an unknown table, and marks all of them.
+async fn mark_relations(
+    config: &Config,
+    session: &Session,
+    relations: &[Option<Oid>],
+    reason: &str,
+) -> Result<(), Stop> {
+    if relations.is_empty() {
+        return Ok(());
+    }
+    let published = list_published(config, session).await?;
+    let tables = name_tables(session, relations, &published).await?;
+    mark_tables(config, session, &tables, reason).await?;
+    if relations.contains(&None) {
+        mark_tables(config, session, &published, UNNAMED).await?;
+    }
+    Ok(())
 }
 
 /// The marks come first, so that an interruption cannot hide the gap.

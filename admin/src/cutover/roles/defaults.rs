@@ -134,7 +134,24 @@ fn normalize(name: &str, value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
     use super::*;
+
+    #[test]
+    fn any_search_path_becomes_a_list_of_quoted_names() {
+        let words = ["\"", ",", " ", "a", "B", "é", ";", "'", "\\"];
+        let mut random = StdRng::seed_from_u64(1);
+        for _ in 0..2000 {
+            let text = String::from_iter((0..8).map(|_| words[random.random_range(0..9)]));
+            let spelled = spell_value("search_path", &text);
+            let unquoted = String::from_iter(spelled.split('"').step_by(2));
+            assert_eq!(unquoted.replace("''", "").replace(", ", ""), "", "{text}");
+            let path = format!("{0}, {0}", identifier(&text));
+            assert_eq!(spell_value("search_path", &path), path);
+        }
+    }
 
     #[test]
     fn only_values_with_another_meaning_differ() {

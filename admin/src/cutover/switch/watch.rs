@@ -10,6 +10,8 @@ use crate::options::diagnosis::ObstacleKind;
 use crate::session::OrStop;
 use crate::write_watch::slot;
 
+const WAL_LIMIT: &str = "SELECT current_setting('max_slot_wal_keep_size') = '-1' AS is_unlimited";
+
 impl CutoverProcedure<'_> {
     pub(super) async fn rehearse_watch(&self) -> Result<Vec<CutoverObstacle>, Stop> {
         if self.reverse.is_none() {
@@ -26,6 +28,13 @@ impl CutoverProcedure<'_> {
             self.operator.report(
                 "warning   Patroni drops the slot that watches the old server for writes, and all \
                  tables are then marked. Add \"plugin: test_decoding\" to its ignore_slots.",
+            );
+        }
+        let limit = self.publisher.fetch_one(WAL_LIMIT, &[]).await?;
+        if limit.get("is_unlimited") {
+            self.operator.report(
+                "note      after the switch, the old server retains all its WAL while the reverse \
+                 stream does not run. To limit that, set max_slot_wal_keep_size there.",
             );
         }
         let outcome = slot::rehearse(&self.publisher, &self.config.producer.publisher.slot).await;

@@ -23,6 +23,9 @@ mod long {
         old.run("SELECT pg_reload_conf(); GRANT analyst TO loader")
             .await;
         old.run("BEGIN; PREPARE TRANSACTION 'payment'").await;
+        let new = reader.bed.subscriber().await;
+        new.run("ALTER ROLE app PASSWORD NULL; CREATE USER loader PASSWORD 'secret'")
+            .await;
         let worker = reader.open_application(&reader.bed.publisher_url).await;
         worker
             .run("SET application_name = jobs; BEGIN; SELECT pg_advisory_lock(1); LISTEN a")
@@ -39,7 +42,9 @@ mod long {
                 "a listener",
                 "first: 'payment'",
                 "OIDs on the subscriber: public.citext, public.state.",
-                "logins are untested: app",
+                "\"app\" has a password only on the publisher",
+                "logins are untested: loader",
+                "set max_slot_wal_keep_size",
                 "\"postgres\" can still write",
                 "writer:loader]",
                 &zone,
@@ -48,7 +53,7 @@ mod long {
         assert!(!refused.contains("SCRAM-SHA"), "{refused}");
         old.run("ROLLBACK PREPARED 'payment'").await;
         old.run("REVOKE analyst FROM loader").await;
-        reader.bed.subscriber().await.run(&zone).await;
+        new.run(&zone).await;
         reader
             .type_command(&read_guide_block("pg_authid"))
             .await
@@ -81,6 +86,20 @@ mod long {
             .run(WORK)
             .await;
         run("cutover --check").await.expect(0);
+
+        let new = reader.bed.subscriber().await;
+        new.run("CREATE PUBLICATION native FOR TABLE notes").await;
+        old.run(&format!(
+            "CREATE SUBSCRIPTION native CONNECTION '{}' PUBLICATION native",
+            reader.bed.subscriber_url
+        ))
+        .await;
+        let privilege = "EXECUTE ON FUNCTION pg_logical_slot_peek_changes";
+        old.run(&format!("REVOKE {privilege} FROM PUBLIC")).await;
+        let refused = run("cutover --check").await.expect(8).stdout;
+        assert_has(&refused, &["mark:public.notes]", "late-writes:watch]"]);
+        old.run(&format!("GRANT {privilege} TO PUBLIC")).await;
+        old.run("DROP SUBSCRIPTION native").await;
 
         let drop = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots";
         until("the slot is dropped", PATIENCE, async || {
