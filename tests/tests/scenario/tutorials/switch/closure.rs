@@ -26,6 +26,7 @@ mod long {
         let new = reader.bed.subscriber().await;
         new.run("ALTER ROLE app PASSWORD NULL; CREATE USER loader PASSWORD 'secret'")
             .await;
+        let _loader = Session::open(&as_role(&reader.bed.publisher_url, "loader")).await;
         let worker = reader.open_application(&reader.bed.publisher_url).await;
         worker
             .run("SET application_name = jobs; BEGIN; SELECT pg_advisory_lock(1); LISTEN a")
