@@ -135,18 +135,33 @@ impl StreamState {
         self.holders.as_ref().map_or(StreamAnswer::Unknown, is_held)
     }
 
-    /// The first process that is not known to be at work in every lane.
-    pub(crate) fn find_stopped_process(&self) -> Option<&'static str> {
-        let is_consumed = |row: &LaneStatus| {
-            row.stop_kind.is_none() && self.is_consumer_alive(row.lane) == StreamAnswer::Yes
-        };
+    /// Says why the stream stands still, unless both processes are known to be at work in every
+    /// lane. A process that cannot connect leaves no trace on the servers.
+    pub(crate) fn describe_standstill(&self) -> Option<String> {
+        let describe_absence =
+            |process: &str| format!("the {process} is not running, or cannot connect");
         if self.is_producer_alive() != StreamAnswer::Yes {
-            Some("producer")
-        } else if self.lanes.is_empty() || !self.lanes.iter().all(is_consumed) {
-            Some("consumer")
-        } else {
-            None
+            return Some(describe_absence("producer"));
         }
+        if self.lanes.is_empty() {
+            return Some(describe_absence("consumer"));
+        }
+        let stopped = self.lanes.iter().find(|row| row.stop_kind.is_some());
+        let is_unheld = |row: &&LaneStatus| self.is_consumer_alive(row.lane) != StreamAnswer::Yes;
+        let row = stopped.or_else(|| self.lanes.iter().find(is_unheld))?;
+        let state = if row.stop_kind.is_some() {
+            "is stopped"
+        } else if row.state == "retrying" {
+            "was retrying at its last report"
+        } else {
+            return Some(describe_absence("consumer"));
+        };
+        let cause = row.reason.as_ref().map(|one| format!(": {}", one.message));
+        Some(format!(
+            "lane {} {state}{}",
+            row.lane,
+            cause.unwrap_or_default()
+        ))
     }
 
     /// Whether a lane has stopped at an error.

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use serde_json::json;
 use walbraid_schemas::StopKind;
+use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::StreamAnswer::{No, Unknown, Yes};
 use super::*;
@@ -91,17 +92,29 @@ fn a_consumer_is_alive_while_it_holds_its_lane() {
 
 #[test]
 fn a_stream_is_at_work_only_if_both_processes_are() {
+    let no_producer = Some("the producer is not running, or cannot connect");
+    let no_consumer = Some("the consumer is not running, or cannot connect");
+    let stop = Some("lane 1 is stopped");
+    let retry = Some("lane 1 was retrying at its last report: disk full");
+    let retrying = || LaneStatus {
+        state: "retrying".to_owned(),
+        reason: Some(Reason::of("disk full")),
+        ..lane(1, 5)
+    };
     for (is_read, second, holders, expected) in [
         (Some(true), lane(1, 5), &[0, 1][..], None),
-        (Some(true), lane(1, 5), &[0], Some("consumer")),
-        (Some(true), stopped(1, 5), &[0, 1], Some("consumer")),
-        (Some(false), lane(1, 5), &[0, 1], Some("producer")),
-        (Some(false), lane(1, 5), &[], Some("producer")),
-        (None, lane(1, 5), &[0, 1], Some("producer")),
+        (Some(true), lane(1, 5), &[0], no_consumer),
+        (Some(true), stopped(1, 5), &[0, 1], stop),
+        (Some(true), stopped(1, 5), &[], stop),
+        (Some(true), retrying(), &[0, 1], None),
+        (Some(true), retrying(), &[0], retry),
+        (Some(false), lane(1, 5), &[0, 1], no_producer),
+        (Some(false), lane(1, 5), &[], no_producer),
+        (None, lane(1, 5), &[0, 1], no_producer),
     ] {
         let mut state = held(&[lane(0, 5), second], holders);
         state.slot = is_read.map(slot);
-        assert_eq!(state.find_stopped_process(), expected);
+        assert_eq!(state.describe_standstill().as_deref(), expected);
     }
 }
 

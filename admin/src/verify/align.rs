@@ -147,14 +147,14 @@ impl<'a> ServerPair<'a> {
             let (mut seen_running, mut pause) = (Instant::now(), POLL);
             loop {
                 let waiters = StandbyWaiters::read(&self.source).await?;
-                let attempt = match self.stopped_process().await? {
+                let attempt = match self.read_standstill().await? {
                     None => {
                         let attempt = self.align_running(lock).await;
                         seen_running = Instant::now();
                         attempt
                     }
-                    Some(process) if seen_running.elapsed() > STARTUP => {
-                        let message = format!("cannot verify: the {process} is not running");
+                    Some(cause) if seen_running.elapsed() > STARTUP => {
+                        let message = format!("cannot verify: {cause}");
                         let stop = Stop::new(StopKind::PipelineStopped, message);
                         return Err(stop.detail(reason.get()).hint("Run walbraid status."));
                     }
@@ -191,10 +191,10 @@ impl<'a> ServerPair<'a> {
         Ok(progress.into_values().max().unwrap_or_default())
     }
 
-    async fn stopped_process(&self) -> Result<Option<&'static str>, Stop> {
+    async fn read_standstill(&self) -> Result<Option<String>, Stop> {
         let mut state = StreamState::read_consumers(&self.control, &self.stream.name).await?;
         state.slot = Some(SlotState::read(self.config, &self.source, &self.stream.slot).await?);
-        Ok(state.find_stopped_process())
+        Ok(state.describe_standstill())
     }
 
     async fn progress(&self, session: &Session) -> Result<Progress, Stop> {

@@ -90,12 +90,12 @@ pub(crate) async fn drain(
         if Instant::now() >= check_at {
             let mut state = StreamState::read_consumers(subscriber, &stream.name).await?;
             state.slot = Some(SlotState::read(config, publisher, &stream.slot).await?);
-            match state.find_stopped_process() {
-                Some(process) if absences == ABSENCES_MAX => {
-                    let message =
-                        format!("the {process} of stream \"{}\" is not running", stream.name);
-                    return Err(Stop::new(StopKind::PipelineStopped, message)
-                        .hint("Start it, and repeat the command."));
+            match state.describe_standstill() {
+                Some(cause) if absences == ABSENCES_MAX => {
+                    let message = format!("stream \"{}\" cannot catch up: {cause}", stream.name);
+                    return Err(Stop::new(StopKind::PipelineStopped, message).hint(
+                        "Follow the advice of \"walbraid status\", and repeat the command.",
+                    ));
                 }
                 Some(_) => absences += 1,
                 None => absences = 0,
