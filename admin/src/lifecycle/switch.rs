@@ -93,10 +93,11 @@ impl UnfinishedSwitch {
                 " The stream has yet to be removed, and its slot retains WAL on the publisher.",
             ),
         };
+        // The record does not say whether the command was killed, or ended at an obstacle.
         let state = if self.is_running {
             "is running"
         } else {
-            "was interrupted"
+            "stopped"
         };
         let message = format!(
             "it {state} in phase \"{}\", and {clients}",
@@ -201,6 +202,11 @@ pub(super) mod tests {
         assert_eq!(
             switch.to_json(str::to_owned)["command"],
             "walbraid cutover --switch --verify --reverse='/a b/back.toml' --accept 'rows:$(t)'"
+        );
+        switch.phase = SwitchPhase::Resumed;
+        assert_eq!(
+            switch.describe().message,
+            "it stopped in phase \"resumed\", and the clients use the subscriber"
         );
     }
 }
