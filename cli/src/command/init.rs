@@ -235,7 +235,12 @@ fn next_steps(path: &Path, scripts: &[NewFile], options: &InitArgs) -> Vec<Strin
         false => steps.extend(list_copy_steps(&walbraid, &scripts, options)),
     }
     if options.goals.contains(&StreamGoal::Migration) {
-        steps.push("\"walbraid help migration\" continues with the cutover.".into());
+        let tutorial = if options.is_clone {
+            "walbraid help major-upgrade"
+        } else {
+            "walbraid help migration"
+        };
+        steps.push(format!("\"{tutorial}\" continues with the cutover."));
     }
     steps
 }

@@ -42,6 +42,8 @@ mod long {
         let application = reader.open_application(&reader.bed.publisher_url).await;
         application.run(ARCHIVE).await;
         let bystanders = Bystanders::start(&reader).await;
+        let steps = reader.follow_until("walbraid init").await.stdout;
+        assert!(steps.contains("walbraid help major-upgrade"), "{steps}");
         reader.follow_until("setup --for-clone").await;
         reader.follow_into_background();
         let clone = reader.bed.cluster().server("clone");
