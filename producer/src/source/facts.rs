@@ -178,9 +178,8 @@ pub fn stand_by() -> Stop {
     Stop::new(StopKind::ServerUnreachable, "publisher is a standby")
         .detail("The server is in recovery. \"publisher.url\" must lead to the primary.")
         .hint(
-            "Set \"publisher.url\" to the primary, or list all hosts with \
-             target_session_attrs=read-write. To read from a standby, also set \
-             \"publisher.standby_url\".",
+            "Set \"publisher.url\" to the primary, or list all hosts there. To read from a \
+             standby, also set \"publisher.standby_url\".",
         )
 }
 

@@ -47,7 +47,7 @@ async fn a_publisher_that_is_a_stand_by_is_waited_for_until_it_is_promoted() {
     for command in ["check", "setup", "teardown"] {
         let refused = pipeline.run(&[command]).await.expect(10);
         let said = refused.stdout + &refused.stderr;
-        let helps = said.contains("target_session_attrs=read-write");
+        let helps = said.contains("or list all hosts there.");
         assert!(helps && !said.contains("walbraid resync --all"), "{said}");
     }
 

@@ -117,7 +117,7 @@ fn suggest_script(side: &str) -> String {
 }
 
 fn name_primary(url: &str) -> String {
-    format!("Specify the primary in {url}, or every host with target_session_attrs=read-write.")
+    format!("Specify the primary in {url}, or list all hosts there.")
 }
 
 /// What helps where the server is not reached itself.
@@ -229,7 +229,7 @@ mod tests {
                 "cannot execute INSERT in a read-only transaction",
                 None,
             ),
-            Some("target_session_attrs"),
+            Some("or list all hosts there."),
         );
         let source = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
         let server = "a:1".to_owned();

@@ -48,9 +48,8 @@ async fn writable(session: &Sql) -> Result<Finding, Error> {
     let sql = "SELECT pg_catalog.pg_is_in_recovery()";
     let row = session.query_one(sql, &[]).await?;
     if row.get(0) {
-        let stop = Stop::new(StopKind::SubscriberReadOnly, "subscriber is a standby").hint(
-            "Connect to the primary, or list all hosts with target_session_attrs=read-write.",
-        );
+        let stop = Stop::new(StopKind::SubscriberReadOnly, "subscriber is a standby")
+            .hint("Set \"subscriber.url\" to the primary, or list all hosts there.");
         return Ok(Finding::error(SUBJECT, stop));
     }
     Ok(Finding::good(SUBJECT, ""))
