@@ -13,6 +13,10 @@ use crate::ddl_commands::{as_role, assert_has};
 
 const APPLICATION: &str = include_str!("backups/application.sql");
 
+/// The schemas that the scripts of a migration add.
+pub(crate) const MIGRATION_SCHEMAS: &str =
+    "CREATE SCHEMA walbraid_gate; CREATE SCHEMA walbraid_reverse";
+
 /// Each copies the database `$FROM` into the empty database `$TO`.
 const PLAIN_DUMP: &str = r#"pg_dump "$FROM" | psql -q -1 -v ON_ERROR_STOP=1 "$TO""#;
 pub(crate) const CUSTOM_DUMP: &str = r#"pg_dump -Fc "$FROM" | pg_restore -d "$TO""#;
@@ -111,6 +115,7 @@ async fn the_owner_backs_up_and_restores_as_the_manual_says() {
     let programs = Client::find("pg_dump").await;
     let bed = bed_for(&programs).await;
     let _back = install(&bed, programs.major).await;
+    bed.both(MIGRATION_SCHEMAS).await;
     let (owner, example) = (&bed.name, find_example("backups.md", "--use-list"));
     for url in [&bed.publisher_url, &bed.subscriber_url] {
         let copy = create_database(url, "restored", &format!("OWNER {owner}")).await;

@@ -19,6 +19,7 @@ mod long {
     use walbraid_tests::clients::Client;
 
     use super::RECIPES;
+    use crate::backups::MIGRATION_SCHEMAS;
     use crate::recipes::runner::RecipeRunner;
 
     /// The first number is above the recipe's own.
@@ -88,8 +89,9 @@ mod long {
         // Without its processes, the database is like a restored copy.
         pipeline.run(&["setup"]).await.expect(0);
         assert!(subscriber.holds(is_tracked).await);
+        subscriber.run(MIGRATION_SCHEMAS).await;
         runner.run_sql(url, &runner.read("DROP TRIGGER", &[])).await;
-        let is_removed = "SELECT to_regnamespace('walbraid') IS NULL";
+        let is_removed = "SELECT count(*) = 0 FROM pg_namespace WHERE nspname ~ '^walbraid'";
         assert!(subscriber.holds(is_removed).await);
         application.stop().await;
         application.assert_definitions_unchanged().await;
