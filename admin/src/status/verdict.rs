@@ -78,7 +78,10 @@ impl StreamProblem {
         let cause = self.cause.as_ref().unwrap_or(&reason.message);
         let message = cause.lines().next().unwrap_or_default();
         match message.char_indices().nth(SUMMARY_CHARS_MAX) {
-            Some((end, _)) => format!("{}: {}...", self.title, &message[..end]),
+            Some((limit, next)) => {
+                let end = message[..limit + next.len_utf8()].rfind(' ');
+                format!("{}: {}...", self.title, &message[..end.unwrap_or(limit)])
+            }
             None => format!("{}: {message}", self.title),
         }
     }

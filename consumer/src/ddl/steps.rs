@@ -24,6 +24,9 @@ const MISSING: [&str; 5] = ["42P01", "42703", "42704", "42883", "3F000"];
 /// No cast exists between two types.
 const NO_CAST: [&str; 2] = ["42804", "42846"];
 
+/// Other objects prevent a drop, or the change of a column's type. The DETAIL names them.
+const HAS_DEPENDENTS: [&str; 2] = ["2BP01", "0A000"];
+
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
 /// Returns the server's refusal of a statement, or fails if the error is temporary.
@@ -256,6 +259,15 @@ pub(super) fn describe_refusal(refusal: &DbError) -> String {
     }
 }
 
+/// The sentence that names the objects in a statement's way. Other details, and any that a function
+/// raises, can quote a row's value.
+fn describe_dependents(refusal: &DbError) -> Option<String> {
+    let is_safe = HAS_DEPENDENTS.contains(&refusal.code().code()) && refusal.where_().is_none();
+    let detail = refusal.detail().filter(|_| is_safe)?;
+    let objects = detail.trim_end_matches('.').replace('\n', "; ");
+    Some(format!("The subscriber reports: {objects}. "))
+}
+
 fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
     let remedy = match refusal.code().code() {
         "42501" => "The apply role must own the object, and may need CREATE on its schema.",
@@ -278,7 +290,8 @@ fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
         str::to_owned,
     );
     let message = format!("cannot change {object}: {}", describe_refusal(refusal));
+    let dependents = describe_dependents(refusal).unwrap_or_default();
     Stop::new(StopKind::SubscriberShape, message)
-        .detail(format!("Statement: {statement};"))
+        .detail(format!("{dependents}Statement: {statement};"))
         .hint(hint)
 }

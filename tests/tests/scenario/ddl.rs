@@ -142,6 +142,7 @@ mod long {
         let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
         let statement = r#"ALTER TABLE "public"."t" DROP COLUMN IF EXISTS "a""#;
         assert!(message.contains(statement), "{message}");
+        assert!(message.contains("local depends on column"), "{message}");
         assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "0");
         subscriber.run("DROP VIEW local").await;
         pipeline.start_consumer();

@@ -210,7 +210,7 @@ fn a_failed_transaction_is_summarized_by_its_stored_cause() {
 }
 
 #[test]
-fn a_long_message_is_cut_between_characters() {
+fn a_long_message_is_cut_between_words_or_else_characters() {
     let mut verdict = StreamVerdict::default();
     let reason = Reason::of("é".repeat(SUMMARY_CHARS_MAX + 1));
     verdict.add(ProblemKind::Stopped, "stopped", Some(reason));
@@ -218,6 +218,15 @@ fn a_long_message_is_cut_between_characters() {
     let start = "é".repeat(SUMMARY_CHARS_MAX);
     let expected = format!("stopped: {start}... (and 1 more problem)");
     assert_eq!(verdict.explain(), Some(expected));
+
+    let start = "é".repeat(SUMMARY_CHARS_MAX - 3);
+    for (rest, kept) in [(" table", ""), (" in table", " in")] {
+        let mut verdict = StreamVerdict::default();
+        let reason = Reason::of(format!("{start}{rest}"));
+        verdict.add(ProblemKind::Stopped, "stopped", Some(reason));
+        let expected = format!("stopped: {start}{kept}...");
+        assert_eq!(verdict.explain(), Some(expected));
+    }
 }
 
 #[test]

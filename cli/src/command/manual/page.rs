@@ -32,6 +32,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Start", "start", "managed-postgresql"),
     page!("Start", "start", "privileges"),
     page!("Start", "start", "authentication"),
+    page!("Start", "start", "security"),
     page!("Guides", "guides", "copy-and-resync"),
     page!("Guides", "guides", "clone"),
     page!("Guides", "guides", "standby"),
