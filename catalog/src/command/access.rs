@@ -253,6 +253,7 @@ impl<'a> AccessPlanner<'a> {
                 }
             }
             self.plan_grants(&rules, &mut plan);
+            self.plan_default_grants(&rules, &mut plan);
             if rules.now.withheld != rules.former.map_or(&[][..], |one| &one.withheld) {
                 let reason = "its owner's own privileges changed, and the apply role may need them";
                 plan.report(rules.label, reason.to_owned());

@@ -66,6 +66,8 @@ pub struct AccessHolder {
     pub comment: Option<String>,
     /// The privileges of other roles than the owner, each with its unquoted grantor.
     pub grants: Vec<(RoleGrant, String)>,
+    /// The privileges that other roles would get by default if its owner created it now.
+    pub default_grants: Vec<RoleGrant>,
 }
 
 impl AccessHolder {

@@ -79,6 +79,28 @@ impl AccessPlanner<'_> {
         steps
     }
 
+    /// The apply role creates an object before it gives it away, so PostgreSQL does not use the
+    /// owner's default privileges. This applies them for the roles that the publisher lacks.
+    pub(super) fn plan_default_grants(&self, rules: &HeldRules<'_>, plan: &mut CommandPlan) {
+        let holder = rules.holder;
+        if !rules.is_created || self.closed.contains(&holder.address.1) {
+            return;
+        }
+        let missing = holder.default_grants.iter().filter(|grant| {
+            let present = find_level(holder.grants.iter().map(|(one, _)| one), grant);
+            Some(grant.is_grantable) > present
+                && !self.is_publishers(grant)
+                && grant.role.as_ref() != Some(&self.command.rules.role)
+        });
+        let wanted = BTreeSet::from_iter(missing.map(|one| quote_grant(one, one.is_grantable)));
+        let object = holder.to_object(&rules.name);
+        for (_, sql) in grants::change(&object, &BTreeSet::new(), &wanted) {
+            let label = rules.label.to_aspect("the grants on");
+            plan.steps
+                .push(CommandStep::new(label, sql, StepFailure::Report));
+        }
+    }
+
     pub(super) fn plan_grants(&self, rules: &HeldRules<'_>, plan: &mut CommandPlan) {
         let (holder, subscriber) = (rules.holder, self.command.rules);
         let former = rules.former.map_or(&[][..], |one| &one.grants);
@@ -121,6 +143,46 @@ impl AccessPlanner<'_> {
                 plan.steps
                     .push(CommandStep::new(label.clone(), sql, failure));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+    use walbraid_schemas::ddl::SchemaChange;
+
+    use crate::{AccessHolder, AccessHolders, AccessPlanner, CommandPlanner, SubscriberRules};
+
+    #[test]
+    fn default_privileges_reach_only_new_objects_and_the_subscribers_own_roles() {
+        for (role, publisher_roles, is_created, expected) in [
+            (Some("analyst"), Some(["app"]), true, 1),
+            (Some("analyst"), Some(["app"]), false, 0),
+            (Some("analyst"), Some(["analyst"]), true, 0),
+            (Some("analyst"), None, true, 0),
+            (Some("pg_monitor"), Some(["app"]), true, 0),
+            (None, Some(["app"]), true, 0),
+        ] {
+            let subject = json!({"kind": "TABLE", "schema": "s", "name": "t"});
+            let entry = json!({"subject": subject, "rules": [{}]});
+            let change = json!({"roles": publisher_roles, "access": [entry]});
+            let change: SchemaChange = from_value(change).expect("it is valid");
+            let grants = json!([{"role": role, "privilege": "SELECT"}]);
+            let holder = AccessHolder {
+                default_grants: from_value(grants).expect("they are valid"),
+                ..AccessHolder::default()
+            };
+            let rules = SubscriberRules::default();
+            let command = CommandPlanner::new(&change, &rules);
+            let mut planner = AccessPlanner::new(&command);
+            let name = planner.list_names().pop_first().expect("it has one");
+            let holders = AccessHolders::from([(name, holder)]);
+            if !is_created {
+                planner.set_before(holders.clone());
+            }
+            let found = planner.plan_rest(&holders).steps.len();
+            assert_eq!(found, expected, "{role:?} {publisher_roles:?} {is_created}");
         }
     }
 }

@@ -39,16 +39,23 @@ pub(super) async fn read_holders(
     Ok(holders)
 }
 
-fn convert_row(row: &Row) -> Result<AccessHolder, Failure> {
-    let roles: Vec<Option<String>> = row.try_get(13)?;
-    let (privileges, options): (Vec<String>, Vec<bool>) = (row.try_get(14)?, row.try_get(15)?);
-    let grantors: Vec<String> = row.try_get(16)?;
+fn zip_grants(
+    roles: Vec<Option<String>>,
+    privileges: Vec<String>,
+    options: Vec<bool>,
+) -> Vec<RoleGrant> {
     let grants = roles.into_iter().zip(privileges).zip(options);
     let grants = grants.map(|((role, privilege), is_grantable)| {
         let mut grant = RoleGrant::default();
         (grant.role, grant.privilege, grant.is_grantable) = (role, privilege, is_grantable);
         grant
     });
+    grants.collect()
+}
+
+fn convert_row(row: &Row) -> Result<AccessHolder, Failure> {
+    let grants = zip_grants(row.try_get(13)?, row.try_get(14)?, row.try_get(15)?);
+    let grantors: Vec<String> = row.try_get(16)?;
     Ok(AccessHolder {
         address: (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?),
         keyword: row.try_get(4)?,
@@ -60,6 +67,11 @@ fn convert_row(row: &Row) -> Result<AccessHolder, Failure> {
         forces_row_security: row.try_get(10)?,
         filters_apply_role: row.try_get(11)?,
         comment: row.try_get(12)?,
-        grants: grants.zip(grantors).collect(),
+        grants: grants.into_iter().zip(grantors).collect(),
+        default_grants: zip_grants(
+            row.try_get("default_roles")?,
+            row.try_get("default_privileges")?,
+            row.try_get("default_options")?,
+        ),
     })
 }

@@ -9,7 +9,9 @@ SELECT w.place, h.class, h.id, h.sub, h.keyword, h.identity,
     (SELECT description FROM pg_description
      WHERE (objoid, classoid, objsubid) = (h.id, h.class, h.sub)),
     coalesce(g.roles, '{}'), coalesce(g.privileges, '{}'), coalesce(g.options, '{}'),
-    coalesce(g.grantors, '{}')
+    coalesce(g.grantors, '{}'), coalesce(preset.roles, '{}') AS default_roles,
+    coalesce(preset.privileges, '{}') AS default_privileges,
+    coalesce(preset.options, '{}') AS default_options
 FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[])
     WITH ORDINALITY w (kind, schema, name, variant, part_kind, part, place)
 LEFT JOIN pg_namespace n ON n.nspname = w.schema::name
@@ -87,3 +89,13 @@ CROSS JOIN LATERAL (
         array_agg(privilege_type), array_agg(is_grantable), array_agg(pg_get_userbyid(grantor)::text)
     FROM aclexplode(CASE WHEN cardinality(h.acl) > 0 THEN h.acl END) WHERE grantee <> h.owner
 ) g (roles, privileges, options, grantors)
+CROSS JOIN LATERAL (
+    SELECT array_agg(CASE WHEN grantee <> 0 THEN pg_get_userbyid(grantee)::text END),
+        array_agg(privilege_type), array_agg(is_grantable)
+    FROM pg_default_acl, aclexplode(CASE WHEN cardinality(defaclacl) > 0 THEN defaclacl END)
+    WHERE defaclrole = h.owner AND grantee <> h.owner
+        AND (defaclnamespace = 0 OR defaclnamespace = n.oid)
+        AND defaclobjtype::text = ('{"TABLE": "r", "VIEW": "r", "MATERIALIZED VIEW": "r",
+            "SEQUENCE": "S", "ROUTINE": "f", "TYPE": "T", "DOMAIN": "T", "SCHEMA": "n"}'::jsonb
+            ->> h.keyword)
+) preset (roles, privileges, options)

@@ -72,8 +72,10 @@ async fn a_migration_with_access_rules_and_comments_leaves_nothing_to_do() {
 
 mod long {
     use walbraid_tests::bed::PUBLICATION;
+    use walbraid_tests::log::event;
 
     use super::*;
+    use crate::capture::drift::wait_for_drift;
     use crate::ddl::SUBSCRIBER_SHAPE;
 
     /// Creates a table with the rows 1 and 2.
@@ -126,6 +128,37 @@ mod long {
         ];
         assert_reported(&found, &expected);
         assert!(!found.contains("REVOKE"), "{found}");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn the_owners_default_privileges_let_only_the_subscribers_roles_read_a_new_table() {
+        let bed = Bed::new().await;
+        let [owner, reader] = create_roles(&bed, ["owner", "reader"]).await;
+        let analyst = format!("{}_analyst", bed.name);
+        bed.both(&format!("GRANT CREATE ON SCHEMA public TO {owner}"))
+            .await;
+        let mut config = granting(&bed);
+        config.set("ddl", "trusted_roles", format!("[\"{owner}\"]"));
+        config.set("ddl", "drift_interval_ms", 100);
+        let mut pipeline = bed.pipeline_with(&config).await;
+        let subscriber = bed.subscriber().await;
+        let local = format!(
+            "CREATE ROLE {analyst};
+             ALTER DEFAULT PRIVILEGES FOR ROLE {owner} GRANT SELECT ON TABLES TO {analyst}"
+        );
+        subscriber.run(&local).await;
+        let migration = format!("SET ROLE {owner}; {}", create_table("t"));
+        bed.publisher().await.run(&migration).await;
+        pipeline.catch_up().await;
+        assert_eq!(list_rows(&subscriber, &analyst).await, "t:1 t:2");
+        assert_eq!(list_rows(&subscriber, &reader).await, "");
+        assert_eq!(reports(&bed).await, "");
+
+        // This shows that a comparison has run since the migration, and found nothing else.
+        pipeline.consumer().expect_in_log(event("schema_drift"));
+        subscriber.run("CREATE UNIQUE INDEX stray ON t (id)").await;
+        wait_for_drift(&pipeline, &["index public.stray"]).await;
         pipeline.terminate().await;
     }
 

@@ -90,8 +90,20 @@ mod long {
 
         processes.remove(1).terminate().await;
         run_block(remove, &streams, &directory).await;
+        let billing = &streams[0].bed.name;
+        let analysts = format!("{billing}_analysts");
+        let grants = page.split("```sql\n").nth(1).unwrap();
+        let grants = grants
+            .split_once("```")
+            .unwrap()
+            .0
+            .replace("billing", billing);
+        let session = subscriber.bed.subscriber().await;
+        session.run(&format!("CREATE ROLE {analysts}")).await;
+        session.run(&grants.replace("analysts", &analysts)).await;
         for stream in [&streams[0], &streams[2]] {
-            let migration = "ALTER TABLE events ADD note text; INSERT INTO events DEFAULT VALUES";
+            let migration = "ALTER TABLE events ADD note text; INSERT INTO events DEFAULT VALUES;
+                CREATE TABLE later (id serial PRIMARY KEY); INSERT INTO later DEFAULT VALUES";
             migrate(stream, migration).await;
         }
         run_block(&check.replace(" orders ", " "), &streams, &directory).await;
@@ -99,6 +111,8 @@ mod long {
             stream.assert_like_renamed(&[]).await;
         }
         subscriber.assert_decoys_unchanged().await;
+        session.run(&format!("SET ROLE {analysts}")).await;
+        assert_eq!(session.value(&format!("TABLE {billing}.later")).await, "1");
 
         for (service, process) in ["billing", "users"].into_iter().zip(processes) {
             process.terminate().await;
