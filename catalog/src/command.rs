@@ -11,6 +11,7 @@
 mod access;
 mod admission;
 mod label;
+mod merging;
 mod names;
 mod overlay;
 mod policies;
@@ -167,12 +168,24 @@ impl CommandPlan {
 pub struct CommandPlanner<'a> {
     change: &'a SchemaChange,
     rules: &'a SubscriberRules,
+    merged_tables: &'a [TableName],
 }
 
 impl<'a> CommandPlanner<'a> {
     /// A planner for `change`, from which [`omit_tables`] has removed what the consumer skips.
     pub fn new(change: &'a SchemaChange, rules: &'a SubscriberRules) -> Self {
-        Self { change, rules }
+        Self {
+            change,
+            rules,
+            merged_tables: &[],
+        }
+    }
+
+    /// Names those of the command's new tables that another stream already fills.
+    #[doc(hidden)]
+    pub fn with_merged_tables(mut self, tables: &'a [TableName]) -> Self {
+        self.merged_tables = tables;
+        self
     }
 
     /// The quoted tables, other than the subjects, that the subscriber's description must include.

@@ -15,6 +15,7 @@ mod index_builder;
 mod index_builds;
 mod moves;
 mod needed_enums;
+mod other_streams;
 mod row_mapper;
 mod row_worker;
 mod schema_change;

@@ -69,7 +69,9 @@ impl<'a> SchemaOverlay<'a> {
         match (whole, self.target.get(&id)) {
             (Some(new), Some(old)) if subject.is_new && !is_provisional => {
                 let (planner, plan) = (self.planner, &mut self.plan);
-                if !planner.adopts(subject, &described, (new, old), &self.target, plan)? {
+                if planner.keeps_merged(subject, &described, (new, old), &self.target)?
+                    || !planner.adopts(subject, &described, (new, old), &self.target, plan)?
+                {
                     return Ok(());
                 }
             }

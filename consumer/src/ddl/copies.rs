@@ -16,7 +16,7 @@ use walbraid_subscriber::store::table_sync::{self, Reason, filled, steps};
 
 use super::context::DdlContext;
 use super::describe::quote_table;
-use crate::table_sync::OtherWriters;
+use crate::table_sync::{OtherWriter, OtherWriters};
 
 /// A change to the names under which copies and marks are stored.
 enum NameChange {
@@ -88,6 +88,13 @@ impl CopyLedger {
             None => OtherWriters::read(session, &context.config.stream, &context.options).await?,
         };
         Ok(self.writers.insert(writers))
+    }
+
+    /// Another stream fills the table, which it may have created after the writers were read.
+    pub(super) fn note_writer(&mut self, table: &TableName, stream: &str) {
+        if let Some(writers) = &mut self.writers {
+            writers.add([table.clone()], &OtherWriter::Stream(stream.to_owned()));
+        }
     }
 
     /// Whether a copy may replace the table's rows without a user's request.
@@ -213,7 +220,8 @@ impl CopyLedger {
     }
 }
 
-/// Records that the stream is the first to write to a table, so that a copy may replace its rows.
+/// Records that the stream writes to a new table. A copy may replace its rows, unless it has
+/// other writers.
 pub(super) async fn note_created(
     session: &Session,
     stream: &str,

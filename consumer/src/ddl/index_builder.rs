@@ -34,6 +34,7 @@ use walbraid_wire::Sql;
 
 use super::describe::quote_table;
 use super::index_builds::report_failure;
+use super::other_streams::claim_index;
 use super::steps::{attempt, read_refusal};
 use crate::table_sync::index_builds::{self, PendingIndex, read_pending_indexes};
 
@@ -296,7 +297,9 @@ impl IndexBuilder {
         ]);
         let sql = side_session::open_with(&self.config.subscriber.worker(), &settings).await?;
         let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
-        if !index_builds::claim(&sql, pending.id).await? {
+        if !index_builds::claim(&sql, pending.id).await?
+            || !claim_index(&sql, &pending.build.index).await?
+        {
             return Ok(None);
         }
         let sql = Session::new(sql).await?;

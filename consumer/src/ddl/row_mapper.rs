@@ -19,6 +19,7 @@ use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
 use super::context::DdlContext;
 use super::copies::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
+use super::other_streams::lock_names;
 use super::schema_map::{create_missing_schema, translate_type_name};
 use crate::table_sync::gate::read_parked;
 use crate::table_sync::loader::mark_narrowed;
@@ -176,6 +177,7 @@ impl RowMapper {
         table: &Table,
         name: &TableName,
     ) -> Result<(), Failure> {
+        lock_names(session, std::slice::from_ref(name)).await?;
         if find_table(session, name).await?.is_none() {
             if map.find_target("public") == Some(name.schema.as_str()) {
                 create_missing_schema(session, &name.schema).await?;

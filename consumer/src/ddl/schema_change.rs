@@ -19,6 +19,7 @@ use super::copies::{CopyLedger, note_created};
 use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
 use super::enum_labels::list_new_columns;
 use super::foreign_keys;
+use super::other_streams::OtherStreams;
 use super::reports::DdlReport;
 use super::schema_map::StreamBoundary;
 use super::steps::attempt;
@@ -40,6 +41,7 @@ pub(super) struct ChangeApplier<'a> {
     pub(super) context: &'a DdlContext,
     pub(super) change: &'a SchemaChange,
     pub(super) boundary: &'a StreamBoundary,
+    pub(super) others: &'a OtherStreams,
     pub(super) commit_lsn: Lsn,
     pub(super) copies: &'a mut CopyLedger,
     pub(super) reports: &'a mut Vec<DdlReport>,
@@ -63,7 +65,12 @@ impl ChangeApplier<'_> {
         session.batch_execute(DDL_SETTINGS).await?;
         self.protect_shared_tables().await?;
         self.run_deferred().await?;
-        let planner = CommandPlanner::new(change, rules);
+        let merged = self.others.list_merged(session, change).await?;
+        for (table, stream) in &merged {
+            self.copies.note_writer(table, stream);
+        }
+        let merged = Vec::from_iter(merged.into_keys());
+        let planner = CommandPlanner::new(change, rules).with_merged_tables(&merged);
         let mut unknown = BTreeSet::new();
         for subject in &change.subjects {
             unknown.extend(self.follow_names(subject).await?);
@@ -83,7 +90,8 @@ impl ChangeApplier<'_> {
         }
         for subject in change.subjects.iter().filter(|one| one.is_table()) {
             let is_created = created.contains(&subject.table_name());
-            if is_created {
+            // From now on, the other streams must not truncate or drop a merged table.
+            if is_created || merged.contains(&subject.table_name()) {
                 note_created(session, &self.context.config.stream, &subject.table_name()).await?;
             }
             self.provisional.remove(&subject.table_name());

@@ -21,6 +21,7 @@ use super::enum_labels::replace_former_labels;
 use super::index_builds::{defer_attachment, defer_comments, find_awaited};
 use super::moves::omit_impossible_moves;
 use super::needed_enums::keep_newer_labels;
+use super::other_streams::OtherStreams;
 use super::reports::{DdlReport, follow_change};
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
@@ -44,6 +45,7 @@ pub(crate) struct DdlTransaction {
     attempt: DdlAttempt,
     copies: CopyLedger,
     boundary: StreamBoundary,
+    others: OtherStreams,
     rows: RowMapper,
     reports: Vec<DdlReport>,
     /// The running commands that write rows before their description.
@@ -81,6 +83,7 @@ impl DdlTransaction {
         Ok(Self {
             copies: CopyLedger::read(&session.sql, &context.config.stream).await?,
             boundary: StreamBoundary::read(&session.sql, context).await?,
+            others: OtherStreams::read(&session.sql, context).await?,
             session,
             attempt,
             rows: RowMapper::default(),
@@ -183,6 +186,7 @@ impl DdlTransaction {
         (self.boundary)
             .confine((sql, context), &mut self.copies, &mut change, is_first)
             .await?;
+        self.others.lock_subjects(sql, &change).await?;
         create_public_target(sql, &context.options, &change).await?;
         omit_impossible_moves(sql, &mut change).await?;
         admit_renamed(sql, &mut change, &context.options).await?;
@@ -224,6 +228,7 @@ impl DdlTransaction {
             context,
             change: &change,
             boundary: &self.boundary,
+            others: &self.others,
             commit_lsn: self.attempt.transaction.commit_lsn,
             copies: &mut self.copies,
             reports: &mut self.reports,

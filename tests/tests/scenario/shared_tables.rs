@@ -200,6 +200,62 @@ mod long {
     }
 
     #[tokio::test]
+    async fn two_shards_create_the_same_table_in_turn_or_at_once() {
+        let bed = Bed::new().await;
+        let other = Bed::new().await;
+        let subscriber = bed.subscriber().await;
+        let mut config = replicating(&other);
+        config.text("subscriber", "url", &bed.subscriber_url);
+        let mut shards = Vec::new();
+        for (shard, mut config) in [(&bed, replicating(&bed)), (&other, config)] {
+            config.set("consumer", "lock_timeout_ms", 100_000);
+            shards.push((shard.publisher().await, start(shard, &config).await));
+        }
+        let create = |table: &str, id: usize| {
+            format!(
+                "CREATE TABLE {table} (id serial PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY,
+                     v varchar(9) DEFAULT 'a' CHECK (v IN ('a', 'b')));
+                 CREATE INDEX ON {table} (v); INSERT INTO {table} VALUES ({id})"
+            )
+        };
+        for (id, (publisher, pipeline)) in shards.iter().enumerate() {
+            publisher.run(&create("t", id)).await;
+            pipeline.catch_up().await;
+        }
+        assert_eq!(list_rows(&subscriber, "t").await, "(0,1,a) (1,1,a)");
+
+        // Neither stream can commit before the other one has reached its CREATE TABLE.
+        let blocker = bed.subscriber().await;
+        blocker.run("BEGIN; LOCK t IN SHARE MODE").await;
+        for (id, (publisher, _)) in shards.iter().enumerate() {
+            let migration = format!("{}; UPDATE t SET v = 'b'", create("u", id));
+            publisher.run(&migration).await;
+        }
+        let both_wait = "SELECT count(*) = 2 FROM pg_stat_activity WHERE wait_event_type = 'Lock'
+                         AND datname = current_database() AND application_name LIKE '%ddl'";
+        crate::table_sync::until_true(&subscriber, both_wait).await;
+        blocker.run("COMMIT").await;
+        for (_, pipeline) in &shards {
+            pipeline.catch_up().await;
+        }
+        assert_eq!(list_rows(&subscriber, "u").await, "(0,1,a) (1,1,a)");
+        for table in ["walbraid.out_of_sync", "walbraid.ddl_reports"] {
+            let found = subscriber.rows(&format!("TABLE {table}")).await;
+            assert!(found.is_empty(), "{found:?}");
+        }
+
+        let (publisher, mut first) = shards.remove(0);
+        publisher
+            .run("CREATE TABLE w (a int NOT NULL, b int PRIMARY KEY)")
+            .await;
+        first.catch_up().await;
+        first.terminate().await;
+        let unequal = "CREATE TABLE w (a int PRIMARY KEY, b int NOT NULL)";
+        let parts = ["another stream fills it", "w_pkey"];
+        expect_stop(&other, &mut shards[0].1, unequal, &parts).await;
+    }
+
+    #[tokio::test]
     async fn commands_keep_the_rows_tables_and_columns_of_another_stream() {
         let (bed, other) = (Bed::new().await, Bed::new().await);
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
