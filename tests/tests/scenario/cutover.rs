@@ -126,7 +126,63 @@ async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
 }
 
 mod long {
+    use std::cell::Cell;
+
     use super::*;
+
+    #[tokio::test]
+    async fn tables_that_were_never_copied_are_refused_only_if_they_lack_rows() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE TABLE seeded (id int PRIMARY KEY); INSERT INTO seeded VALUES (0);
+             CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id);
+             CREATE TABLE part PARTITION OF parted DEFAULT;
+             CREATE TABLE sampled (id int PRIMARY KEY, pad char(500)) WITH (fillfactor = 10);
+             CREATE TABLE queue (id serial PRIMARY KEY); INSERT INTO queue VALUES (0)",
+        )
+        .await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(&format!(
+                "ALTER PUBLICATION {PUBLICATION} SET (publish_via_partition_root = true);
+                 INSERT INTO seeded SELECT generate_series(1, 100);
+                 INSERT INTO parted SELECT generate_series(1, 5);
+                 INSERT INTO sampled SELECT generate_series(1, 2500), 'x'"
+            ))
+            .await;
+        let mut config = bed.config();
+        config.text("snapshot", "mode", "as_needed");
+        let mut pipeline = bed.pipeline_with(&config).await;
+        pipeline.catch_up().await;
+
+        let is_done = Cell::new(false);
+        let rehearse = async {
+            let outcome = pipeline.run(&["cutover", "--check"]).await;
+            is_done.set(true);
+            outcome
+        };
+        let work = "DELETE FROM queue WHERE id = (SELECT min(id) FROM queue);
+                    INSERT INTO queue VALUES (DEFAULT), (DEFAULT); SELECT pg_sleep(0.002)";
+        let (rehearsal, ()) = tokio::join!(rehearse, async {
+            while !is_done.get() {
+                publisher.run(work).await;
+            }
+        });
+        let cutover = ["cutover", "--quiet-period=0"];
+        for outcome in [rehearsal, pipeline.run(&cutover).await] {
+            let report = outcome.expect(8).stdout;
+            assert_eq!(report.matches("[--accept rows:").count(), 3, "{report}");
+            assert!(!report.contains("rows:public.queue"), "{report}");
+        }
+
+        let resync = ["resync", "seeded", "parted", "--yes"];
+        pipeline.run(&resync).await.expect(0);
+        let accepting = [&cutover[..], &["--accept=rows:public.sampled"]].concat();
+        pipeline.run(&accepting).await.expect(0);
+        let subscriber = bed.subscriber().await;
+        assert_eq!(subscriber.value("SELECT count(*) FROM seeded").await, "101");
+        pipeline.terminate().await;
+    }
 
     #[tokio::test]
     async fn a_sequence_that_is_ahead_goes_back_if_a_check_refuses_its_values() {
