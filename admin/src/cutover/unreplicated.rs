@@ -116,12 +116,14 @@ impl UnreplicatedData {
     fn describe_unlogged(&self, name: &str, is_partition: bool) -> CutoverObstacle {
         let noun = if is_partition { "partition" } else { "table" };
         let remedy = if self.is_switch {
-            "Run ALTER TABLE ... SET LOGGED on the publisher, and resync the table. Or accept \
-             this, if the rows may be lost or if \"cutover.pause_command\" copies them after it \
-             has paused the clients."
+            "On the publisher, make sure that it has a replica identity, and run ALTER TABLE ... \
+             SET LOGGED. Then resync the table. Or accept this, if the rows may be lost or if \
+             \"cutover.pause_command\" copies them after it has paused the clients."
         } else {
-            "Copy them with pg_dump --data-only once writes have stopped, or run ALTER TABLE ... \
-             SET LOGGED on the publisher and resync the table."
+            "Once writes have stopped, replace the subscriber's rows with those of pg_dump \
+             --data-only --table=TABLE, and accept this. Or make sure that it has a replica \
+             identity on the publisher, run ALTER TABLE ... SET LOGGED there, and resync the \
+             table."
         };
         let text = format!("the rows of unlogged {noun} {name} are not replicated. {remedy}");
         CutoverObstacle::new(ObstacleKind::Unlogged, name, text)
@@ -132,8 +134,8 @@ impl UnreplicatedData {
             "Make \"cutover.pause_command\" copy them after it has paused the clients, and accept \
              this. If that takes too long, stop the writes and omit --switch."
         } else {
-            "Once writes have stopped, copy them with pg_dump --data-only --blobs \
-             --exclude-schema='*'."
+            "Once writes have stopped, remove any earlier copies of them from the subscriber, \
+             copy them with pg_dump --data-only --blobs --exclude-schema='*', and accept this."
         };
         let text =
             format!("large objects are not replicated, and the publisher has {count}. {remedy}");

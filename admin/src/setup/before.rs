@@ -128,7 +128,10 @@ impl SetupRun<'_> {
             let message = format!("slot \"{name}\" may be Patroni's or an interrupted setup's");
             return Err(Stop::new(StopKind::SlotForeign, message)
                 .detail("It is unknown whether it starts where the subscriber's rows end.")
-                .hint("Run \"walbraid teardown\", and set the stream up from the beginning."));
+                .hint(
+                    "Run \"walbraid teardown\" and \"walbraid setup\". Then run \"walbraid resync \
+                     --all\", because the new slot lacks the changes made before it.",
+                ));
         }
         Ok(())
     }

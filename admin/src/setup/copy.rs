@@ -122,8 +122,8 @@ impl SetupRun<'_> {
 async fn run(command: &str, snapshot: &str, interrupts: &mut Interrupts) -> Result<(), Stop> {
     let failed = |why: String| {
         Stop::new(StopKind::Usage, format!("the --copy command failed: {why}")).hint(
-            "Empty the subscriber's tables, then run setup with --copy again. Without --copy, no \
-             rows are copied.",
+            "Remove what the command has loaded into the subscriber, then run setup with --copy \
+             again. Without --copy, only snapshot.mode = \"initial\" copies rows.",
         )
     };
     let shell = ShellProcess::start(command, &[(SNAPSHOT, snapshot)]);
@@ -160,7 +160,8 @@ pub(super) fn too_late(slot: &str, is_half: bool) -> Stop {
         ),
     };
     Stop::new(StopKind::Usage, message).hint(
-        "Unless another setup is copying now, run \"walbraid teardown\", empty the subscriber's \
-         tables, and run setup with --copy again.",
+        "Do nothing if another setup is copying now, or if applications have moved to the \
+         subscriber. To copy again, run \"walbraid teardown\", remove this stream's rows from the \
+         subscriber, and run setup with --copy again.",
     )
 }
