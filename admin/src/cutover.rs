@@ -19,6 +19,7 @@ mod sequences;
 pub(crate) mod stale;
 pub mod switch;
 pub(crate) mod unfinished;
+mod unproven;
 pub(crate) mod unreplicated;
 mod writes;
 
@@ -337,6 +338,15 @@ impl<'a> CutoverProcedure<'a> {
         if !self.options.verify {
             self.operator
                 .report("skipped   the comparison of rows (--verify)");
+            let sessions = (&self.publisher, &self.subscriber);
+            let finding = unproven::find_obstacles(
+                self.config,
+                sessions,
+                &self.tables,
+                self.options.timeout,
+                self.operator,
+            );
+            found.extend(Box::pin(finding).await?);
             return Ok(());
         }
         // The comparison clears only the marks that exist before it. `prepare` reports a failure.

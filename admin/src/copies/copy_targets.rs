@@ -163,8 +163,9 @@ pub(crate) async fn require_existing(
         list(&missing)
     );
     Err(Stop::new(StopKind::SubscriberShape, message).hint(
-        "Run \"walbraid schema apply\" or \"walbraid setup --create-schema\", or list the tables \
-         in \"consumer.exclude_tables\".",
+        "Run \"walbraid schema apply\" or \"walbraid setup --create-schema\". If the subscriber \
+         will never need the tables, even after a cutover, list them in \
+         \"consumer.exclude_tables\".",
     ))
 }
 
@@ -201,11 +202,12 @@ pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) ->
     Err(Stop::new(StopKind::Usage, message)
         .detail("With snapshot.mode = \"initial\", the target tables must be empty.")
         .hint(
-            "If applications have moved to this database, do not set the stream up. If the rows \
-             are exactly the publisher's, and nothing writes to them, set snapshot.mode = \
-             \"as_needed\". To keep other rows, move them elsewhere or list the tables in \
-             \"consumer.exclude_tables\". If nobody needs them, see `walbraid help \
-             copy-and-resync requirements`.",
+            "If applications have moved to this database, do not set the stream up. If it \
+             replicates to the publisher, keep its rows, and see `walbraid help two-way`. To \
+             replace the rows with the publisher's, see `walbraid help copy-and-resync \
+             requirements`. To keep them, move them to other tables. A table in \
+             \"consumer.exclude_tables\" also keeps them, but gets none of the publisher's rows, \
+             even at a cutover.",
         ))
 }
 

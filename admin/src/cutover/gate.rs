@@ -302,14 +302,16 @@ async fn find_other_writers(
         let quoted = identifier(name);
         let text = format!(
             "subscription {quoted} would go on writing to the closed publisher. Run ALTER \
-             SUBSCRIPTION {quoted} DISABLE there, and subscribe again on the new server."
+             SUBSCRIPTION {quoted} DISABLE there. After the switch, subscribe on the new server \
+             with a new copy of its rows, or the changes in between are lost."
         );
         add(name, text);
     }
     for name in list_incoming_streams(config, publisher).await {
         let text = format!(
             "stream \"{name}\" would go on writing to the closed publisher. Remove it with \
-             `walbraid teardown` and its own configuration, and set it up for the new server."
+             `walbraid teardown` and its own configuration. After the switch, set it up for the \
+             new server and resync its tables, or the changes in between are lost."
         );
         add(&name, text);
     }

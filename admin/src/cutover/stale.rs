@@ -58,7 +58,8 @@ pub(super) async fn find_for_cutover(
     let on_clone = OtherTables::read(subscriber, &current, &[]).await?.filled;
     // The subscriber's own tables are not the cutover's concern.
     stale.extend(on_clone.intersection(&on_publisher.empty).cloned());
-    let remedy = "Publish it and resync it, or copy its rows once writes have stopped.";
+    let remedy = "Publish it and resync it. Or omit --switch, replace its rows once writes have \
+                  stopped, and accept this.";
     Ok(describe_tables(&stale, known, remedy))
 }
 
