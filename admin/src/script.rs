@@ -8,9 +8,11 @@ use walbraid_schemas::quote::literal;
 
 use crate::session::{OrStop, Session};
 
-/// The first statement of a block that names built-in objects without their schema.
+/// The first statement of a block that names built-in objects without their schema. It also turns
+/// off JIT, which takes seconds for a catalog query. Both last until the transaction ends.
 pub(crate) const PIN_SEARCH_PATH: &str =
-    "PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);";
+    "PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true),
+    pg_catalog.set_config('jit', 'off', true);";
 
 /// The text between dollar quotes that do not occur in it. It must not end with a dollar sign.
 pub(crate) fn dollar_quote(text: &str) -> String {

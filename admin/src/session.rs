@@ -126,7 +126,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("DateStyle", "ISO"),
     ("TimeZone", "UTC"),
     ("search_path", "pg_catalog"),
-    ("jit", "off"),
     ("statement_timeout", "0"),
     LOCK_LIMIT,
     ("idle_in_transaction_session_timeout", "0"),

@@ -24,7 +24,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("statement_timeout", "10s"),
     ("lock_timeout", "2s"),
     ("idle_session_timeout", "0"),
-    ("jit", "off"),
 ];
 
 const OVERVIEW: &str = "

@@ -40,7 +40,7 @@ CREATE SCHEMA IF NOT EXISTS {REVERSE_SCHEMA};
 GRANT USAGE ON SCHEMA {REVERSE_SCHEMA} TO {role};
 DROP FUNCTION IF EXISTS {function};
 CREATE FUNCTION {function} RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {};
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS {};
 REVOKE ALL ON FUNCTION {function} FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION {function} TO {role};\n",
         dollar_quote(&body)

@@ -18,6 +18,7 @@ pub(super) const FROM_15: &str = "pg_catalog.current_setting('server_version_num
 const SETTINGS: &str =
     "\\set ON_ERROR_STOP on\n\\set QUIET on\n\\set AUTOCOMMIT on\n\\encoding UTF8
 SET statement_timeout = 0;
+SET jit = off;
 SET default_transaction_read_only = off;
 SET default_transaction_isolation = 'read committed';\n";
 

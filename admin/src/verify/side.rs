@@ -36,7 +36,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("standard_conforming_strings", "on"),
     ("search_path", "pg_catalog"),
     ("row_security", "off"),
-    ("jit", "off"),
     ("work_mem", "32MB"),
     // The planner expects a group for each key, and would sort the rows into their buckets.
     ("enable_sort", "off"),

@@ -24,7 +24,7 @@ use crate::source::standby_server::{StandbySession, classify_error, replay};
 use crate::source::{connect, heartbeat_request, slot};
 
 /// With `row_security = off`, a policy that would hide rows causes an error instead.
-const SETTINGS: &str = "set row_security = off; set lock_timeout = '5s'; set jit = off; \
+const SETTINGS: &str = "set row_security = off; set lock_timeout = '5s'; \
     set synchronize_seqscans = off; set max_parallel_workers_per_gather = 0";
 
 /// After this time, the subscriber is told that its copy waits for the standby.

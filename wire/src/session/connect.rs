@@ -26,6 +26,10 @@ use crate::session::startup::{Replication, Startup};
 /// How long the second connection that tests for a transaction pooler may take.
 const POOLER_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The planner overestimates catalog queries, and compiling one takes far longer than running it.
+/// This is not a startup parameter, which a pooler could refuse.
+const NO_JIT: (&str, &str) = ("jit", "off");
+
 impl Connection {
     /// Connects, encrypts, authenticates, and waits until the server is ready.
     pub async fn connect(
@@ -195,7 +199,9 @@ impl ConnectAttempt<'_> {
             let identified = connection.simple_query("IDENTIFY_SYSTEM").await;
             identified.map_err(explain_replication_error)?;
         }
-        connection.pin_settings(parameters).await
+        let mut settings = vec![NO_JIT];
+        settings.extend_from_slice(parameters);
+        connection.pin_settings(&settings).await
     }
 
     async fn session(&self, encrypt: bool, target: SessionTarget) -> Result<Connection, Error> {

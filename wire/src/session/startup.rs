@@ -42,6 +42,7 @@ pub struct Startup<'a> {
     /// Walsender or not.
     pub replication: Replication,
     /// Settings of the session, stronger than those of role, database and connection string.
+    /// A session that has any also has `jit = off`, unless they set `jit`.
     pub parameters: &'a [(&'a str, &'a str)],
     /// Size of the kernel's receive buffer, where the system grants it.
     pub receive_buffer_bytes: Option<usize>,

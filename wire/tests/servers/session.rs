@@ -41,7 +41,8 @@ async fn simple_queries_and_their_errors() {
 
 #[tokio::test]
 async fn settings_of_the_startup_win_over_the_options() {
-    let options = publisher_with("user=postgres options='-c DateStyle=SQL -c work_mem=123kB'");
+    let options =
+        publisher_with("user=postgres options='-c DateStyle=SQL -c work_mem=123kB -c jit=on'");
     let parameters = [
         ("DateStyle", "ISO"),
         ("TimeZone", "UTC"),
@@ -62,6 +63,7 @@ async fn settings_of_the_startup_win_over_the_options() {
     check("DateStyle", "ISO, MDY").await;
     check("TimeZone", "UTC").await;
     check("work_mem", "123kB").await;
+    check("jit", "off").await;
     check("client_encoding", "UTF8").await;
     assert_eq!(connection.parameter("TimeZone"), Some("UTC"));
     run(&mut connection, "SET TimeZone = 'Europe/Berlin'").await;

@@ -16,7 +16,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("idle_in_transaction_session_timeout", "0"),
     ("idle_session_timeout", "0"),
     ("TimeZone", "UTC"),
-    ("jit", "off"),
 ];
 
 /// Ends a long statement when this process dies. Some server platforms refuse the setting.

@@ -19,7 +19,7 @@ const FAILING_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// The audit gives way to a migration that holds a row of the shadow.
 const SETTINGS: &str =
-    "SET default_transaction_isolation = 'repeatable read'; SET lock_timeout = 50; SET jit = off";
+    "SET default_transaction_isolation = 'repeatable read'; SET lock_timeout = 50";
 
 /// Builds the query for [`read_catalog_version`]. The omitted catalogs hold data, not definitions.
 const VERSION_QUERY: &str = "

@@ -333,7 +333,7 @@ $$;
 -- subscribers mark their tables. A read-only transaction changes nothing that is replicated.
 -- The function is STABLE so that record_command sees the catalog as it was before the command.
 CREATE OR REPLACE FUNCTION walbraid_ddl.capture() RETURNS event_trigger
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 DECLARE
     scope oid[];
 BEGIN

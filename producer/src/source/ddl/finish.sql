@@ -44,7 +44,7 @@ $$;
 -- A number that stays the same while the capture is in force. It is 0 while a table was created,
 -- renamed or dropped unseen. The trails tell more, but earlier releases do not read them.
 CREATE OR REPLACE FUNCTION walbraid_ddl.read_state() RETURNS int8
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
 BEGIN
     IF walbraid_ddl.read_key() IS NULL OR (
         SELECT count(*) FROM pg_event_trigger

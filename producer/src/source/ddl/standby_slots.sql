@@ -4,7 +4,7 @@
 -- each other.
 CREATE OR REPLACE FUNCTION walbraid_ddl.record_standby_slot(slot name, is_present boolean)
 RETURNS void LANGUAGE plpgsql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-SET client_min_messages = warning AS $$
+SET client_min_messages = warning SET jit = off AS $$
 DECLARE
     enum text := 'walbraid_ddl.standby_slot_' || left(encode(sha256(namesend(slot)), 'hex'), 32);
 BEGIN

@@ -3,6 +3,7 @@
 -- Functions of an earlier release stay, because a command that waits for this script may call them.
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
+SET LOCAL jit = off;
 
 DO $$
 BEGIN

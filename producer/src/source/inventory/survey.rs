@@ -17,7 +17,7 @@ use crate::source::standby_server::{StandbySession, wait_for_replay};
 
 /// A probe must see all rows, from the start of the table, and must not queue for a lock.
 const SETTINGS: &str = "set lock_timeout = 50; set row_security = off; \
-    set synchronize_seqscans = off; set jit = off; set max_parallel_workers_per_gather = 0";
+    set synchronize_seqscans = off; set max_parallel_workers_per_gather = 0";
 
 /// How long a survey waits for the standby. A table that it cannot examine counts as having rows.
 const STANDBY_WAIT: Duration = Duration::from_secs(2);

@@ -19,7 +19,7 @@ use crate::source::connect::{self, ServerInstance};
 
 /// Sequences are read by name. If another relation has taken a name, none of its code may run.
 const SETTINGS: &str = "
-SET lock_timeout = 50; SET jit = off; SET max_parallel_workers_per_gather = 0;
+SET lock_timeout = 50; SET max_parallel_workers_per_gather = 0;
 SET search_path = pg_catalog; SET row_security = off; SET default_transaction_read_only = on;
 SELECT set_config(name, 'view, foreign-table', false) FROM pg_settings
 WHERE name = 'restrict_nonsystem_relation_kind'";

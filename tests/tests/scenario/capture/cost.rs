@@ -88,6 +88,18 @@ mod long {
         }
     }
 
+    /// The capture's other functions inherit the setting from these.
+    #[tokio::test]
+    async fn every_entry_point_of_the_capture_turns_off_jit() {
+        let bed = Bed::new().await;
+        bed.both(TABLES).await;
+        let _pipeline = bed.set_up(&replicating(&bed)).await;
+        let select = "SELECT ARRAY(SELECT proname FROM pg_proc
+            WHERE pronamespace = 'walbraid_ddl'::regnamespace AND prosecdef
+                AND 'jit=off' <> ALL (proconfig))";
+        assert_eq!(bed.publisher().await.value(select).await, "{}");
+    }
+
     /// A frozen row keeps its xmin, so that can have any distance from the current transaction's.
     #[tokio::test]
     async fn only_the_transaction_and_its_savepoints_count_as_own_writers() {
