@@ -35,6 +35,7 @@ const SCRIPT: &str = concat!(
     include_str!("ddl/roles.sql"),
     include_str!("ddl/keyless.sql"),
     include_str!("ddl/whole_rows.sql"),
+    include_str!("ddl/lost_schemas.sql"),
     include_str!("ddl/capture.sql"),
     include_str!("ddl/trail.sql"),
     include_str!("ddl/drift.sql"),

@@ -3,6 +3,7 @@
 mod access;
 mod copies;
 mod index_builds;
+mod lost_schemas;
 mod mappings;
 mod mentions;
 mod publications;

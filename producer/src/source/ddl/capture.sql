@@ -340,6 +340,16 @@ BEGIN
     IF current_setting('transaction_read_only')::boolean THEN
         RETURN;
     END IF;
+    -- A new schema is published before it is described, so that subscribers get its owner and grants.
+    IF (tg_event, tg_tag) = ('ddl_command_end', 'CREATE SCHEMA')
+        OR (tg_event, tg_tag) = ('ddl_command_start', 'ALTER PUBLICATION')
+    THEN
+        BEGIN
+            PERFORM walbraid_ddl.follow_schemas(tg_event, tg_tag, NULL);
+        EXCEPTION WHEN OTHERS THEN
+            RAISE WARNING 'walbraid could not record which schemas are published: %', SQLERRM;
+        END;
+    END IF;
     BEGIN
         IF walbraid_ddl.read_key() IS NOT NULL THEN
             scope := walbraid_ddl.find_scope(tg_event, tg_tag);
@@ -357,6 +367,16 @@ BEGIN
             RAISE WARNING 'walbraid could not report that to its subscribers: %', SQLERRM;
         END;
     END;
+    IF tg_event <> 'ddl_command_start' AND tg_tag IN (
+        'ALTER SCHEMA', 'DROP SCHEMA', 'DROP OWNED', 'ALTER PUBLICATION', 'DROP PUBLICATION')
+    THEN
+        BEGIN
+            PERFORM walbraid_ddl.follow_schemas(tg_event, tg_tag,
+                walbraid_ddl.read_former_schema_name(tg_event, tg_tag));
+        EXCEPTION WHEN OTHERS THEN
+            RAISE WARNING 'walbraid could not record which schemas are published: %', SQLERRM;
+        END;
+    END IF;
     -- The application depends on this even in a restored database, which has no key.
     BEGIN
         IF (tg_event, tg_tag) = ('ddl_command_end', 'COMMENT') THEN
