@@ -8,6 +8,7 @@
 //! Invariants: a [`Config`] exists only if every key is valid, and no message shows a password.
 
 pub(crate) mod draft;
+pub(crate) mod init_comment;
 mod kafka;
 mod key;
 pub(crate) mod nearest;
@@ -193,10 +194,14 @@ pub fn parse(
         return Err(ConfigViolations::of(file, violation));
     }
     let typed = raw::read(text, environment, arguments.iter().map(String::as_str));
-    validated::validate(typed, surroundings, needs).map_err(|violations| ConfigViolations {
-        file: file.to_owned(),
-        violations,
-    })
+    let mut config =
+        validated::validate(typed, surroundings, needs).map_err(|violations| ConfigViolations {
+            file: file.to_owned(),
+            violations,
+        })?;
+    config.requested_schemas =
+        init_comment::read_requested_schemas(text, &config.producer.publisher.publications);
+    Ok(config)
 }
 
 #[cfg(test)]

@@ -70,6 +70,8 @@ pub struct Config {
     pub(crate) has_first_copy: bool,
     /// The settings of `--switch`.
     pub(crate) cutover: CutoverSettings,
+    /// The schemas that `init` was asked to publish.
+    pub(crate) requested_schemas: Vec<String>,
     /// The keys as they were given.
     pub(crate) given: ConfigDraft,
 }
@@ -172,6 +174,7 @@ pub(crate) fn validate(
         given: ConfigDraft::of(&check.entries),
         sides: check.sides,
         keyless_tables,
+        requested_schemas: Vec::new(),
         export: None,
         listen,
         cutover,

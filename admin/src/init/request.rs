@@ -10,11 +10,11 @@ use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::draft::ConfigDraft;
+use crate::config::init_comment::PREFIX;
 use crate::options::SqlServer;
 use crate::options::init::{InitArgs, StreamGoal};
 
 const DEFAULT_SCHEMA: &str = "public";
-const PREFIX: &str = "# For walbraid init --print-sql: ";
 
 /// The key of the schema map.
 pub const SCHEMA_MAP_KEY: &str = "subscriber.schemas";

@@ -91,4 +91,23 @@ mod long {
         assert_eq!(bed.subscriber().await.value(select).await, "11");
         pipeline.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_schema_that_cannot_return_is_reported() {
+        // The capture's record shows the intent in one case, and the request of init in the other.
+        for (mode, requested) in [("replicate", "public"), ("off", "app")] {
+            let bed = Bed::new().await;
+            let mut config = publish_schemas(&bed, "refuse").await;
+            config.text("ddl", "mode", mode);
+            let pipeline = bed.set_up(&config).await;
+            let keys = std::fs::read_to_string(&pipeline.config).unwrap();
+            let request = serde_json::json!({"schemas": [requested], "publication": PUBLICATION});
+            let text = format!("# For walbraid init --print-sql: {request}\n{keys}");
+            std::fs::write(&pipeline.config, text).unwrap();
+            let reset = format!("{RESET}; CREATE TABLE app.t (n int); UPDATE app.t SET n = 1");
+            bed.publisher().await.run(&reset).await;
+            let report = pipeline.run(&["check"]).await.stdout;
+            assert!(report.contains("ADD TABLES IN SCHEMA"), "{mode}: {report}");
+        }
+    }
 }
