@@ -42,6 +42,7 @@ pub mod site;
 pub mod soak;
 pub mod stack;
 pub mod standby;
+pub mod stock;
 pub mod topic;
 pub mod trouble;
 pub mod wait;

@@ -55,10 +55,11 @@ _COMMANDS = {
     "check": _scenarios("check.rs table_checks.rs reports.rs commands.rs keyless.rs")
     + _faults("settings.rs") + ("cli/tests/agreement.rs",),
     "cutover": _scenarios("cutover tutorials.rs tutorials/reversal tutorials/remedies "
-                          "tutorials/switch switch_commands unfinished_switch clone_inheritance"),
+                          "tutorials/switch switch_commands unfinished_switch clone_inheritance "
+                          "tutorials/extensions"),
     "doctor": _scenarios("doctor") + _INTERFACE,
     "init": _scenarios("init_scripts first_steps keyless leaving tutorials.rs tutorials/remedies "
-                       "clone_inheritance")
+                       "tutorials/extensions clone_inheritance")
     + ("cli/tests/compatibility/migration.rs",),
     "promote": _scenarios("promotion delay clone_inheritance") + _faults("promotion"),
     "resync": _scenarios("recovery.rs recovery/schema copy_commands export/again")
@@ -285,8 +286,8 @@ TABLE: dict[str, tuple[str, ...]] = {
         "operations/upgrading": "capture.rs",
         "start/events": "tutorials.rs export.rs",
         "start/major-upgrade": "tutorials/major_upgrade",
-        "start/migration": "tutorials.rs",
-        "start/replica": "tutorials.rs",
+        "start/migration": "tutorials.rs tutorials/extensions",
+        "start/replica": "tutorials.rs tutorials/extensions",
     }.items()},
     **dict.fromkeys(("README.md", "CONTRIBUTING.md", "LICENSE"), ()),
 
@@ -303,6 +304,8 @@ TABLE: dict[str, tuple[str, ...]] = {
                     _scenarios("tutorials/switch")),
     **dict.fromkeys(("tests/drivers", "tests/stack/drivers.py"),
                     _scenarios("tutorials/switch/drivers")),
+    **dict.fromkeys(("tests/src/stock", "tests/stack/stock.py"),
+                    _scenarios("tutorials/extensions")),
     "tests/stack/django_history.py": _scenarios("schema_map/migrations"),
     "tests/src/site": _faults("site"),
     "tests/interop": _scenarios("log"),

@@ -3,6 +3,7 @@
 //! Applications run beside each tutorial and its clean-up, and must not notice them.
 
 mod bystanders;
+mod extensions;
 mod major_upgrade;
 mod reader;
 mod remedies;

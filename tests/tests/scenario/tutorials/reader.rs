@@ -12,6 +12,7 @@ use walbraid_tests::managed::{MANAGED_VERSION, Provider};
 use walbraid_tests::process::{Outcome, Process};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
+use walbraid_tests::stock::StockBed;
 use walbraid_tests::workspace::{root, walbraid};
 
 use crate::ddl_commands::as_role;
@@ -42,12 +43,13 @@ pub(super) enum TutorialBed {
     Separate(Box<Bed>),
     /// The subscriber does not exist until the test clones the publisher.
     Cloned(Box<ClusterBed>),
+    Stock(Box<StockBed>),
 }
 
 impl TutorialBed {
     pub(super) fn cluster(&self) -> &ClusterBed {
         match self {
-            Self::Separate(_) => panic!("this tutorial has no clone"),
+            Self::Separate(_) | Self::Stock(_) => panic!("this tutorial has no clone"),
             Self::Cloned(cluster) => cluster,
         }
     }
@@ -60,6 +62,7 @@ impl Deref for TutorialBed {
         match self {
             Self::Separate(bed) => bed,
             Self::Cloned(cluster) => &cluster.bed,
+            Self::Stock(stock) => &stock.bed,
         }
     }
 }
@@ -96,6 +99,14 @@ impl TutorialReader {
         let programs = Client::find("pg_dump").await;
         let bed = TutorialBed::Cloned(Box::new(ClusterBed::for_clone(major).await));
         bed.publisher().await.run(CREATE_ADMIN).await;
+        Self::install_application(page, bed, programs, Vec::new()).await
+    }
+
+    /// Like [`Self::open`], on these servers and with their own client programs.
+    pub(super) async fn open_on_stock(page: &str, stock: StockBed) -> Self {
+        let programs = stock.find_client("pg_dump");
+        let bed = TutorialBed::Stock(Box::new(stock));
+        bed.both(CREATE_ADMIN).await;
         Self::install_application(page, bed, programs, Vec::new()).await
     }
 

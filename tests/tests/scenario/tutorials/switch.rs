@@ -43,7 +43,7 @@ async fn follow_guide(reader: &TutorialReader, words: &str) -> Outcome {
 }
 
 /// `walbraid run` exits with 0 when its stream has been switched.
-async fn await_exit(reader: &mut TutorialReader) {
+pub(super) async fn await_exit(reader: &mut TutorialReader) {
     let mut process = reader.background.take().unwrap();
     assert_eq!(process.expect_in_log("").end().await, 0);
 }
