@@ -32,7 +32,9 @@ use walbraid_subscriber::store::schema_maps;
 
 use crate::config::Config;
 use crate::ddl::pending::PendingProbe;
+use crate::extensions;
 use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
+use crate::publisher::relations::gaps::{self, RowGap};
 use crate::session;
 use crate::startup::{refusal, resume, same_database};
 use crate::stream_slot;
@@ -84,6 +86,7 @@ async fn examine_sides(
         findings.extend(inspect::publisher_findings(&producer).await);
         if has_passed(&findings, CheckId::PublisherConnection) {
             findings.extend(Box::pin(check_failover(config)).await);
+            findings.extend(Box::pin(check_gaps(config)).await);
         }
         if config.producer_options.catch_up_bytes > 0 {
             findings.extend(Box::pin(inspect::file_limit_finding(&producer.publisher)).await);
@@ -155,6 +158,18 @@ async fn check_failover(config: &Config) -> Vec<Finding> {
             vec![Finding::good("publisher: failover", message)]
         }
         Err(cause) => vec![unchecked("publisher: failover", &cause)],
+    }
+}
+
+/// The stream can run without these rows, so they are no error here.
+async fn check_gaps(config: &Config) -> Vec<Finding> {
+    let found = async {
+        let publisher = session::publisher(config, "walbraid check").await?;
+        RowGap::find_all(config, &publisher).await
+    };
+    match found.await {
+        Ok(gaps) => gaps.iter().map(RowGap::to_warning).collect(),
+        Err(cause) => vec![unchecked(gaps::SUBJECT, &cause)],
     }
 }
 
@@ -273,6 +288,7 @@ async fn subscriber(
         if let Err(stop) = same_database::refuse(&publisher, &session).await {
             findings.push(Finding::error("subscriber: database", stop));
         }
+        findings.extend(extensions::check(&publisher, &session).await);
         findings.extend(locale::check(&publisher, &session).await);
         let (sessions, is_ready) = ((&publisher, &session), set_up == SetUp::Yes);
         let of_map = Box::pin(schema_map::findings(config, sessions, is_ready)).await;

@@ -1,11 +1,14 @@
 //! `walbraid cutover`: drains the stream, prepares the subscriber, and lists all obstacles.
 //!
-//! Only `--reverse` and [`switch`] change the publisher. The command checks for writes again after
-//! the slow steps. If the stream cannot be drained, the remaining steps are only rehearsed.
+//! Only `--reverse`, [`switch`] and `jobs` change the publisher. The command checks for writes
+//! again after the slow steps. If the stream cannot be drained, the remaining steps are only
+//! rehearsed.
 
 mod database;
 mod drain;
 pub(crate) mod gate;
+mod jobs;
+mod left_behind;
 pub(crate) mod materialized_views;
 pub mod obstacle;
 mod pending;
@@ -23,6 +26,8 @@ mod unproven;
 pub(crate) mod unreplicated;
 mod writes;
 
+use std::cell::Cell;
+
 use tokio_postgres::error::SqlState;
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
@@ -39,6 +44,7 @@ use super::wait;
 use crate::config::Config;
 use crate::ddl::pending::PendingProbe;
 use crate::ddl::reports;
+use crate::extensions::jobs::resume_paused;
 use crate::lifecycle::{self, StreamCommand};
 use crate::operator::Operator;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
@@ -80,6 +86,7 @@ struct CutoverProcedure<'a> {
     /// The end of the publisher's WAL when the tables were read.
     start: Lsn,
     reverse: Option<ReverseStream>,
+    has_moved_jobs: Cell<bool>,
 }
 
 /// Returns the obstacles, and the error of a step that failed. With `--switch`, this only
@@ -93,11 +100,23 @@ pub async fn cut_over(
     refuse_settings(config, options)?;
     let mut procedure = CutoverProcedure::open(config, options, operator, show_rows).await?;
     let mut obstacles = Vec::new();
-    let outcome = match procedure.read_tables(&mut obstacles).await? {
-        true => Box::pin(procedure.run(&mut obstacles)).await,
-        false => Ok(()),
+    let has_paused_jobs =
+        !procedure.expects_writes() && Box::pin(procedure.jobs().pause(&options.accepted)).await?;
+    let outcome = match procedure.read_tables(&mut obstacles).await {
+        Ok(true) => Ok(Box::pin(procedure.run(&mut obstacles)).await),
+        unread => unread.map(|_| Ok(())),
     };
-    Ok((obstacles, outcome))
+    let sessions = (&procedure.publisher, &procedure.subscriber);
+    if has_paused_jobs
+        && !procedure.has_moved_jobs.get()
+        && let Err(stop) = Box::pin(resume_paused(sessions, &config.stream, operator)).await
+    {
+        operator.report(&format!(
+            "failed    to resume pg_cron's jobs: {}. `walbraid setup` resumes them.",
+            stop.message
+        ));
+    }
+    Ok((obstacles, outcome?))
 }
 
 fn refuse_settings(config: &Config, options: &CutoverArgs) -> Result<(), Stop> {
@@ -152,6 +171,7 @@ impl<'a> CutoverProcedure<'a> {
             tables: Vec::new(),
             start: Lsn::INVALID,
             reverse,
+            has_moved_jobs: Cell::new(false),
         })
     }
 
@@ -197,6 +217,7 @@ impl<'a> CutoverProcedure<'a> {
                 self.operator,
             ))
             .await?;
+            found.extend(self.hand_over_jobs().await);
         }
         Ok(())
     }
@@ -290,6 +311,9 @@ impl<'a> CutoverProcedure<'a> {
         found.extend(
             schema::obstacles(config, &servers, &comparison, &scope, reports, operator).await?,
         );
+        let finding = left_behind::find_obstacles(config, publisher, &scope, operator);
+        found.extend(Box::pin(finding).await?);
+        found.extend(Box::pin(self.jobs().prepare(is_rehearsal)).await?);
         found.extend(gate::check_watch(config).await);
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
         let unreplicated = UnreplicatedData::locate(publisher, &scope, self.options).await?;
@@ -356,7 +380,8 @@ impl<'a> CutoverProcedure<'a> {
         let (clears_marks, operator) = (!self.options.check, self.operator);
         let unequal =
             verify::unequal_tables(self.config, &options, clears_marks, operator, &show).await?;
-        for UnequalTable { name, error } in unequal {
+        // `prepare` reports the gaps.
+        for UnequalTable { name, error, .. } in unequal.into_iter().filter(|one| !one.is_gap) {
             let text = match error {
                 None => format!(
                     "the rows of table {name} differ. Run `walbraid verify --repair`, or resync \

@@ -17,6 +17,7 @@ pub mod ddl;
 pub mod doctor;
 pub mod drift;
 pub mod export;
+mod extensions;
 pub mod init;
 pub mod lifecycle;
 pub mod operator;

@@ -299,6 +299,12 @@ impl PromoteCommand<'_> {
         let views = ViewList::of_subscriber(sql, &scope.relations, &scope.foreign).await?;
         let copies = report.history.is_some().then_some(copies);
         found.extend(obstacles::find_stored(stream, (&scope, &views), copies).await?);
+        if scope.has_scheduler {
+            operator.report(
+                "warning   the publisher's pg_cron jobs are missing here, because they are not \
+                 replicated. Schedule or activate them after the promotion.",
+            );
+        }
         let excluded = &config.consumer_options.exclude_tables;
         if !excluded.is_empty() {
             let patterns = Vec::from_iter(excluded.iter().map(ToString::to_string)).join(", ");

@@ -8,6 +8,7 @@ use walbraid_producer::inspect;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::database::extensions::omit_scheduler_tables;
 use walbraid_subscriber::inspect::Published;
 use walbraid_subscriber::out_of_sync::written_tables;
 use walbraid_subscriber::store::{schema_maps, streams};
@@ -51,13 +52,18 @@ pub(crate) async fn list_names(
     names.map(OnPublisher::new).or_stop("publisher")
 }
 
-/// Like [`list_names`], with the subscriber's names.
+/// Like [`list_names`], with the subscriber's names and without pg_cron's tables.
 pub(crate) async fn list_tables(
     config: &Config,
     publisher: &Session,
 ) -> Result<Vec<TableName>, Stop> {
     let mut tables = Vec::new();
-    for (schema, name) in list_names(config, publisher).await?.into_publisher_names() {
+    let names = list_names(config, publisher).await?.into_publisher_names();
+    let names = names
+        .into_iter()
+        .map(|(schema, name)| TableName::new(schema, name));
+    let names = omit_scheduler_tables(publisher, names.collect()).await;
+    for TableName { schema, name, .. } in names.or_stop("publisher")? {
         let schema = config.schema_map().rename_schema(&schema).into_owned();
         refuse_displaced(config, &schema, &name)?;
         tables.push(TableName::new(schema, name));

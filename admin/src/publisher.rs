@@ -5,6 +5,8 @@ pub(crate) mod coverage;
 pub(crate) mod identity_changes;
 pub(crate) mod inheritance;
 pub(crate) mod keyless;
+mod lost_schemas;
 pub mod partitions;
+pub(crate) mod relations;
 pub(crate) mod scope;
 pub(crate) mod whole_rows;

@@ -60,6 +60,7 @@ use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copied;
+use crate::extensions::{self, jobs};
 use crate::lifecycle::{PhaseInquiry, StreamCommand};
 use crate::operator::Operator;
 use crate::options::{SchemaExtent, SetupArgs};
@@ -84,14 +85,13 @@ pub async fn set_up_stream(
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
     export::check_tables(config, &publisher).await?;
+    Box::pin(before::report_gaps(config, &publisher, operator)).await?;
     Box::pin(set_up(config, options, &publisher, identity, operator)).await?;
     // The stream is set up, whether or not its protection can be assessed.
     let protection = Box::pin(stream_slot::assess_protection(config, "walbraid setup")).await;
     if let Ok(Some(protection)) = protection {
         for warning in protection.list_lasting_warnings() {
-            for line in warning.text().lines() {
-                operator.report(line);
-            }
+            before::report_warning(operator, &warning);
         }
     }
     let publications = &config.producer.publisher.publications;
@@ -134,6 +134,11 @@ async fn set_up(
     if !Box::pin(setup.admit(operator)).await? {
         return Ok(());
     }
+    if !options.is_reversal {
+        for warning in extensions::check(publisher, &subscriber).await {
+            before::report_warning(operator, &warning);
+        }
+    }
     let mut made = SetupProgress::new(operator);
     match options.from_clone {
         Some(given) if !setup.is_stream_ready().await? => {
@@ -145,6 +150,12 @@ async fn set_up(
         }
         None => Box::pin(setup.create_or_join(&mut made)).await?,
     }
+    Box::pin(jobs::resume_paused(
+        (publisher, &subscriber),
+        &config.stream,
+        operator,
+    ))
+    .await?;
     if tracking::track_deletes(config).await? {
         made.say(true, "triggers that track deletes on the subscriber");
     }

@@ -35,6 +35,7 @@ use walbraid_subscriber::out_of_sync::Mark;
 use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::{self, LaneStatus, PreparedStatus};
 use walbraid_subscriber::store::lanes::stops::{self, StoppedLane};
+use walbraid_subscriber::store::paused_jobs;
 use walbraid_subscriber::store::streams::Stream;
 use walbraid_subscriber::store::write_watches::{self, WatchRecord};
 
@@ -46,6 +47,7 @@ use crate::drift::is_watched;
 use crate::lifecycle::{self, PhaseInquiry, StreamCommand, StreamPhase};
 use crate::pending_clone::AwaitedClone;
 use crate::publisher::coverage::EmptyPublications;
+use crate::publisher::relations::gaps::RowGap;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
 use crate::stream_slot;
@@ -68,6 +70,7 @@ pub struct PublisherStatus {
     /// The time up to which the producer reports that everything is in the topic.
     watermark: Option<SystemTime>,
     stall: StallFacts,
+    gaps: Vec<RowGap>,
     empty_publications: Option<EmptyPublications>,
     /// Says that a switch has closed the database to writes, if one has.
     pub closure: Option<String>,
@@ -89,6 +92,7 @@ pub struct SubscriberStatus {
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
     phase: StreamPhase,
+    paused_jobs: Vec<i64>,
     write_watch: Option<WatchRecord>,
     /// Says that this database may be a copy of another subscriber.
     copy_warning: Option<Stop>,
@@ -375,6 +379,7 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
         copy_warning: location::find_copy(&session, &stream.name).await?,
         phase: lifecycle::read_stored_phase(config, &session).await?,
+        paused_jobs: paused_jobs::read(&session, &stream.name).await?,
         write_watch: write_watches::read(&session, &stream.name).await?,
         closure: describe_closure(&session).await?,
         marks,
@@ -427,6 +432,7 @@ async fn ask_publisher(
         prepared: prepared::on_publisher(&publisher).await?,
         watermark: None,
         stall: StallFacts::default(),
+        gaps: RowGap::find_all(config, &publisher).await?,
         empty_publications: EmptyPublications::find(config, &publisher).await?,
         closure: describe_closure(&publisher).await?,
     };

@@ -34,6 +34,7 @@ use self::export::ExportTeardown;
 use self::report::TeardownReport;
 use self::shared::StreamSharing;
 use crate::config::Config;
+use crate::extensions::jobs;
 use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::{TeardownArgs, TeardownCause};
@@ -189,6 +190,7 @@ async fn remove_from(
         }
         Box::pin(write_watch::end_watch(config, &subscriber)).await?;
         warn_of_missing_keys(&subscriber, &stream).await?;
+        jobs::warn_of_paused(&subscriber, &stream.name).await?;
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!(event = "stream_unknown", "{hint}");
     }

@@ -4,6 +4,7 @@
 //! that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted, so
 //! neither keys nor collations matter.
 
+mod accounting;
 mod align;
 pub mod compare;
 mod conversion;
@@ -41,6 +42,8 @@ const ROUNDS_MAX: u32 = 10;
 pub struct UnequalTable {
     pub name: String,
     pub error: Option<Stop>,
+    /// The error is that the stream does not carry all its rows.
+    pub(crate) is_gap: bool,
 }
 
 /// Compares, and repairs if asked to. `show` gets the result, and the differences before a repair.
@@ -118,9 +121,14 @@ pub async fn unequal_tables(
             table.is_unmarked = marks.clear(&pair.control, &plan.name).await?;
         }
     }
+    accounting::add_gaps(&pair, &mut tables).await?;
     show(&VerifyReport::new(&pair, &tables, lsn));
     tables.retain(|table| table.status == VerifyStatus::Different || table.error.is_some());
-    let unequal = |VerifyOutcome { name, error, .. }| UnequalTable { name, error };
+    let unequal = |one: VerifyOutcome| UnequalTable {
+        name: one.name,
+        error: one.error,
+        is_gap: one.is_gap,
+    };
     Ok(tables.into_iter().map(unequal).collect())
 }
 

@@ -15,12 +15,13 @@ use tokio_postgres::types::{Oid, PgLsn};
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_subscriber::database::extensions::omit_scheduler_tables;
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::write_watches::{self, WatchRecord};
 
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::session::{self, Session};
+use crate::session::{self, OrStop, Session};
 
 const APPLICATION: &str = "walbraid write watch";
 
@@ -187,7 +188,8 @@ async fn replace_slot(config: &Config, session: &Session) -> Result<(), Stop> {
 /// Needs the publisher only if the subscriber has no list.
 async fn list_published(config: &Config, session: &Session) -> Result<BTreeSet<TableName>, Stop> {
     if let Some(tables) = out_of_sync::published_tables(session, &config.stream).await? {
-        return Ok(BTreeSet::from_iter(tables));
+        let tables = omit_scheduler_tables(session, tables).await;
+        return Ok(BTreeSet::from_iter(tables.or_stop("subscriber")?));
     }
     let publisher = Box::pin(session::primary(config, APPLICATION)).await?;
     Ok(BTreeSet::from_iter(

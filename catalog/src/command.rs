@@ -265,6 +265,7 @@ fn is_own_schema(name: &str) -> bool {
         "walbraid",
         CAPTURE_SCHEMA,
         "walbraid_gate",
+        "walbraid_setup",
         "information_schema",
     ]
     .contains(&name)

@@ -12,6 +12,8 @@ pub mod chain;
 mod datum;
 pub mod ddl;
 pub mod envelope;
+#[doc(hidden)]
+pub mod extensions;
 pub mod finding;
 pub mod fingerprint;
 #[doc(hidden)]

@@ -96,10 +96,12 @@ TABLE: dict[str, tuple[str, ...]] = {
                "compatibility:capture.rs",
         "drift": "capture/drift pending",
         "export": "export.rs export/again export/services",
+        "extensions": "unreplicated_rows tutorials/extensions",
         "operator": "advice commands",
         "options": "first_steps refused_input compatibility:interface.rs",
         "published": "publications table_checks partition_roots",
-        "publisher": "publications setup check standby_commands fault:failover_slot",
+        "publisher": "publications setup check standby_commands unreplicated_rows "
+                     "fault:failover_slot",
         "recovery": "recovery.rs recovery/schema",
         "schema_diff": "schema_changes.rs schema_changes/long schema_changes/owners "
                        "schema_changes/scope create_schema pending",

@@ -18,12 +18,14 @@ const UNKNOWN_ROLES: &str = "
 SELECT name FROM unnest($1::text[]) name WHERE name NOT IN (SELECT rolname::text FROM pg_roles)";
 
 /// Lists each missing privilege, its object, the statement that grants it, and whether it is
-/// ownership. No role is advised to become a member of a superuser.
+/// ownership. No role is advised to become a member of a superuser, or to own an extension's table.
 const MISSING_PRIVILEGES: &str = "
 WITH tables AS (
     SELECT c.oid, relowner, relnamespace FROM unnest($1::text[], $2::text[]) AS t (schema, name)
     JOIN pg_namespace n ON n.nspname = t.schema::name
-    JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name)
+    JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name
+    WHERE c.oid NOT IN (
+        SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'))
 SELECT 'does not own', 'table ' || t.oid::regclass,
        CASE WHEN rolsuper THEN format('ALTER TABLE %s OWNER TO %I', t.oid::regclass, current_user)
             WHEN current_setting('server_version_num')::int >= 160000

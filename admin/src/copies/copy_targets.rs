@@ -1,6 +1,7 @@
 //! The tables that a copy covers, and what would keep them from being copied.
 
 use std::collections::BTreeSet;
+use walbraid_subscriber::database::extensions;
 
 use tokio_postgres::Row;
 use walbraid_kafka::snapshot::SideTopics;
@@ -12,7 +13,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::config::Config;
 use crate::published::list_tables;
-use crate::session::Session;
+use crate::session::{OrStop, Session};
 use crate::text::count_of;
 
 /// How many names a message lists.
@@ -169,14 +170,24 @@ pub(crate) async fn require_existing(
     ))
 }
 
-/// Fails if one of the tables has rows on the subscriber.
+/// Fails if one of the tables has rows on the subscriber, other than an extension's own.
 pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) -> Result<(), Stop> {
     // A policy must not make a table look empty.
     subscriber.run("SET row_security = off").await?;
+    let members = extensions::read_tables(subscriber)
+        .await
+        .or_stop("subscriber")?;
     let probe = |(place, (table, partitioned)): (usize, (&TableName, Option<bool>))| {
         let only = if partitioned? { "" } else { "ONLY" };
         let name = quote::qualified(&table.schema, &table.name);
-        Some(format!("(SELECT {place} FROM {only} {name} LIMIT 1)"))
+        let rows = match members.get(table) {
+            // The role may get its privileges later. The consumer looks again before it loads.
+            Some(member) => member.user_rows.as_deref().filter(|_| member.is_readable)?,
+            None => "true",
+        };
+        Some(format!(
+            "(SELECT {place} FROM {only} {name} WHERE {rows} LIMIT 1)"
+        ))
     };
     let found = tables.iter().zip(kinds(subscriber, tables).await?);
     let probes: Vec<String> = found.enumerate().filter_map(probe).collect();

@@ -1,4 +1,5 @@
-//! Compares what no schema holds: the database's encoding and locale, and the roles.
+//! Compares what no schema holds: the database's encoding and locale, the roles, and their
+//! privileges on extensions.
 
 use walbraid_schemas::Stop;
 
@@ -6,6 +7,7 @@ use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use super::{gate, roles};
 use crate::config::Config;
+use crate::extensions::grants;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema_diff::SchemaComparer;
@@ -29,5 +31,18 @@ pub(super) async fn obstacles(
         operator.report(&format!("note      {note}"));
     }
     found.extend(roles::obstacles(config, servers, scope, operator).await?);
+    let statements = grants::list_missing(&servers.publisher, &servers.subscriber).await?;
+    if !statements.is_empty() {
+        let statements = statements.join("; ");
+        let text = format!(
+            "{}. Run this on the subscriber: {statements};",
+            grants::DIFFERENCE
+        );
+        found.push(CutoverObstacle::new(
+            ObstacleKind::Schema,
+            "extensions",
+            text,
+        ));
+    }
     Ok(found)
 }

@@ -105,7 +105,9 @@ impl<'a> SwitchDrain<'a> {
             stream: streams::require(subscriber, &config.stream).await?,
             writers: WriterWatch::open(config, publisher, tables).await?,
             rehearsed: UnfinishedWork::read(config, subscriber).await?,
-            topic: Cell::new(Some(TopicWatch::open(config, Start::End).await?)),
+            topic: Cell::new(Some(
+                TopicWatch::open(config, subscriber, Start::End).await?,
+            )),
         })
     }
 

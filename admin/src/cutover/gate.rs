@@ -5,9 +5,7 @@
 
 mod logins;
 
-use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::Stop;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::identifier;
 use walbraid_subscriber::store::streams::copies::list_others;
 use walbraid_subscriber::store::{schema, streams};
@@ -21,6 +19,7 @@ use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
 use crate::published::{ForeignSchemas, locate_tables};
+use crate::publisher::relations::RelationList;
 use crate::session::{self, OrStop, Session};
 use crate::write_gate::step::GateStep;
 use crate::write_gate::{self, GateState, OtherSession, WriteGate};
@@ -32,20 +31,6 @@ WITH listed AS MATERIALIZED (
     SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE ARRAY[nspname::text, relname::text] IN (
         SELECT ARRAY[space, name] FROM unnest($1::text[], $2::text[]) t (space, name)))";
-
-/// The application's logged tables that are neither listed nor partitions of a listed table.
-const OUTSIDE_TABLES: &str = "
-SELECT nspname::text, relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-WHERE c.oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
-  AND nspname NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
-  AND NOT EXISTS (SELECT FROM listed l WHERE l.oid = c.oid)
-  AND NOT (relispartition AND EXISTS (
-      SELECT FROM pg_partition_ancestors(c.oid) WHERE (relid::oid IN (TABLE listed)) IS TRUE))
-  AND NOT EXISTS (
-      SELECT FROM pg_depend
-      WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e')
-         OR (classid, objid, deptype) = (n.tableoid, n.oid, 'e'))
-ORDER BY 1, 2";
 
 /// The logins whose own setting overrides the database's, and whether it is for this database.
 const EXEMPT_ROLES: &str = "
@@ -66,7 +51,7 @@ SELECT datname::text,
     ARRAY(SELECT subname::text FROM pg_subscription
           WHERE subdbid = d.oid AND subenabled ORDER BY 1),
     ARRAY(SELECT extname::text FROM pg_extension
-          WHERE extname IN ('pg_cron', 'pgagent', 'pg_partman', 'timescaledb') ORDER BY 1)
+          WHERE extname IN ('pgagent', 'pg_partman', 'timescaledb') ORDER BY 1)
 FROM pg_database d WHERE datname = current_database()";
 
 /// The roles of `$3` that may use one of the listed tables, also after SET ROLE.
@@ -257,19 +242,21 @@ pub(super) async fn note_closed_subscriber(
 }
 
 /// Names the data of the database that the stream does not move.
-async fn find_unpublished(config: &Config, publisher: &Session) -> Result<Option<String>, Stop> {
+pub(super) async fn find_unpublished(
+    config: &Config,
+    publisher: &Session,
+) -> Result<Option<String>, Stop> {
     let partial = writers::list_partial(config, publisher, None).await?;
     if !partial.is_empty() {
         let tables = list(&partial);
         return Ok(Some(format!("the stream has only a part of {tables}")));
     }
-    let (schemas, names) = list_replicated(config, publisher).await?;
-    let select = format!("{WITH_LISTED}{OUTSIDE_TABLES}");
-    let rows = (publisher.fetch_all(&select, &[&schemas, &names])).await?;
-    let outside = (rows.iter())
-        .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)))
-        .filter(|one| !is_skipped_work_table(&config.consumer_options, &one.schema, &one.name));
-    let outside = Vec::from_iter(outside);
+    let relations = Box::pin(RelationList::read(config, publisher)).await?;
+    // The rows of unlogged tables and of extensions have obstacles of their own.
+    let outside = relations
+        .list_left_behind()
+        .filter(|one| !(one.is_unlogged || one.membership.is_some() || one.is_in_extension_schema));
+    let outside = Vec::from_iter(outside.map(|one| &one.name));
     Ok((!outside.is_empty()).then(|| format!("the stream does not replicate {}", list(&outside))))
 }
 
@@ -317,8 +304,8 @@ async fn find_other_writers(
     }
     if !schedulers.is_empty() {
         operator.report(&format!(
-            "note      jobs of {} that write will fail on the closed publisher; schedule them on \
-             the subscriber",
+            "note      jobs of {} that write will fail on the closed publisher; unless pg_cron \
+             runs them, schedule them on the subscriber",
             list(&schedulers)
         ));
     }

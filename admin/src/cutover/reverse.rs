@@ -86,6 +86,8 @@ impl CutoverProcedure<'_> {
         if !is_clear(found, &self.options.accepted, &outcome) {
             return outcome.and(reverse.remove(self.operator).await);
         }
+        // The record of the paused jobs ends with the stream.
+        found.extend(self.hand_over_jobs().await);
         let (config, operator) = (self.config, self.operator);
         let (options, remedy) = (TeardownArgs::of_reversal(), "run `walbraid teardown --yes`");
         if removal::remove_ended(config, &options, remedy, operator).await {

@@ -1,26 +1,16 @@
 //! Reports schema differences as obstacles.
 
-use tokio_postgres::Row;
 use walbraid_catalog::{SchemaDifference, StepTiming};
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::Stop;
-use walbraid_schemas::inventory::TableName;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
 use crate::ddl::reports;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema_diff::{SchemaComparer, SchemaComparison};
-
-const OTHER_TABLES: &str = "
-SELECT n.nspname::text, c.relname::text
-FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't'
-  AND n.nspname NOT IN ('walbraid', 'walbraid_ddl') AND c.oid NOT IN (SELECT unnest($1::oid[]))
-ORDER BY 1, 2";
 
 /// One obstacle for each difference between the two schemas, and for each unreplicated command that
 /// the comparison cannot see.
@@ -89,18 +79,6 @@ pub(super) async fn obstacles(
                 object.id
             ));
         }
-    }
-    let rows = servers
-        .publisher
-        .fetch_all(OTHER_TABLES, &[&scope.on_publisher])
-        .await?;
-    let name = |row: &Row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
-    let others = Vec::from_iter(rows.iter().map(name));
-    if !others.is_empty() {
-        operator.report(&format!(
-            "note      neither replicated nor compared: {}",
-            list(&others)
-        ));
     }
     Ok(found)
 }

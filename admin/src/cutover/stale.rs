@@ -30,7 +30,7 @@ covered AS (
     UNION SELECT relid::oid FROM replicated, pg_partition_tree(oid) WHERE relkind = 'p'
     UNION SELECT unnest($3::oid[])
     UNION (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'
-           EXCEPT SELECT unnest(extconfig) FROM pg_extension))
+           EXCEPT SELECT unnest(extconfig) FROM pg_extension WHERE extname <> 'pg_cron'))
 SELECT nspname::text, relname::text, c.oid,
        has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT')
            AND NOT row_security_active(c.oid)

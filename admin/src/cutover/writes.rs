@@ -70,7 +70,7 @@ pub(super) async fn find_applied(
     };
     let topic = match topic {
         Some(topic) => topic,
-        None => topic.insert(TopicWatch::open(config, Start::After(start)).await?),
+        None => topic.insert(TopicWatch::open(config, subscriber, Start::After(start)).await?),
     };
     let is_late = |piece: &Piece| piece.part.commit_lsn >= start;
     topic.find_write(config, applied, is_late).await
@@ -112,7 +112,7 @@ pub(super) async fn find_late(
             let applied = progress.get(&piece.lane).copied().unwrap_or_default();
             piece.part.commit_lsn >= applied.max(drained)
         };
-        let mut topic = TopicWatch::open(config, Start::After(drained)).await?;
+        let mut topic = TopicWatch::open(config, subscriber, Start::After(drained)).await?;
         (written, tables) = topic
             .collect_writes(config, in_topic_until, is_late)
             .await?;

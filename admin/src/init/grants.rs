@@ -11,6 +11,7 @@
 //! statement that such a server may refuse, and continues with another form of it.
 
 mod clone;
+mod extensions;
 mod objects;
 mod roles;
 mod sharing;
@@ -124,6 +125,7 @@ impl<'a> GrantScript<'a> {
             }
             SqlServer::Subscriber => script.prepare_subscriber(),
         }
+        script.allow_extension_tables(server);
         Ok(script)
     }
 

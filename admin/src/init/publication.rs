@@ -5,6 +5,7 @@ use walbraid_schemas::quote::literal;
 
 use super::request::SqlRequest;
 use crate::config::{Config, KeylessTables};
+use crate::extensions::unsupported;
 use crate::publisher::capture;
 use crate::publisher::identity_changes::SCHEMA_CHANGES;
 use crate::publisher::keyless;
@@ -127,7 +128,10 @@ END;",
         text_array(&request.schemas),
         request.is_whole,
         request.has_goal,
-        include_str!("publication.sql")
+        include_str!("publication.sql").replace(
+            "{refuse unsupported tables}\n",
+            &unsupported::build_refusals()
+        )
     ));
     format!(
         "-- Creates the publication. UPDATE and DELETE fail on a published table without a\n\

@@ -12,6 +12,7 @@ IF EXISTS (SELECT FROM pg_publication WHERE pubname = new_name) THEN
 ELSIF is_whole THEN
     wanted_schemas := ARRAY(SELECT DISTINCT unnest(wanted_schemas || used_schemas));
 END IF;
+{refuse unsupported tables}
 WITH tables AS (
     SELECT c.oid::regclass FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND nspname = ANY (wanted_schemas))

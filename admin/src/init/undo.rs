@@ -16,6 +16,7 @@ use super::reverse::name_function;
 use super::script::IS_NEON;
 use super::write_gate;
 use crate::config::Config;
+use crate::extensions::access;
 use crate::options::SqlServer;
 use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::publisher::whole_rows::WholeRowRule;
@@ -136,6 +137,7 @@ impl ScriptScopes {
                 last += &write_gate::undo(&config.stream);
             } else {
                 first.extend(["\n", &ended_streams::build_removal(&config.stream)]);
+                first.extend(["\n", &access::drop_function(&config.stream)]);
             }
         }
         if let (SqlServer::Subscriber, Some(reverse)) = (server, reverse) {

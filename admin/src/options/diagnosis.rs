@@ -131,6 +131,7 @@ pub enum ObstacleKind {
     Login,
     Failover,
     Stale,
+    Job,
     /// Cannot be waived.
     #[value(skip)]
     Writes,

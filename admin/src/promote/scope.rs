@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::filled_by;
 use walbraid_schemas::Stop;
+use walbraid_schemas::extensions::SCHEDULER_RELATIONS;
+use walbraid_schemas::extensions::is_scheduler_name;
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::out_of_sync::{known_members, published_tables};
 
 use super::history::SubscriberStream;
+use crate::extensions::jobs::JobTable;
 use crate::published::ForeignSchemas;
 
 /// The tables with the names in `$1` and `$2` or the OIDs in `$3`, or all if `$4`. Their partition
@@ -18,7 +21,7 @@ WITH relations AS (
     SELECT c.oid, nspname, relname, relkind, relnamespace, relispartition
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
     WHERE c.oid >= 16384 AND relkind IN ('r', 'p', 'm') AND relpersistence <> 't'
-      AND nspname NOT IN ('walbraid', 'walbraid_ddl')),
+      AND nspname NOT IN ('walbraid', 'walbraid_ddl') AND c.oid NOT IN {scheduler}),
 known AS (
     SELECT * FROM relations
     WHERE $4 OR oid IN (SELECT unnest($3::oid[]))
@@ -36,6 +39,8 @@ pub(super) struct PromotionScope {
     pub(super) relations: Vec<Oid>,
     pub(super) schemas: BTreeSet<String>,
     pub(super) foreign: ForeignSchemas,
+    /// Whether one of the servers is known to have pg_cron.
+    pub(super) has_scheduler: bool,
 }
 
 impl PromotionScope {
@@ -48,18 +53,24 @@ impl PromotionScope {
         let filled = filled_by(sql, &config.stream).await?;
         let named = Vec::from_iter(published.into_iter().flatten().chain(filled));
         let foreign = ForeignSchemas::read(config, sql, &named).await?;
+        let has_scheduler = named
+            .iter()
+            .any(|one| is_scheduler_name(&one.schema, &one.name))
+            || JobTable::read(sql).await?.is_some();
         let named = named.into_iter();
         let (schemas, names): (Vec<_>, Vec<_>) = named.map(|one| (one.schema, one.name)).unzip();
         let members = known_members(sql, &config.stream).await?;
         let oids = Vec::from_iter(members.into_iter().map(|(_, oid)| oid));
+        let select = RELATIONS.replace("{scheduler}", SCHEDULER_RELATIONS);
         let rows = sql
-            .fetch_all(RELATIONS, &[&schemas, &names, &oids, &is_unknown])
+            .fetch_all(&select, &[&schemas, &names, &oids, &is_unknown])
             .await?;
         let mut scope = Self {
             tables: Vec::new(),
             relations: Vec::new(),
             schemas: BTreeSet::new(),
             foreign,
+            has_scheduler,
         };
         for row in rows {
             let (schema, name, is_table): (&str, &str, bool) = (row.get(1), row.get(2), row.get(3));

@@ -30,6 +30,14 @@ const NO_SCHEMAS: &str = "(SELECT 0::oid AS pnpubid, 0::oid AS pnnspid) s";
 const ADD_TABLES_HINT: &str = "Check the database in \"publisher.url\". Add tables there with \
     ALTER PUBLICATION ... ADD TABLE, or ADD TABLES IN SCHEMA.";
 
+/// A FROM item with the published schemas.
+pub(super) fn name_schema_listings(publisher: &Session) -> &'static str {
+    match publisher.server_version().number() {
+        150_000.. => "pg_publication_namespace",
+        _ => NO_SCHEMAS,
+    }
+}
+
 /// The publications of a stream, which together have no table.
 pub(crate) struct EmptyPublications {
     /// Whether a table that is created later can be published, as with FOR ALL TABLES.
@@ -41,11 +49,7 @@ pub(crate) struct EmptyPublications {
 impl EmptyPublications {
     /// `None` if a table is published, or if no publication exists, which the producer reports.
     pub(crate) async fn find(config: &Config, publisher: &Session) -> Result<Option<Self>, Stop> {
-        let schemas = match publisher.server_version().number() {
-            150_000.. => "pg_publication_namespace",
-            _ => NO_SCHEMAS,
-        };
-        let select = COVERAGE.replace("{schemas}", schemas);
+        let select = COVERAGE.replace("{schemas}", name_schema_listings(publisher));
         let names = &config.producer.publisher.publications;
         let row = publisher.fetch_optional(&select, &[names]).await?;
         Ok(row.map(|row| Self {

@@ -8,6 +8,7 @@ use walbraid_schemas::schema_map::SchemaMap;
 
 use crate::config::Config;
 use crate::copies::copy_targets;
+use crate::extensions::access::SETUP_SCHEMA;
 use crate::session::Session;
 use crate::write_gate::step::GATE_SCHEMA;
 
@@ -65,6 +66,7 @@ impl PublishedScope {
                 CAPTURE_SCHEMA,
                 REVERSE_SCHEMA,
                 GATE_SCHEMA,
+                SETUP_SCHEMA,
             ]
             .contains(&schema);
         let renamed = self.schema_map.rename_schema(schema);

@@ -4,15 +4,19 @@
 //! and the topic. Makes nothing. What changes between the look and the making is found again there.
 
 use walbraid_producer::log::{reader, topic};
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{Finding, Statement};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, VERSION};
 use walbraid_subscriber::store::schema_maps::SchemaClaim;
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::{SetupRun, copy};
+use crate::config::Config;
 use crate::operator::Operator;
+use crate::publisher::relations::fate::GapCause;
+use crate::publisher::relations::gaps::RowGap;
 use crate::schema_map::SchemaMapSurvey;
+use crate::session::Session;
 use crate::startup::same_database;
 use crate::stream_slot;
 use crate::subscriber;
@@ -67,9 +71,7 @@ impl SetupRun<'_> {
             return Err(stop.clone());
         }
         for warning in findings {
-            for line in warning.text().lines() {
-                operator.report(line);
-            }
+            report_warning(operator, &warning);
         }
         Ok(survey.claim)
     }
@@ -80,9 +82,7 @@ impl SetupRun<'_> {
         if !self.is_reversal
             && let Some(warning) = locale::check(self.publisher, self.subscriber).await
         {
-            for line in warning.text().lines() {
-                operator.report(line);
-            }
+            report_warning(operator, &warning);
         }
     }
 
@@ -151,6 +151,33 @@ impl SetupRun<'_> {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// Warns of the rows that the stream will lack. A new stream is refused if that has no remedy.
+pub(super) async fn report_gaps(
+    config: &Config,
+    publisher: &Session,
+    operator: &dyn Operator,
+) -> Result<(), Stop> {
+    let slot = &config.producer.publisher.slot;
+    for gap in RowGap::find_all(config, publisher).await? {
+        if matches!(gap.cause, GapCause::Unsupported(_))
+            && publisher.inspect_slot(slot).await?.is_none()
+        {
+            return Err(gap.stop);
+        }
+        report_warning(operator, &gap.to_warning());
+    }
+    Ok(())
+}
+
+pub(super) fn report_warning(operator: &dyn Operator, warning: &Finding) {
+    for line in warning.text().lines() {
+        operator.report(line);
+    }
+    for statement in Statement::merge(&warning.statements) {
+        operator.report(&format!("         {statement}"));
     }
 }
 

@@ -30,6 +30,7 @@ use self::privileges::PrivilegeGuard;
 use self::whole::WholeSchemaPlan;
 use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets::{self, count, list};
+use crate::extensions::access;
 use crate::options::SchemaExtent;
 use crate::schema_diff::SchemaComparer;
 use crate::session::{self, Session};
@@ -185,7 +186,7 @@ impl SetupRun<'_> {
         if let Some(target) = new_target {
             self.complete_public_target(target).await?;
         }
-        Ok(())
+        access::claim_privileges(self.subscriber, &self.config.stream).await
     }
 
     async fn create_planned(

@@ -4,12 +4,14 @@
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::database::extensions::omit_scheduler_tables;
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets;
 use crate::published::locate_tables;
+use crate::session::OrStop;
 
 impl SourceSetup<'_> {
     pub(super) async fn create_side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {
@@ -100,6 +102,9 @@ impl SetupRun<'_> {
             .filter(|member| !member.routes.is_empty());
         let tables =
             copy_targets::select(self.config, published.map(|member| member.target().clone()));
+        let tables = omit_scheduler_tables(self.subscriber, tables)
+            .await
+            .or_stop("subscriber")?;
         if !self.copies_through_kafka() {
             return self.mark_copied_earlier(tables).await;
         }

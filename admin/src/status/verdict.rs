@@ -12,7 +12,7 @@ use walbraid_subscriber::store::switches::SwitchPhase;
 
 use super::lane::{LaneReport, describe_time};
 use super::report::StreamReport;
-use crate::copies::copy_targets::count;
+use crate::copies::copy_targets::{count, list};
 use crate::drift::DRIFT_HINT;
 use crate::status::health::StreamHealth;
 use crate::stream_state::StreamAnswer;
@@ -29,6 +29,9 @@ const CONSUMER_HINT: &str = "Run \"walbraid explain\" to see why transactions wa
     \"walbraid doctor\" to find locks on the subscriber.";
 const EXPORT_HINT: &str = "Check the exporter's log and the load of Kafka, and whether the lag \
     shrinks.";
+
+const JOBS_HINT: &str = "If that cutover was interrupted, repeat it. To keep the application on \
+    the publisher instead, run \"walbraid setup\", which resumes the jobs there.";
 
 const SWITCH_HINT: &str = "Only the subscriber has its record. Run \"walbraid status\" where the \
     subscriber is reachable.";
@@ -134,6 +137,7 @@ impl StreamVerdict {
         verdict.judge_publications(report);
         verdict.judge_drift(report);
         verdict.judge_write_watch(report);
+        verdict.judge_jobs(report);
         verdict.judge_export(report);
         verdict.remarks.extend(report.failover.remark());
         verdict.problems.sort_by_key(|problem| problem.kind);
@@ -378,6 +382,13 @@ impl StreamVerdict {
 
     fn judge_publications(&mut self, report: &StreamReport<'_>) {
         let publisher = report.publisher.as_ref();
+        for gap in publisher.iter().flat_map(|one| &one.gaps) {
+            self.add(
+                ProblemKind::Incomplete,
+                "rows are not replicated",
+                Some(Reason::from(&gap.stop)),
+            );
+        }
         let Some(empty) = publisher.and_then(|one| one.empty_publications.as_ref()) else {
             return;
         };
@@ -440,6 +451,26 @@ impl StreamVerdict {
                     .push("the old server is not watched for writes".to_owned());
             }
             _ => {}
+        }
+    }
+
+    fn judge_jobs(&mut self, report: &StreamReport<'_>) {
+        if let Some(subscriber) = &report.subscriber
+            && !subscriber.paused_jobs.is_empty()
+        {
+            let reason = Reason {
+                message: format!(
+                    "a cutover has paused these: {}",
+                    list(&subscriber.paused_jobs)
+                ),
+                detail: None,
+                hint: Some(JOBS_HINT.to_owned()),
+            };
+            self.add(
+                ProblemKind::Switch,
+                "pg_cron's jobs run on neither server",
+                Some(reason),
+            );
         }
     }
 

@@ -36,6 +36,8 @@ pub struct VerifyOutcome {
     /// The table was marked out of sync, and this run has cleared a mark.
     pub is_unmarked: bool,
     pub error: Option<Stop>,
+    /// The error is that the stream does not carry all its rows.
+    pub is_gap: bool,
 }
 
 impl VerifyOutcome {

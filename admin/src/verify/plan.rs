@@ -14,6 +14,7 @@ use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind, Table, quote};
 use walbraid_subscriber::inspect::{Narrowing, Published};
 
+use super::accounting;
 use super::align::ServerPair;
 use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
@@ -100,6 +101,8 @@ pub struct ComparisonPlan {
     /// The table for FROM, with ONLY unless it is partitioned.
     pub(super) relations: [String; 2],
     filter: String,
+    /// The condition for the rows that no extension has made.
+    user_rows: Option<[String; 2]>,
     pub columns: Vec<ComparedColumn>,
     /// The publisher's stored generated columns that are neither published nor compared, quoted.
     pub(super) unchecked_columns: Vec<String>,
@@ -124,7 +127,11 @@ impl ComparisonPlan {
     /// `FROM ... WHERE ...` for the rows to compare.
     pub fn rows(&self, side: usize) -> String {
         let filter = if side == 0 { &self.filter } else { "true" };
-        format!("FROM {} WHERE ({filter})", self.relations[side])
+        let user_rows = self.user_rows.as_ref().map_or("true", |both| &both[side]);
+        format!(
+            "FROM {} WHERE ({filter}) AND ({user_rows})",
+            self.relations[side]
+        )
     }
 
     pub(super) fn row_hash(&self, side: usize) -> String {
@@ -255,10 +262,16 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
         describe(&pair.publisher, &tables, 0),
         describe(&pair.subscriber, &tables, 1)
     )?;
+    let mut members = accounting::read_user_rows(pair).await?;
     let mut outcomes = Vec::new();
     for ((published, source), target) in tables.iter().zip(sources).zip(targets) {
         let Table { schema, name, .. } = published.table();
         if source.is_empty() || target.is_empty() && is_work_table(schema, name) {
+            continue;
+        }
+        let user_rows = members.remove(&TableName::new(schema, name));
+        // Each server's extension fills such a table, so only --table compares it.
+        if user_rows == Some(None) && patterns.is_empty() {
             continue;
         }
         let mut outcome = VerifyOutcome {
@@ -273,7 +286,8 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
             source_hash == target_hash,
         ) {
             Err(stop) => outcome.fail(stop),
-            Ok(plan) if published.is_mirrored() || !patterns.is_empty() => {
+            Ok(mut plan) if published.is_mirrored() || !patterns.is_empty() => {
+                plan.user_rows = user_rows.flatten();
                 outcome.plan = Some(plan);
             }
             Ok(_) => outcome.status = VerifyStatus::Skipped,
@@ -360,6 +374,7 @@ fn build(
             format!("{only}{}", quote_table(described, side))
         }),
         filter: described.row_filter().unwrap_or("true").to_owned(),
+        user_rows: None,
         has_key: key_width > 0 && columns.iter().filter(|one| one.is_key).count() == key_width,
         pages: pages(source) + pages(target),
         name,

@@ -1,6 +1,7 @@
 //! Logs, once for each table, that its changes are not applied.
 
 use walbraid_reader::config::Options;
+use walbraid_schemas::extensions::is_scheduler_name;
 use walbraid_schemas::recent::RecentMap;
 use walbraid_schemas::{Table, quote};
 
@@ -19,6 +20,10 @@ impl SkippedTableLog {
             true => tracing::info!(
                 event = "table_skipped",
                 "skipping table {name}: it matches consumer.exclude_tables"
+            ),
+            false if is_scheduler_name(&table.schema, &table.name) => tracing::info!(
+                event = "table_skipped",
+                "skipping table {name}: pg_cron's jobs move at the cutover"
             ),
             false => tracing::warn!(
                 event = "table_skipped",

@@ -32,6 +32,7 @@ pub use self::content::has_rows_outside;
 pub(crate) use self::content::{
     ColumnChoice, TableContent, content, find_outside_filter, find_own_column, note_if_empty,
 };
+pub use self::filter::is_plain_expression;
 pub(crate) use self::history::{RowHistory, RowOrigin};
 pub(crate) use self::truncate::list_truncated;
 
@@ -133,7 +134,7 @@ impl OtherWriters {
             return Ok(writers);
         }
         for (table, mut filter) in out_of_sync::row_filters(sql, stream).await? {
-            if !filter::is_plain_expression(&filter) {
+            if !is_plain_expression(&filter) {
                 "false".clone_into(&mut filter);
             }
             writers.filters.insert(table, filter);

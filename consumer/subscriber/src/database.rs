@@ -2,6 +2,8 @@
 
 pub mod catalog;
 pub mod encoding;
+#[doc(hidden)]
+pub mod extensions;
 pub mod fence;
 pub mod flush;
 pub mod holder;

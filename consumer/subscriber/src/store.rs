@@ -16,6 +16,8 @@ pub mod lanes;
 pub mod locations;
 pub mod marks;
 pub mod parked;
+#[doc(hidden)]
+pub mod paused_jobs;
 pub mod promotions;
 pub mod queries;
 pub mod renamed;

@@ -89,6 +89,7 @@ mod transactions;
 mod truncate;
 mod tutorials;
 mod unfinished_switch;
+mod unreplicated_rows;
 mod values;
 mod verify;
 mod versions;

@@ -18,6 +18,7 @@ use crate::check::ddl::MissingDdlPrivileges;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, list};
 use crate::cutover::obstacle::CutoverObstacle;
+use crate::extensions::access::CALLABLE_DEFINER;
 use crate::init::request::SqlRequest;
 use crate::init::{publication, reverse};
 use crate::operator::Operator;
@@ -43,12 +44,6 @@ const ASK_ADMINISTRATOR: &str = "Have each server's administrator run the output
 const CHANGE_OWNER: &str = "It could not repeat schema changes on the publisher. There, run ALTER \
     TABLE ... OWNER TO with a role that init got as --owner and that is no superuser, or grant \
     an ordinary owner to walbraid's role. Otherwise omit --reverse.";
-
-/// Any other function would run with the privileges of walbraid's role.
-const HAS_FUNCTION: &str = "
-SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-WHERE nspname = $1 AND proname = $2 AND pronargs = 0 AND prosecdef AND nspowner = proowner
-    AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')";
 
 /// The stream from the subscriber back to the publisher.
 pub(in crate::cutover) struct ReverseStream {
@@ -264,7 +259,7 @@ impl ReverseStream {
     ) -> Result<String, Stop> {
         let config = &self.config;
         let found = new
-            .query(HAS_FUNCTION, &[&REVERSE_SCHEMA, &config.stream])
+            .query(CALLABLE_DEFINER, &[&REVERSE_SCHEMA, &config.stream])
             .await;
         if !found.or_stop("subscriber")?.is_empty() {
             return Ok(format!("SELECT {}", reverse::name_function(config)));

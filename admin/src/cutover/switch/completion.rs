@@ -7,6 +7,7 @@ use walbraid_subscriber::store::write_watches;
 
 use super::record::describe_lost_record;
 use super::{RECORD_PATIENCE, SwitchProcedure};
+use crate::cutover::jobs::JobMover;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::reverse::{self, ReverseStream};
 use crate::cutover::{APPLICATION, is_clear, writes};
@@ -80,6 +81,13 @@ impl SwitchProcedure<'_> {
             Box::pin(WriteGate::new(config, SqlServer::Publisher).end_late_sessions()).await?;
         }
         Box::pin(write_watch::end_watch(config, &subscriber)).await?;
+        let jobs = JobMover {
+            config,
+            publisher: &publisher,
+            subscriber: &subscriber,
+            operator,
+        };
+        Box::pin(jobs.finish()).await?;
         // The watch must overlap with the following check.
         if let Some(reverse) = reverse {
             write_watches::begin(&publisher, reverse.name()).await?;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+use walbraid_subscriber::database::extensions::list_scheduler_tables;
 
 use tokio::time::Instant;
 use walbraid_reader::log::transactions::{Piece, Start, TransactionReader};
@@ -14,6 +15,7 @@ use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind, quote};
 
 use crate::config::Config;
+use crate::session::{OrStop, Session};
 use crate::startup::refusal::PATIENCE;
 
 const POLL: Duration = Duration::from_millis(2);
@@ -62,17 +64,28 @@ struct TopicWrite {
 /// A reader that follows the topic. It cannot be used after an error or a cancellation.
 pub(in crate::cutover) struct TopicWatch {
     reader: TransactionReader,
+    scheduler_tables: Vec<TableName>,
 }
 
 impl TopicWatch {
-    pub(in crate::cutover) async fn open(config: &Config, start: Start) -> Result<Self, Stop> {
+    pub(in crate::cutover) async fn open(
+        config: &Config,
+        subscriber: &Session,
+        start: Start,
+    ) -> Result<Self, Stop> {
         let (consumer, options) = (&config.consumer, &config.consumer_options);
         let reader = Box::pin(TransactionReader::open(consumer, options, start, true)).await?;
         let reader = reader.ok_or_else(|| {
             let message = format!("topic \"{}\" has no records", consumer.kafka.topic);
             Stop::new(StopKind::PipelineStopped, message).hint("Start the producer.")
         })?;
-        Ok(Self { reader })
+        let scheduler_tables = list_scheduler_tables(subscriber)
+            .await
+            .or_stop("subscriber")?;
+        Ok(Self {
+            reader,
+            scheduler_tables,
+        })
     }
 
     /// Reads up to `until`, which the topic must have reached. Describes the first write among the
@@ -123,6 +136,7 @@ impl TopicWatch {
                 .map(|one| TableName::new(one.schema.as_str(), one.name.as_str()))
                 .map(|name| OnPublisher::new(name).rename(config.schema_map()))
                 .filter(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name))
+                .filter(|one| !self.scheduler_tables.contains(one))
                 .collect();
             let table = (tables.first()).map(|one| quote::readable(&one.schema, &one.name));
             let ends = (piece.part.prepare_end_lsn, piece.end_lsn);

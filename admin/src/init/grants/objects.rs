@@ -147,7 +147,11 @@ WHERE nspname = ANY ({}) AND {condition} AND NOT wanted <@ ARRAY(
             identifier(owner)
         );
         self.sql += &do_block(&format!(
-            "IF NOT EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid >= 16384) AND EXISTS (
+            "IF NOT EXISTS (SELECT FROM pg_catalog.pg_class
+    WHERE oid >= 16384 AND relkind NOT IN ('i', 'I', 't') AND NOT EXISTS (
+        SELECT FROM pg_catalog.pg_depend WHERE objid IN (oid, reltype) AND deptype = 'e'
+            AND classid IN ('pg_catalog.pg_class'::regclass, 'pg_catalog.pg_type'::regclass))
+) AND EXISTS (
     SELECT FROM pg_catalog.pg_namespace
     WHERE nspname = 'public' AND NOT pg_catalog.pg_has_role({name}, nspowner, 'USAGE'))
 THEN\n{}\nEND IF;",

@@ -5,6 +5,7 @@
 
 use crate::config::Config;
 use crate::copies::copy_targets::list;
+use crate::extensions::access::SETUP_SCHEMA;
 use crate::init::grants::name_state_role;
 use crate::init::request::SqlRequest;
 use crate::options::SqlServer;
@@ -77,6 +78,10 @@ impl<'a> ScopeGroup<'a> {
                 let kind = kind.to_lowercase();
                 let after = format!(" for role {role} on present and future {kind}s of schema ");
                 group("", what, after, Some(schema))
+            }
+            ["EXTENSION", what, role] => {
+                let after = format!(" for role {role} on the replicated tables of extensions");
+                group("", what, after, None)
             }
             ["NEW SCHEMA", schema] => plain("schema ", schema),
             ["PUBLICATION", name] => plain("publication ", name),
@@ -173,6 +178,14 @@ impl ScriptSummary {
             additions.push(format!(
                 "a function in {GATE_SCHEMA}, with which cutover --switch closes this database \
                  to writes and reopens it"
+            ));
+        }
+        if request.is_migration {
+            additions.push("the privilege to activate and deactivate pg_cron's jobs".to_owned());
+        }
+        if !is_publisher && request.has_goal && !request.is_clone {
+            additions.push(format!(
+                "a function in {SETUP_SCHEMA}, with which setup repeats the grants for extensions"
             ));
         }
         if !is_publisher && request.is_clone {

@@ -17,6 +17,9 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
         format('ALTER DEFAULT PRIVILEGES FOR ROLE %s IN SCHEMA %I ', defaclrole::regrole, nspname)
     FROM pg_default_acl JOIN pg_namespace n ON defaclnamespace IN (0, n.oid)
     WHERE defaclobjtype IN ('r', 'S')
+), extension_table AS (
+    SELECT c.oid, relnamespace FROM pg_depend JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid)
+    WHERE refclassid = 'pg_extension'::regclass AND deptype = 'e' AND relkind IN ('r', 'p', 'S')
 ), state_role AS (
     -- The remaining streams need it, also those whose scripts have not recorded that.
     SELECT nspowner FROM pg_namespace
@@ -44,6 +47,19 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
         pg_get_userbyid(relowner), nspname), 0::oid, '-- is an owner', false, true
     FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace,
         unnest(ARRAY['USAGE', 'CREATE']) privilege
+    -- If a script grants the same for a whole schema, that scope decides.
+    UNION ALL SELECT 'A', concat_ws(' ', current_database(), 'EXTENSION', privilege_type, rolname), id,
+        format('REVOKE %s %s ON %s %s FROM %I', privilege_type, part, kind, name, rolname), false,
+        (scopes || others_scopes) @> to_jsonb(hashtextextended(
+            concat_ws(' ', current_database(), kind, privilege_type, rolname, nspname), 0))
+    FROM (
+        SELECT kind, name, id, space, owner, acl, '' AS part FROM object WHERE defaults IS NULL AND (
+            kind IN ('TABLE', 'SEQUENCE') AND id IN (SELECT oid FROM extension_table)
+            OR kind = 'SCHEMA' AND id IN (SELECT relnamespace FROM extension_table))
+        UNION ALL SELECT 'TABLE', oid::regclass::text, oid, NULL, 0, attacl, format('(%I)', attname)
+        FROM extension_table JOIN pg_attribute ON attrelid = oid AND NOT attisdropped
+    ) e LEFT JOIN pg_namespace n ON n.oid = space, aclexplode(acl) a
+    JOIN pg_roles r ON r.oid = grantee WHERE grantee <> owner
     UNION ALL SELECT 'publication', concat_ws(' ', current_database(), 'PUBLICATION', pubname), oid,
         format('DROP PUBLICATION %I', pubname), false, false
     FROM pg_publication

@@ -9,6 +9,7 @@ use tokio_postgres::error::SqlState;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::database::extensions::omit_scheduler_tables;
 use walbraid_subscriber::out_of_sync::Mark;
 use walbraid_subscriber::store::marks;
 
@@ -38,7 +39,10 @@ pub(super) async fn mark_empty_tables(
     // A policy must not make a table look empty.
     subscriber.run("SET row_security = off").await?;
     let missing = [SqlState::UNDEFINED_TABLE, SqlState::INVALID_SCHEMA_NAME];
-    for table in copy_targets::select(config, tables.iter().cloned()) {
+    let tables = omit_scheduler_tables(subscriber, tables.to_vec())
+        .await
+        .or_stop("subscriber")?;
+    for table in copy_targets::select(config, tables.into_iter()) {
         let name = quote::qualified(&table.schema, &table.name);
         match count_rows(subscriber, &name, "true", 1).await {
             Ok(0) => empty.push(table),

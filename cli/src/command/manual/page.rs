@@ -43,6 +43,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Guides", "guides", "manual-migrations"),
     page!("Guides", "guides", "keyless-tables"),
     page!("Guides", "guides", "sequences"),
+    page!("Guides", "guides", "extensions"),
     page!("Guides", "guides", "verify-and-cutover"),
     page!("Guides", "guides", "switch"),
     page!("Guides", "guides", "promotion"),

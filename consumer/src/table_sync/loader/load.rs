@@ -72,7 +72,13 @@ pub(super) async fn begin(
         }
         return Ok(LoadOutcome::Begun(load, copy.lsn));
     }
-    load.is_direct = row.loads_directly();
+    // Only staged rows can be filtered. An earlier release loaded extensions' tables directly.
+    load.is_direct = row.loads_directly() && (load.plan.membership.is_none() || row.is_partial);
+    let replaced = if row.is_partial {
+        "true"
+    } else {
+        load.plan.select_replaced(row.reason)
+    };
     // Staged chunks are read as text.
     if copy.is_binary && !load.is_direct {
         return Err(refuse_binary());
@@ -81,11 +87,11 @@ pub(super) async fn begin(
     // A staged first copy only adds rows, unless an earlier one has left its own.
     if (row.reason != Reason::Initial || row.is_partial)
         && let Some(writer) = find_endangered_writer(session, row).await?
-        && has_rows(session, &load.plan).await?
+        && has_rows(session, &load.plan, replaced).await?
     {
         return withhold(session, context, row, &writer).await;
     }
-    if load.is_direct && has_rows(session, &load.plan).await? {
+    if row.loads_directly() && has_rows(session, &load.plan, replaced).await? {
         if !row.is_partial {
             let stop = Stop::new(
                 StopKind::SubscriberShape,
@@ -97,7 +103,7 @@ pub(super) async fn begin(
             )));
         }
         refuse_acting_keys(session, &load.plan).await?;
-        delete_rows(session, &load.plan).await?;
+        delete_rows(session, &load.plan, replaced).await?;
     }
     steps::begin_load(session, row, copy, load.is_direct).await?;
     commit(session).await?;
@@ -141,8 +147,9 @@ pub(super) async fn complete(
         session.batch_execute("BEGIN").await?;
     }
     if row.is_staged() {
+        let replaced = load.plan.select_replaced(row.reason);
         let may_replace = row.reason != Reason::Initial || horizon.is_some();
-        let replaces = may_replace && has_rows(session, &load.plan).await?;
+        let replaces = may_replace && has_rows(session, &load.plan, replaced).await?;
         if replaces {
             let mut writer = find_endangered_writer(session, row).await?;
             // The lanes have passed the snapshot, so the table has the publisher's migrations.
@@ -167,7 +174,11 @@ pub(super) async fn complete(
                 if row.reason == Reason::Resync {
                     saved = SavedColumns::save(session, &load.plan).await?;
                 }
-                delete_rows(session, &load.plan).await?;
+                delete_rows(session, &load.plan, replaced).await?;
+            }
+            // A table that lacks its extension's rows gets the publisher's.
+            if load.plan.membership.is_some() && has_rows(session, &load.plan, "true").await? {
+                condition = Some(replaced.to_owned());
             }
         }
         write_staged(session, context, row, load, condition.as_deref()).await?;
@@ -304,14 +315,14 @@ async fn withhold(
     Ok(LoadOutcome::Withheld)
 }
 
-async fn has_rows(session: &Session, plan: &LoadPlan) -> Result<bool, Failure> {
-    let select = format!("SELECT FROM {} LIMIT 1", plan.own_rows);
+async fn has_rows(session: &Session, plan: &LoadPlan, condition: &str) -> Result<bool, Failure> {
+    let select = format!("SELECT FROM {} WHERE {condition} LIMIT 1", plan.own_rows);
     Ok(!session.query_typed(&select, &[]).await?.is_empty())
 }
 
 /// TRUNCATE would fail on a referenced table, and would show older snapshots an empty table.
-async fn delete_rows(session: &Session, plan: &LoadPlan) -> Result<(), Failure> {
-    let delete = format!("DELETE FROM {}", plan.own_rows);
+async fn delete_rows(session: &Session, plan: &LoadPlan, condition: &str) -> Result<(), Failure> {
+    let delete = format!("DELETE FROM {} WHERE {condition}", plan.own_rows);
     session.batch_execute(&delete).await.map_err(redact)
 }
 

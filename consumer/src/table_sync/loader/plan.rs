@@ -1,7 +1,8 @@
 //! How copied rows are written to one of the subscriber's tables.
 //!
 //! If the published columns have the same built-in types on both sides, and the table has no
-//! rules, one catalog query is enough. Any other table is mapped as it is for streaming.
+//! rules and is no extension's, one catalog query is enough. Any other table is mapped as it is for
+//! streaming.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -21,6 +22,7 @@ use walbraid_schemas::snapshot::TableCopy;
 use walbraid_schemas::snapshot::binary::{self, ColumnTypes};
 use walbraid_schemas::{StopKind, Table, quote};
 use walbraid_subscriber::database::catalog::{self, Session};
+use walbraid_subscriber::database::extensions::{self, ExtensionTable};
 use walbraid_subscriber::database::target;
 use walbraid_subscriber::out_of_sync::narrowing::NarrowedColumn;
 use walbraid_subscriber::out_of_sync::{self, Mark};
@@ -29,6 +31,7 @@ use walbraid_wire::Sql;
 use super::context::LoaderContext;
 use super::generated;
 use super::sessions::redact;
+use crate::table_sync::Reason;
 
 /// The largest CopyData message. The client copies each one into its send buffer.
 const COPY_DATA_BYTES: usize = 1 << 20;
@@ -41,7 +44,8 @@ FROM pg_class c
 JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND a.attgenerated = ''
 CROSS JOIN LATERAL (SELECT * FROM pg_type WHERE oid = a.atttypid OFFSET 0) t
 WHERE c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1) AND c.relname = $2
-  AND c.relkind IN ('r', 'p') AND NOT c.relhasrules
+  AND c.relkind IN ('r', 'p') AND NOT c.relhasrules AND NOT EXISTS (
+      SELECT FROM pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e') OFFSET 0)
   AND (t.typnamespace = 'pg_catalog'::regnamespace OR t.typtype = 'e')
   AND t.typname NOT IN ('char', '_char')";
 
@@ -54,6 +58,7 @@ pub(super) struct LoadPlan {
     pub(super) own_rows: String,
     /// The published columns.
     pub(super) column_names: Vec<String>,
+    pub(super) membership: Option<ExtensionTable>,
     filter: Option<CopyFilter>,
     /// The copy, if its chunks are binary.
     binary: Option<Arc<TableCopy>>,
@@ -84,6 +89,7 @@ impl LoadPlan {
                 name,
                 own_rows,
                 column_names,
+                membership: None,
                 filter: None,
                 binary: copy.is_binary.then(|| Arc::clone(copy)),
             });
@@ -93,13 +99,25 @@ impl LoadPlan {
         }
         let relation = catalog::read_for_rows(session, &table.schema, &table.name).await?;
         let mapped = map_relation(session, context, Arc::new(table.clone()), relation).await?;
+        let mut members = extensions::read_tables(session).await?;
         Ok(Self {
+            membership: members.remove(&TableName::new(&table.schema, &table.name)),
             name,
             own_rows: mapped.relation().target_sql(),
             column_names,
             filter: CopyFilter::new(&mapped, session.server_version().major),
             binary: None,
         })
+    }
+
+    /// The condition for the rows that a copy stands for. An extension keeps the others. If it
+    /// declares no rows of the user, only a later copy replaces its table's.
+    pub(super) fn select_replaced(&self, reason: Reason) -> &str {
+        match self.membership.as_ref().map(|one| one.user_rows.as_deref()) {
+            Some(Some(user_rows)) => user_rows,
+            Some(None) if reason == Reason::Initial => "false",
+            _ => "true",
+        }
     }
 
     fn quote_columns(&self) -> Vec<String> {

@@ -4,6 +4,7 @@ use tokio_postgres::types::Type;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
+use walbraid_subscriber::database::extensions::USER_ROWS;
 use walbraid_subscriber::store::table_sync::filled;
 use walbraid_wire::Sql;
 
@@ -35,18 +36,22 @@ pub(crate) enum TableContent {
     Locked,
 }
 
-/// Looks for a row in the table. The session must not be in a transaction.
+/// Looks for a row that no extension has made. The session must not be in a transaction.
 pub(crate) async fn content(sql: &Sql, table: &TableName) -> Result<TableContent, Failure> {
     let probe = async {
         let name = quote::qualified(&table.schema, &table.name);
-        let find = "SELECT oid, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END,
-                           row_security_active(oid) OR NOT has_any_column_privilege(oid, 'SELECT')
-                    FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
-        let Some(found) = sql.query_typed(find, &[(&name, Type::TEXT)]).await?.pop() else {
+        let find = format!(
+            "SELECT oid, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END,
+                row_security_active(oid) OR NOT has_any_column_privilege(oid, 'SELECT'),
+                coalesce({USER_ROWS}, 'true') AS user_rows
+            FROM pg_class c WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')"
+        );
+        let Some(found) = sql.query_typed(&find, &[(&name, Type::TEXT)]).await?.pop() else {
             return Ok::<_, Failure>(TableContent::Missing);
         };
         let (only, is_hidden): (&str, bool) = (found.try_get(1)?, found.try_get(2)?);
-        let select = format!("SELECT FROM {only} {name} LIMIT 1");
+        let user_rows: &str = found.try_get("user_rows")?;
+        let select = format!("SELECT FROM {only} {name} WHERE {user_rows} LIMIT 1");
         if is_hidden || !sql.query_typed(&select, &[]).await?.is_empty() {
             return Ok(TableContent::Rows);
         }

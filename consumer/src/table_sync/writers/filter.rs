@@ -13,7 +13,7 @@ const BEFORE_PARENTHESIS: &str = "all and any case else from in not or row then 
 const QUERIES: [&str; 4] = ["select", "table", "values", "with"];
 
 /// Whether `filter` is safe to evaluate.
-pub(super) fn is_plain_expression(filter: &str) -> bool {
+pub fn is_plain_expression(filter: &str) -> bool {
     let (mut rest, mut depth) = (filter.trim_start(), 0_u32);
     while let Some(first) = rest.chars().next() {
         let end = |is_part: fn(char) -> bool| rest.find(|one| !is_part(one)).unwrap_or(rest.len());

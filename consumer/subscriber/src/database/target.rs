@@ -9,12 +9,14 @@ use walbraid_apply::mapping::{
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::extensions::is_scheduler_name;
 use walbraid_schemas::table::Table;
 use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::database::catalog::former_labels::{self, RenamedLabels};
 use crate::database::catalog::value_types::ValueTypes;
 use crate::database::catalog::{Session, find_mapped_reference, leaves};
+use crate::database::extensions::list_scheduler_tables;
 
 /// Maps `table`, whose columns have `published_types`, to the subscriber's relation of that name.
 pub async fn map(
@@ -25,7 +27,15 @@ pub async fn map(
     relation: Option<Arc<Relation>>,
 ) -> Result<Target, Failure> {
     let (schema, name) = (&table.schema, &table.name);
-    if options.excludes(schema, name) || relation.is_none() && is_work_table(schema, name) {
+    let is_scheduler = is_scheduler_name(schema, name)
+        && list_scheduler_tables(session)
+            .await?
+            .iter()
+            .any(|one| one.name == *name);
+    if is_scheduler
+        || options.excludes(schema, name)
+        || relation.is_none() && is_work_table(schema, name)
+    {
         return Ok(Ok(Arc::new(Mapped::excluded(table))));
     }
     if let Some(stop) = options.schema_map.refuse_displaced(schema, name) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::{LeafIdentity, ValueType};
+use walbraid_schemas::extensions::SCHEDULER_RELATIONS;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::names::OWN_SCHEMA;
@@ -42,7 +43,7 @@ WITH listed AS MATERIALIZED (
            array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubinsert) AS inserted,
            array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubupdate) AS updated,
            array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubdelete) AS deleted
-    FROM listed WHERE relid = target AND schemaname <> $2
+    FROM listed WHERE relid = target AND schemaname <> $2 AND relid NOT IN {scheduler}
     GROUP BY 1, 2, 3
 ), published AS MATERIALIZED (
     SELECT *, CASE WHEN NOT ('' = ANY (updated) OR updated @> inserted) THEN false
@@ -155,10 +156,11 @@ impl Published {
         Ok(tables)
     }
 
-    /// Reads the tables of `publications`, ordered by name, without walbraid's own.
+    /// Reads the tables of `publications`, ordered by name, without walbraid's and pg_cron's.
     pub async fn read(publisher: &Client, publications: &[String]) -> Result<Vec<Self>, Error> {
         publisher.batch_execute("SET jit = off").await?;
         let select = COLUMNS.replace("%s", PUBLICATION_TABLES);
+        let select = select.replace("{scheduler}", SCHEDULER_RELATIONS);
         let rows = fetch_listing(publisher, &select, &[&publications, &OWN_SCHEMA]).await?;
         let oids = rows.iter().filter_map(|row| row.get("atttypid")).collect();
         let types = ValueTypes::read_once(publisher, oids).await?;

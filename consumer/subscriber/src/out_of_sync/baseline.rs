@@ -6,6 +6,7 @@ use tokio_postgres::Client;
 use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::extensions::is_scheduler_name;
 use walbraid_schemas::inventory::{
     self, Difference, Entry, Inventory, InventoryDelta, Member, Remedy, TableName,
 };
@@ -113,7 +114,8 @@ impl Baseline {
         }
         marks.retain(|mark| {
             let (schema, name) = (&mark.table.schema, &mark.table.name);
-            let is_skipped = is_work_table(schema, name) && local.oid(&mark.table).is_none();
+            let is_skipped = (is_work_table(schema, name) || is_scheduler_name(schema, name))
+                && local.oid(&mark.table).is_none();
             !(is_skipped || options.excludes(schema, name) || local.resolves(mark))
         });
         for mark in &mut marks {

@@ -6,16 +6,18 @@ use std::iter::successors;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::extensions::SCHEDULER_RELATIONS;
 use walbraid_schemas::inventory::{COLUMN_KIND, TableName};
 
 use crate::store::marks::Mark;
 
+/// pg_cron's relations follow. They get no changes, and therefore no marks.
 const TABLES: &str = "
 SELECT c.oid, n.nspname, c.relname, i.inhparent
 FROM pg_catalog.pg_class c
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 LEFT JOIN pg_catalog.pg_inherits i ON i.inhrelid = c.oid AND c.relispartition
-WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'";
+WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid NOT IN ";
 
 /// A further condition for `TABLES`: the tables with these names or OIDs, and their ancestors.
 const WANTED: &str = "
@@ -48,7 +50,8 @@ pub(super) struct LocalTables {
 
 impl LocalTables {
     pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
-        Self::from_rows(client.query_typed(TABLES, &[]).await?)
+        let select = format!("{TABLES}{SCHEDULER_RELATIONS}");
+        Self::from_rows(client.query_typed(&select, &[]).await?)
     }
 
     /// Reads only enough to answer for these names and relations.
@@ -66,7 +69,7 @@ impl LocalTables {
         }
         let rows = client
             .query_typed(
-                &format!("{TABLES}{WANTED}"),
+                &format!("{TABLES}{SCHEDULER_RELATIONS}{WANTED}"),
                 &[
                     (&schemas, Type::TEXT_ARRAY),
                     (&tables, Type::TEXT_ARRAY),

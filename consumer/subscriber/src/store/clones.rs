@@ -1,5 +1,6 @@
 //! The start of a subscriber that began as a clone of the publisher, and its marks.
 
+use crate::database::extensions::omit_scheduler_tables;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
@@ -96,6 +97,7 @@ pub async fn mark_tables(
     tables: &[TableName],
     reason: &str,
 ) -> Result<(), Failure> {
+    let tables = omit_scheduler_tables(sql, tables.to_vec()).await?;
     let mark =
         |table: &TableName| Mark::with_cause(table.clone(), MarkCause::UnprovenClone, reason);
     marks::insert_all(sql, stream, &Vec::from_iter(tables.iter().map(mark))).await

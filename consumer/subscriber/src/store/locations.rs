@@ -10,9 +10,6 @@ use walbraid_schemas::quote::literal;
 
 use crate::store::schema;
 
-/// The first version of the schema that has the columns.
-const FIRST_VERSION: i32 = 7;
-
 /// The session's location. Every machine has a loopback address, so the client's host name, `$2`,
 /// takes its place.
 const HERE: &str = "(
@@ -39,10 +36,6 @@ fn read_host_name() -> String {
     name.map_or_else(|_| "localhost".to_owned(), |name| name.trim().to_owned())
 }
 
-async fn is_stored(client: &Client) -> Result<bool, Failure> {
-    Ok(schema::version(client).await? >= Some(FIRST_VERSION))
-}
-
 async fn update(client: &Client, stream: &str, returning: &str) -> Result<(), Failure> {
     let update = format!(
         "UPDATE walbraid.lanes SET {COLUMNS} = {VALUES} FROM {HERE}
@@ -57,7 +50,7 @@ async fn update(client: &Client, stream: &str, returning: &str) -> Result<(), Fa
 
 /// Records the location of a new stream, inside the transaction that creates its lanes.
 pub(super) async fn record(client: &Client, stream: &str) -> Result<(), Failure> {
-    if is_stored(client).await? {
+    if schema::has_version_7(client).await? {
         update(client, stream, "").await?;
     }
     Ok(())
@@ -79,7 +72,7 @@ pub async fn find_other(
     client: &Client,
     stream: &str,
 ) -> Result<Option<DatabaseLocation>, Failure> {
-    if !is_stored(client).await? {
+    if !schema::has_version_7(client).await? {
         return Ok(None);
     }
     let select = format!(

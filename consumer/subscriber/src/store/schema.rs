@@ -108,6 +108,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_6/start.sql"),
         include_str!("schema/version_7/ended_streams.sql"),
         include_str!("schema/version_7/locations.sql"),
+        include_str!("schema/version_7/paused_jobs.sql"),
         include_str!("schema/version_7/write_watches.sql"),
         include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_7/finish.sql"),
@@ -183,6 +184,11 @@ pub async fn version(client: &Client) -> Result<Option<i32>, Failure> {
 /// Whether the installed schema is new enough for `feature`.
 pub async fn supports(client: &Client, feature: SchemaFeature) -> Result<bool, Error> {
     Ok(read_version(client).await? >= Some(feature.required_version()))
+}
+
+/// Like [`supports`], for the features of version 7. The released enum cannot grow.
+pub(crate) async fn has_version_7(client: &Client) -> Result<bool, Error> {
+    Ok(read_version(client).await? >= Some(7))
 }
 
 async fn has_version_table(client: &Client) -> Result<bool, Error> {

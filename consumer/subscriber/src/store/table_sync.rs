@@ -24,6 +24,7 @@ pub use self::progress::{Progress, count_requested, read, read_unready_progress}
 use super::deferred::{HAS_BUILDS, WAITING_TABLES, has_due_sql};
 use crate::database::catalog::Session;
 use crate::database::encoding::{escaped, unescaped};
+use crate::database::extensions::omit_scheduler_tables;
 
 /// Why a table is copied.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -150,6 +151,7 @@ pub async fn request(
     tables: &[TableName],
     reason: Reason,
 ) -> Result<(), Failure> {
+    let tables = omit_scheduler_tables(sql, tables.to_vec()).await?;
     let stored = |name: &str| escaped(sql.server_encoding(), name).into_owned();
     let schemas: Vec<String> = tables.iter().map(|table| stored(&table.schema)).collect();
     let names: Vec<String> = tables.iter().map(|table| stored(&table.name)).collect();

@@ -9,9 +9,6 @@ use walbraid_reader::error::Failure;
 
 use crate::store::schema;
 
-/// The first version of the schema that has the columns.
-const FIRST_VERSION: i32 = 7;
-
 /// Limits the server's temporary files. A transaction is never split.
 const CHANGES_MAX: i32 = 100_000;
 
@@ -37,17 +34,13 @@ pub struct ForeignWrites {
     pub relations: Vec<Option<Oid>>,
 }
 
-async fn is_stored(client: &Client) -> Result<bool, Failure> {
-    Ok(schema::version(client).await? >= Some(FIRST_VERSION))
-}
-
 /// The stream's watch, unless a switch is bringing the clients back.
 pub async fn read(client: &Client, stream: &str) -> Result<Option<WatchRecord>, Failure> {
     let select = "SELECT watch_slot, watch_lsn, watch_error,
             extract(epoch FROM clock_timestamp() - watch_checked_at)::float8 AS age
         FROM walbraid.streams WHERE stream = $1 AND watch_lsn IS NOT NULL
             AND (stream_end IN ('switching', 'switched', 'reversed')) IS NOT TRUE";
-    if !is_stored(client).await? {
+    if !schema::has_version_7(client).await? {
         return Ok(None);
     }
     let Some(row) = client.query_opt(select, &[&stream]).await? else {
@@ -73,7 +66,7 @@ pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
     let update = "UPDATE walbraid.streams
         SET watch_lsn = pg_current_wal_flush_lsn(), watch_checked_at = now()
         WHERE stream = $1 AND watch_slot IS NOT NULL AND watch_lsn IS NULL";
-    if is_stored(client).await? {
+    if schema::has_version_7(client).await? {
         client.execute(update, &[&stream]).await?;
     }
     Ok(())

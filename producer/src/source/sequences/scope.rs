@@ -7,6 +7,7 @@
 
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error, Row};
+use walbraid_schemas::extensions::SCHEDULER_RELATIONS;
 use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::quote;
 use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
@@ -41,7 +42,7 @@ LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
 CROSS JOIN LATERAL (SELECT coalesce(has_table_privilege(c.oid, 'SELECT'), false),
                            coalesce(has_schema_privilege(n.oid, 'USAGE'), false))
     AS may (reads, enters)
-WHERE n.nspname NOT IN ('walbraid', 'walbraid_ddl')
+WHERE n.nspname NOT IN ('walbraid', 'walbraid_ddl') AND c.oid NOT IN {scheduler}
   AND (c.relpersistence = 'p' OR c.relpersistence = 'u' AND NOT pg_is_in_recovery())
   AND coalesce(u.is_published,
         EXISTS (SELECT FROM pg_publication WHERE pubname = ANY ($1) AND puballtables)
@@ -100,6 +101,7 @@ pub async fn published_sequences(
     let has_schemas = "SELECT to_regclass('pg_catalog.pg_publication_namespace') IS NOT NULL";
     let has_schemas: bool = publisher.query_one(has_schemas, &[]).await?.try_get(0)?;
     let query = SEQUENCES.replace("{uses}", SEQUENCE_USES);
+    let query = query.replace("{scheduler}", SCHEDULER_RELATIONS);
     let query = query.replace("{tables}", PUBLICATION_TABLES).replace(
         "{schemas}",
         if has_schemas { PUBLISHED_SCHEMAS } else { "" },

@@ -344,6 +344,51 @@ mod long {
         run_as(&old, "app", write).await;
     }
 
+    /// The package registries have neither extension, so only their catalogs are imitated.
+    #[tokio::test]
+    async fn hypertables_and_distributed_tables_are_refused_before_any_change() {
+        let mut reader = TutorialReader::open("replica.md", None).await;
+        reader.follow_until("walbraid init").await;
+        let publisher = reader.bed.publisher().await;
+        let catalogs = "
+            CREATE EXTENSION tcn; CREATE SCHEMA _timescaledb_catalog;
+            CREATE TABLE _timescaledb_catalog.hypertable
+            AS SELECT name 'public' AS schema_name, name 'visits' AS table_name;
+            SET allow_system_table_mods = on;
+            CREATE TABLE pg_catalog.pg_dist_partition AS SELECT regclass 'visits' AS logicalrelid;
+            ALTER EXTENSION tcn ADD TABLE pg_dist_partition";
+        publisher.run(catalogs).await;
+        let rename = |name| {
+            format!("UPDATE pg_extension SET extname = '{name}' WHERE extname ~ '^(t|citus)'")
+        };
+        let names = [
+            ("timescaledb", "hypertables"),
+            ("citus", "distributed tables"),
+        ];
+        let script = "psql postgres://admin@db1.example/shop -f walbraid.publisher.sql";
+        for (name, noun) in names {
+            publisher.run(&rename(name)).await;
+            let refusal = reader.type_command(script).await.expect(3).stderr;
+            assert_has(&refusal, &[noun, "public.visits", "--publication"]);
+            assert!(
+                publisher
+                    .holds("SELECT to_regrole('walbraid') IS NULL")
+                    .await
+            );
+        }
+        publisher.run(&rename("tcn")).await;
+        reader.follow_until("walbraid.subscriber.sql").await;
+        for (name, noun) in names {
+            publisher.run(&rename(name)).await;
+            let refusal = reader
+                .type_command("walbraid setup")
+                .await
+                .expect(15)
+                .stderr;
+            assert_has(&refusal, &[noun, "public.visits"]);
+        }
+    }
+
     #[tokio::test]
     async fn scheduled_jobs_move_with_a_switch_and_the_switch_back() {
         const SWITCH: &str = "walbraid cutover --switch --set cutover.switch_command=true \
@@ -375,8 +420,22 @@ mod long {
         assert_eq!(refused.matches("[--accept ").count(), 1, "{refused}");
         assert_eq!(read_jobs(&old).await, jobs);
         assert!(read_jobs(&new).await.is_empty());
-        run_as(&new, "admin", vacuum).await;
-        run_as(&new, "admin", &deactivate("vacuum")).await;
+        let counterpart = "SELECT cron.schedule_in_database(
+            'vacuum', '3 0 30 2 *', 'VACUUM', current_database(), 'admin', active := false)";
+        run_as(&new, "admin", counterpart).await;
+
+        let writer = reader.open_application(&old).await;
+        writer.run("BEGIN").await;
+        writer.run(WORK).await;
+        let refused = reader
+            .type_command("walbraid cutover --quiet-period=0")
+            .await;
+        assert_has(
+            &refused.expect(8).stdout,
+            &["stopped   these pg_cron", "resumed   the"],
+        );
+        assert_eq!(read_jobs(&old).await, jobs);
+        drop(writer);
 
         // This obstacle appears only in the pause.
         let disturbed = format!(

@@ -1,0 +1,154 @@
+//! Moves pg_cron's jobs with the application.
+//!
+//! A job gets an inactive counterpart on the subscriber, is *paused* on the publisher, and is then
+//! activated on one of them. The subscriber records the paused jobs first, so that a repeated
+//! command can tell them from those that the user has deactivated.
+
+mod plan;
+
+use walbraid_schemas::Stop;
+use walbraid_subscriber::store::paused_jobs;
+
+use self::plan::{JobMove, JobPlan};
+use super::obstacle::CutoverObstacle;
+use super::{CutoverProcedure, gate};
+use crate::config::Config;
+use crate::copies::copy_targets::list;
+use crate::extensions::jobs::{self, JobTable};
+use crate::operator::Operator;
+use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
+use crate::session::Session;
+
+const OTHER_SCHEDULER: &str = "SELECT quote_ident(datname) AS database FROM pg_stat_activity
+    WHERE starts_with(backend_type, 'pg_cron') AND datname <> current_database() LIMIT 1";
+
+pub(super) struct JobMover<'a> {
+    pub(super) config: &'a Config,
+    pub(super) publisher: &'a Session,
+    pub(super) subscriber: &'a Session,
+    pub(super) operator: &'a dyn Operator,
+}
+
+impl JobMover<'_> {
+    /// Lists the jobs that cannot move. Unless this is a rehearsal, creates the counterparts.
+    pub(super) async fn prepare(&self, is_rehearsal: bool) -> Result<Vec<CutoverObstacle>, Stop> {
+        if let Some(row) = self.publisher.fetch_optional(OTHER_SCHEDULER, &[]).await? {
+            self.operator.report(&format!(
+                "warning   pg_cron keeps its jobs in the publisher's database {}, which walbraid \
+                 does not read. If one works on this database, move it yourself.",
+                row.get::<_, &str>("database")
+            ));
+        }
+        let mut plan = self.read_plan().await?;
+        if !is_rehearsal {
+            self.create_counterparts(&mut plan.moves).await?;
+        } else if !plan.moves.is_empty() {
+            let ids = list(&list_sources(&plan.moves));
+            self.operator
+                .report(&format!("note      these pg_cron jobs will move: {ids}"));
+        }
+        Ok(plan.obstacles)
+    }
+
+    /// Stops the jobs' writes, unless a job is going to refuse the cutover anyway. Returns whether
+    /// any job is paused.
+    pub(super) async fn pause(&self, accepted: &[ObstacleWaiver]) -> Result<bool, Stop> {
+        let plan = self.read_plan().await?;
+        let is_clear = plan.obstacles.iter().all(|one| one.is_waived(accepted));
+        Ok(is_clear && !self.pause_moves(plan.moves).await?.is_empty())
+    }
+
+    /// Lets the jobs run on the subscriber. Can be repeated.
+    pub(super) async fn finish(&self) -> Result<(), Stop> {
+        let mut plan = self.read_plan().await?;
+        for obstacle in &plan.obstacles {
+            self.operator
+                .report(&format!("note      {}", obstacle.text));
+        }
+        self.create_counterparts(&mut plan.moves).await?;
+        let moves = self.pause_moves(plan.moves).await?;
+        if !moves.is_empty() {
+            let ids = Vec::from_iter(moves.iter().filter_map(|one| one.target));
+            jobs::set_active(self.subscriber, &ids, true).await?;
+            paused_jobs::write(self.subscriber, &self.config.stream, &[]).await?;
+            let ids = list(&ids);
+            self.operator.report(&format!(
+                "started   these pg_cron jobs on the subscriber: {ids}"
+            ));
+        }
+        Ok(())
+    }
+
+    async fn read_plan(&self) -> Result<JobPlan, Stop> {
+        let Some(source) = JobTable::read(self.publisher).await? else {
+            return Ok(JobPlan::default());
+        };
+        let target = JobTable::read(self.subscriber).await?;
+        let limit = if self.config.schema_map().is_empty() {
+            Box::pin(gate::find_unpublished(self.config, self.publisher)).await?
+        } else {
+            Some("the schemas have other names on the subscriber".to_owned())
+        };
+        Ok(JobPlan::decide(&source, target.as_ref(), limit.as_deref()))
+    }
+
+    async fn create_counterparts(&self, moves: &mut [JobMove]) -> Result<(), Stop> {
+        for one in moves.iter_mut().filter(|one| one.target.is_none()) {
+            one.target =
+                Some(jobs::create_inactive(self.subscriber, &one.source.definition).await?);
+        }
+        Ok(())
+    }
+
+    /// Returns the moves whose jobs this command or an earlier one has paused.
+    async fn pause_moves(&self, mut moves: Vec<JobMove>) -> Result<Vec<JobMove>, Stop> {
+        if moves.is_empty() {
+            return Ok(moves);
+        }
+        let stream = &self.config.stream;
+        let mut paused = paused_jobs::read(self.subscriber, stream).await?;
+        let active = list_sources(moves.iter().filter(|one| one.source.is_active));
+        if !active.is_empty() {
+            paused.retain(|id| !active.contains(id));
+            paused.extend(&active);
+            paused_jobs::write(self.subscriber, stream, &paused).await?;
+            jobs::set_active(self.publisher, &active, false).await?;
+            let ids = list(&active);
+            self.operator.report(&format!(
+                "stopped   these pg_cron jobs on the publisher: {ids}"
+            ));
+        }
+        moves.retain(|one| paused.contains(&one.source.id));
+        Ok(moves)
+    }
+}
+
+impl CutoverProcedure<'_> {
+    pub(super) fn jobs(&self) -> JobMover<'_> {
+        JobMover {
+            config: self.config,
+            publisher: &self.publisher,
+            subscriber: &self.subscriber,
+            operator: self.operator,
+        }
+    }
+
+    /// Starts the jobs on the subscriber, once. The cutover cannot go back any more, so a failure
+    /// is an obstacle.
+    pub(super) async fn hand_over_jobs(&self) -> Option<CutoverObstacle> {
+        if self.has_moved_jobs.replace(true) {
+            return None;
+        }
+        let stop = Box::pin(self.jobs().finish()).await.err()?;
+        let text = format!(
+            "pg_cron's jobs may run on neither server: {}. As the subscriber's administrator, \
+             activate them with cron.alter_job.",
+            stop.message
+        );
+        Some(CutoverObstacle::new(ObstacleKind::Job, "", text))
+    }
+}
+
+fn list_sources<'a>(moves: impl IntoIterator<Item = &'a JobMove>) -> Vec<i64> {
+    moves.into_iter().map(|one| one.source.id).collect()
+}

@@ -1,0 +1,90 @@
+//! No verdict passes over rows that the stream does not carry.
+
+mod long {
+    use walbraid_tests::bed::{Bed, PUBLICATION};
+
+    use crate::ddl_commands::assert_has;
+
+    #[tokio::test]
+    async fn a_table_with_an_unpublished_child_is_neither_equal_safe_nor_healthy() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE TABLE sample (id int PRIMARY KEY); CREATE SCHEMA inner_rows;
+             CREATE TABLE inner_rows.chunk (PRIMARY KEY (id)) INHERITS (sample)",
+        )
+        .await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(&format!(
+                "DROP PUBLICATION {PUBLICATION}; INSERT INTO inner_rows.chunk VALUES (1);
+                 CREATE PUBLICATION {PUBLICATION} FOR TABLE ONLY sample"
+            ))
+            .await;
+        let mut pipeline = bed
+            .pipeline_with(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        pipeline.consumer().expect_in_log("inner_rows.chunk");
+        pipeline.catch_up().await;
+        let gap = "public.sample has children that are not published: inner_rows.chunk";
+        let status = pipeline.run(&["status"]).await.stdout;
+        assert_has(&status, &["is not healthy", gap]);
+        assert_has(&pipeline.run(&["check"]).await.stdout, &[gap]);
+        assert_has(&pipeline.run(&["verify"]).await.expect(15).stderr, &[gap]);
+        let excluded = ["verify", "--set=consumer.exclude_tables=inner_rows.*"];
+        pipeline.run(&excluded).await.expect(0);
+        let cutover = ["cutover", "--verify", "--quiet-period=0"];
+        let refused = pipeline.run(&cutover).await.expect(8).stdout;
+        let obstacle = refused
+            .split_once(" [--accept rows:public.sample]")
+            .unwrap()
+            .0;
+
+        publisher.run(obstacle.rsplit_once(": ").unwrap().1).await;
+        pipeline.catch_up().await;
+        pipeline.run(&cutover).await.expect(0);
+        assert_eq!(bed.subscriber().await.value("TABLE sample").await, "1");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn an_extension_keeps_its_own_rows_and_a_namesake_of_the_scheduler_is_replicated() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE SCHEMA cron; CREATE TABLE cron.job (id int PRIMARY KEY);
+             CREATE TABLE installed (id uuid PRIMARY KEY DEFAULT gen_random_uuid());
+             INSERT INTO installed DEFAULT VALUES; CREATE TABLE queue (id int PRIMARY KEY);
+             ALTER EXTENSION plpgsql ADD TABLE installed; ALTER EXTENSION plpgsql ADD TABLE queue",
+        )
+        .await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run("INSERT INTO cron.job VALUES (1); INSERT INTO queue VALUES (1)")
+            .await;
+        let mut pipeline = bed
+            .pipeline_with(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        pipeline.catch_up().await;
+        publisher
+            .run("INSERT INTO cron.job VALUES (2); INSERT INTO queue VALUES (2)")
+            .await;
+        let report = pipeline
+            .run(&["cutover", "--check", "--verify"])
+            .await
+            .expect(0)
+            .stdout;
+        assert_has(
+            &report,
+            &["their extensions fill them: public.installed, public.queue"],
+        );
+        let subscriber = bed.subscriber().await;
+        for (table, count) in [("cron.job", "2"), ("queue", "2"), ("installed", "1")] {
+            assert_eq!(
+                subscriber
+                    .value(&format!("SELECT count(*) FROM {table}"))
+                    .await,
+                count
+            );
+        }
+        pipeline.terminate().await;
+    }
+}
