@@ -143,7 +143,8 @@ mod long {
         let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
         let statement = r#"ALTER TABLE "public"."t" DROP COLUMN IF EXISTS "a""#;
         assert!(message.contains(statement), "{message}");
-        assert!(message.contains("local depends on column"), "{message}");
+        let dependent = r#""local" depends on column"#;
+        assert!(message.contains(dependent), "{message}");
         assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "0");
         subscriber.run("DROP VIEW local").await;
         pipeline.start_consumer();
