@@ -1,7 +1,6 @@
 //! The tables that a copy covers, and what would keep them from being copied.
 
 use std::collections::BTreeSet;
-use walbraid_subscriber::database::extensions;
 
 use tokio_postgres::Row;
 use walbraid_kafka::snapshot::SideTopics;
@@ -10,6 +9,7 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::database::extensions;
 
 use crate::config::Config;
 use crate::published::list_tables;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::time::Duration;
-use walbraid_subscriber::database::extensions::list_scheduler_tables;
 
 use tokio::time::Instant;
 use walbraid_reader::log::transactions::{Piece, Start, TransactionReader};
@@ -13,6 +12,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind, quote};
+use walbraid_subscriber::database::extensions::list_scheduler_tables;
 
 use crate::config::Config;
 use crate::session::{OrStop, Session};

@@ -1,6 +1,5 @@
 //! The start of a subscriber that began as a clone of the publisher, and its marks.
 
-use crate::database::extensions::omit_scheduler_tables;
 use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
@@ -11,6 +10,7 @@ use walbraid_wire::Sql;
 use super::marks::{self, Mark};
 use super::schema;
 use super::streams::{self, Stream};
+use crate::database::extensions::omit_scheduler_tables;
 
 /// The source of a clone's LSN.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
