@@ -86,7 +86,7 @@ struct CutoverProcedure<'a> {
     /// The end of the publisher's WAL when the tables were read.
     start: Lsn,
     reverse: Option<ReverseStream>,
-    has_moved_jobs: Cell<bool>,
+    has_handed_over: Cell<bool>,
 }
 
 /// Returns the obstacles, and the error of a step that failed. With `--switch`, this only
@@ -108,7 +108,7 @@ pub async fn cut_over(
     };
     let sessions = (&procedure.publisher, &procedure.subscriber);
     if has_paused_jobs
-        && !procedure.has_moved_jobs.get()
+        && !procedure.has_handed_over.get()
         && let Err(stop) = Box::pin(resume_paused(sessions, &config.stream, operator)).await
     {
         operator.report(&format!(
@@ -171,7 +171,7 @@ impl<'a> CutoverProcedure<'a> {
             tables: Vec::new(),
             start: Lsn::INVALID,
             reverse,
-            has_moved_jobs: Cell::new(false),
+            has_handed_over: Cell::new(false),
         })
     }
 
@@ -211,13 +211,7 @@ impl<'a> CutoverProcedure<'a> {
             Box::pin(self.switch_direction(reverse, &unreplicated, found)).await?;
         }
         if self.is_clear(found) {
-            Box::pin(gate::open_subscriber(
-                self.config,
-                &self.subscriber,
-                self.operator,
-            ))
-            .await?;
-            found.extend(self.hand_over_jobs().await);
+            self.hand_over(found).await?;
         }
         Ok(())
     }

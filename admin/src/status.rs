@@ -44,6 +44,7 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::ddl::reports;
 use crate::ddl::running::RunningSchemaChange;
 use crate::drift::is_watched;
+use crate::extensions::jobs::JobTable;
 use crate::lifecycle::{self, PhaseInquiry, StreamCommand, StreamPhase};
 use crate::pending_clone::AwaitedClone;
 use crate::publisher::coverage::EmptyPublications;
@@ -70,6 +71,7 @@ pub struct PublisherStatus {
     /// The time up to which the producer reports that everything is in the topic.
     watermark: Option<SystemTime>,
     stall: StallFacts,
+    jobs: Option<JobTable>,
     gaps: Vec<RowGap>,
     empty_publications: Option<EmptyPublications>,
     /// Says that a switch has closed the database to writes, if one has.
@@ -92,6 +94,7 @@ pub struct SubscriberStatus {
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
     phase: StreamPhase,
+    jobs: Option<JobTable>,
     paused_jobs: Vec<i64>,
     write_watch: Option<WatchRecord>,
     /// Says that this database may be a copy of another subscriber.
@@ -379,6 +382,7 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
         copy_warning: location::find_copy(&session, &stream.name).await?,
         phase: lifecycle::read_stored_phase(config, &session).await?,
+        jobs: JobTable::read(&session).await?,
         paused_jobs: paused_jobs::read(&session, &stream.name).await?,
         write_watch: write_watches::read(&session, &stream.name).await?,
         closure: describe_closure(&session).await?,
@@ -432,6 +436,7 @@ async fn ask_publisher(
         prepared: prepared::on_publisher(&publisher).await?,
         watermark: None,
         stall: StallFacts::default(),
+        jobs: JobTable::read(&publisher).await?,
         gaps: RowGap::find_all(config, &publisher).await?,
         empty_publications: EmptyPublications::find(config, &publisher).await?,
         closure: describe_closure(&publisher).await?,

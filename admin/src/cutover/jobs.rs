@@ -18,6 +18,7 @@ use crate::extensions::jobs::{self, JobTable};
 use crate::operator::Operator;
 use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::session::Session;
+use crate::write_gate::read_closure;
 
 const OTHER_SCHEDULER: &str = "SELECT quote_ident(datname) AS database FROM pg_stat_activity
     WHERE starts_with(backend_type, 'pg_cron') AND datname <> current_database() LIMIT 1";
@@ -40,7 +41,8 @@ impl JobMover<'_> {
             ));
         }
         let mut plan = self.read_plan().await?;
-        if !is_rehearsal {
+        // pg_cron refuses a job whose role may not connect, so `finish` creates those.
+        if !is_rehearsal && read_closure(self.subscriber).await?.is_none() {
             self.create_counterparts(&mut plan.moves).await?;
         } else if !plan.moves.is_empty() {
             let ids = list(&list_sources(&plan.moves));
@@ -58,13 +60,23 @@ impl JobMover<'_> {
         Ok(is_clear && !self.pause_moves(plan.moves).await?.is_empty())
     }
 
-    /// Lets the jobs run on the subscriber. Can be repeated.
-    pub(super) async fn finish(&self) -> Result<(), Stop> {
+    /// Lets the jobs run on the subscriber, which must be open. Can be repeated. The cutover cannot
+    /// go back any more, so a failure is an obstacle.
+    pub(super) async fn finish(&self, found: &mut Vec<CutoverObstacle>) {
+        let mut latest = Box::pin(self.move_jobs()).await.unwrap_or_else(|stop| {
+            let text = format!(
+                "pg_cron's jobs did not move: {}. Compare cron.job on both servers, and let each \
+                 job run only on the subscriber.",
+                stop.message
+            );
+            vec![CutoverObstacle::new(ObstacleKind::Job, "", text)]
+        });
+        latest.retain(|one| !found.contains(one));
+        found.extend(latest);
+    }
+
+    async fn move_jobs(&self) -> Result<Vec<CutoverObstacle>, Stop> {
         let mut plan = self.read_plan().await?;
-        for obstacle in &plan.obstacles {
-            self.operator
-                .report(&format!("note      {}", obstacle.text));
-        }
         self.create_counterparts(&mut plan.moves).await?;
         let moves = self.pause_moves(plan.moves).await?;
         if !moves.is_empty() {
@@ -76,7 +88,7 @@ impl JobMover<'_> {
                 "started   these pg_cron jobs on the subscriber: {ids}"
             ));
         }
-        Ok(())
+        Ok(plan.obstacles)
     }
 
     async fn read_plan(&self) -> Result<JobPlan, Stop> {
@@ -133,19 +145,18 @@ impl CutoverProcedure<'_> {
         }
     }
 
-    /// Starts the jobs on the subscriber, once. The cutover cannot go back any more, so a failure
-    /// is an obstacle.
-    pub(super) async fn hand_over_jobs(&self) -> Option<CutoverObstacle> {
-        if self.has_moved_jobs.replace(true) {
-            return None;
+    /// Opens the subscriber and starts the jobs there, once.
+    pub(super) async fn hand_over(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
+        if !self.has_handed_over.replace(true) {
+            Box::pin(gate::open_subscriber(
+                self.config,
+                &self.subscriber,
+                self.operator,
+            ))
+            .await?;
+            self.jobs().finish(found).await;
         }
-        let stop = Box::pin(self.jobs().finish()).await.err()?;
-        let text = format!(
-            "pg_cron's jobs may run on neither server: {}. As the subscriber's administrator, \
-             activate them with cron.alter_job.",
-            stop.message
-        );
-        Some(CutoverObstacle::new(ObstacleKind::Job, "", text))
+        Ok(())
     }
 }
 

@@ -87,7 +87,7 @@ impl CutoverProcedure<'_> {
             return outcome.and(reverse.remove(self.operator).await);
         }
         // The record of the paused jobs ends with the stream.
-        found.extend(self.hand_over_jobs().await);
+        let handover = self.hand_over(found).await;
         let (config, operator) = (self.config, self.operator);
         let (options, remedy) = (TeardownArgs::of_reversal(), "run `walbraid teardown --yes`");
         if removal::remove_ended(config, &options, remedy, operator).await {
@@ -95,7 +95,7 @@ impl CutoverProcedure<'_> {
         }
         found.extend(removal::find_former_export(config).await?);
         reverse.report_start(config, operator);
-        Ok(())
+        handover
     }
 
     async fn start_and_fence(

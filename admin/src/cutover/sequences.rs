@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use tokio_postgres::types::Oid;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::database::flush::{flush_to_standbys, flush_wal};
 use walbraid_subscriber::inspect::{self, Published};
@@ -27,6 +28,14 @@ use crate::session::{OrStop, Session};
 /// use any sequence, whatever its schema.
 fn is_needed(sequence: &CatalogSequence, scope: &CutoverScope<'_>) -> bool {
     let mut tables = scope.published.tables.iter();
+    // The scope lacks the tables of extensions.
+    let is_replicated = |(table, _): &(String, String)| {
+        let table = TableName::new(&sequence.schema, table);
+        scope.published.tables.binary_search(&table).is_ok()
+    };
+    if sequence.owner.as_ref().is_some_and(is_replicated) {
+        return true;
+    }
     sequence.serves_scope.unwrap_or_else(|| {
         sequence.state.is_some()
             || scope.published.covers_schema(&sequence.schema)

@@ -2,8 +2,9 @@
 //!
 //! A script grants them for the extensions that exist. The subscriber can get further ones until
 //! `setup` has created its schema. Its script therefore leaves a SECURITY DEFINER function, which
-//! repeats the grants once and then removes itself.
+//! repeats the grants, and removes itself in its last call.
 
+use tokio_postgres::types::Type;
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::{identifier, literal, qualified};
 
@@ -13,10 +14,12 @@ use crate::session::Session;
 /// Holds one function for each stream that is not set up yet.
 pub(crate) const SETUP_SCHEMA: &str = "walbraid_setup";
 
-/// Selects a row if the role may call the function `$1`.`$2`, and does not lend it its privileges.
+/// Selects a row if the role may call the function `$1`.`$2` with argument types `$3`, and does
+/// not lend it its privileges.
 pub(crate) const CALLABLE_DEFINER: &str = "
 SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-WHERE nspname = $1 AND proname = $2 AND pronargs = 0 AND prosecdef AND nspowner = proowner
+WHERE nspname = $1 AND proname = $2 AND proargtypes::text = $3
+    AND prosecdef AND nspowner = proowner
     AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')";
 
 /// What one script grants.
@@ -49,18 +52,21 @@ impl ExtensionAccess<'_> {
         let function = qualified(SETUP_SCHEMA, stream);
         let role = identifier(self.role);
         let removal = drop_function(stream);
-        let body = dollar_quote(&format!(" BEGIN\n{}{removal}\nEND ", self.build_grants()));
+        let body = dollar_quote(&format!(
+            " BEGIN\n{}IF is_last THEN\n{removal}\nEND IF;\nEND ",
+            self.build_grants()
+        ));
         format!(
             "PERFORM set_config('walbraid.installs', 'on', true);
 {removal}
 IF to_regnamespace('{SETUP_SCHEMA}') IS NULL THEN
     CREATE SCHEMA {SETUP_SCHEMA};
 END IF;
-CREATE FUNCTION {function}() RETURNS void LANGUAGE plpgsql
+CREATE FUNCTION {function}(is_last boolean) RETURNS void LANGUAGE plpgsql
 SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS {body};
-REVOKE ALL ON FUNCTION {function}() FROM PUBLIC;
+REVOKE ALL ON FUNCTION {function}(boolean) FROM PUBLIC;
 GRANT USAGE ON SCHEMA {SETUP_SCHEMA} TO PUBLIC;
-GRANT EXECUTE ON FUNCTION {function}() TO {role};
+GRANT EXECUTE ON FUNCTION {function}(boolean) TO {role};
 PERFORM set_config('walbraid.installs', '', true);"
         )
     }
@@ -68,7 +74,7 @@ PERFORM set_config('walbraid.installs', '', true);"
 
 /// A PL/pgSQL statement that drops the function, and its schema with the last one.
 pub(crate) fn drop_function(stream: &str) -> String {
-    let function = qualified(SETUP_SCHEMA, stream) + "()";
+    let function = qualified(SETUP_SCHEMA, stream) + "(boolean)";
     format!(
         "IF to_regprocedure({}) IS NOT NULL THEN
     DROP FUNCTION {function};
@@ -83,13 +89,23 @@ END IF;",
 }
 
 /// Calls the function, if the script has left one.
-pub(crate) async fn claim_privileges(subscriber: &Session, stream: &str) -> Result<(), Stop> {
+pub(crate) async fn claim_privileges(
+    subscriber: &Session,
+    stream: &str,
+    is_last: bool,
+) -> Result<(), Stop> {
     let found = subscriber
-        .fetch_optional(CALLABLE_DEFINER, &[&SETUP_SCHEMA, &stream])
+        .fetch_optional(
+            CALLABLE_DEFINER,
+            &[&SETUP_SCHEMA, &stream, &Type::BOOL.oid().to_string()],
+        )
         .await?;
     if found.is_some() {
         subscriber
-            .run(&format!("SELECT {}()", qualified(SETUP_SCHEMA, stream)))
+            .run(&format!(
+                "SELECT {}({is_last})",
+                qualified(SETUP_SCHEMA, stream)
+            ))
             .await?;
     }
     Ok(())

@@ -5,7 +5,9 @@ BEGIN
 PERFORM set_config('walbraid.installs', 'on', true);
 FOR privileges IN
     WITH member AS (
-        SELECT c.oid, relname, relkind, relnamespace, nspname, extname FROM pg_extension e
+        SELECT c.oid, relname, relkind, relnamespace, nspname, extname,
+            c.oid = ANY (extconfig) AND n.oid = extnamespace AS is_configuration
+        FROM pg_extension e
         JOIN pg_depend ON (refclassid, refobjid, deptype) = (e.tableoid, e.oid, 'e')
         JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid)
         JOIN pg_namespace n ON n.oid = relnamespace
@@ -18,6 +20,10 @@ FOR privileges IN
         SELECT * FROM member WHERE moves_jobs AND extname = 'pg_cron' AND relname = 'job')
     SELECT format('USAGE ON SCHEMA %I', nspname) FROM (TABLE applied UNION TABLE job) t
     WHERE NOT has_schema_privilege(role_name, relnamespace, 'USAGE')
+    -- An extension can create the user's tables beside its own, as pg_partman does its templates.
+    UNION SELECT format('CREATE ON SCHEMA %I', nspname) FROM applied
+    WHERE is_configuration AND nspname <> 'public'
+        AND NOT has_schema_privilege(role_name, relnamespace, 'CREATE')
     UNION SELECT format('%s ON %s', string_agg(one, ', '), oid::regclass)
     FROM applied, unnest(ARRAY['SELECT', 'UPDATE', 'INSERT', 'DELETE', 'TRUNCATE']) one
     WHERE (relkind <> 'S' OR one IN ('SELECT', 'UPDATE'))

@@ -41,23 +41,26 @@ FROM object LEFT JOIN pg_init_privs ON (classoid, objoid, objsubid) = (class, id
     GROUP BY 1, 2 HAVING count(DISTINCT is_present) = 1) p
 LEFT JOIN pg_roles r ON r.oid = p.grantee
 WHERE privilege_type <> 'MAINTAIN'
-    AND (rolsuper OR rolcreaterole OR rolreplication OR rolname = current_user) IS NOT TRUE";
+    AND (rolsuper OR rolreplication OR rolname = current_user) IS NOT TRUE";
 
-/// Other checks report a missing extension or role.
+/// A role that has a privilege only through PUBLIC needs its own once that is revoked. Other checks
+/// report a missing extension or role.
 const MISSING: &str = ", named AS MATERIALIZED (
-    SELECT kind, id, (pg_identify_object(class, id, 0)).identity AS name FROM object)
+    SELECT kind, id, (pg_identify_object(class, id, 0)).identity AS name FROM object
+), compared AS MATERIALIZED (
+    SELECT *, is_granted <> CASE kind
+        WHEN 'TABLE' THEN has_table_privilege(grantee, id, privilege)
+        WHEN 'SEQUENCE' THEN has_sequence_privilege(grantee, id, privilege)
+        WHEN 'ROUTINE' THEN has_function_privilege(grantee, id, privilege)
+        ELSE has_schema_privilege(grantee, id, privilege) END AS differs
+    FROM named NATURAL JOIN json_to_recordset($1::text::json)
+        AS w (kind text, name text, grantee name, privilege text, is_granted boolean)
+    WHERE grantee = 'public' OR grantee IN (SELECT rolname FROM pg_roles))
 SELECT format(CASE WHEN is_granted THEN 'GRANT %s ON %s %s TO %I'
         ELSE 'REVOKE %s ON %s %s FROM %I' END,
     string_agg(privilege, ', ' ORDER BY privilege), kind, name, grantee) AS statement
-FROM named JOIN json_to_recordset($1::text::json)
-    AS w (kind text, name text, grantee name, privilege text, is_granted boolean) USING (kind, name)
-WHERE is_granted <> CASE
-    WHEN grantee <> 'public' AND grantee NOT IN (SELECT rolname FROM pg_roles) THEN NULL
-    WHEN (named.kind, named.name) <> (w.kind, w.name) THEN NULL
-    WHEN kind = 'TABLE' THEN has_table_privilege(grantee, id, privilege)
-    WHEN kind = 'SEQUENCE' THEN has_sequence_privilege(grantee, id, privilege)
-    WHEN kind = 'ROUTINE' THEN has_function_privilege(grantee, id, privilege)
-    ELSE has_schema_privilege(grantee, id, privilege) END
+FROM compared WHERE differs OR (kind, id, privilege) IN (
+    SELECT kind, id, privilege FROM compared WHERE differs AND NOT is_granted)
 GROUP BY is_granted, kind, name, grantee ORDER BY 1";
 
 /// The statements that give the subscriber the publisher's privileges.

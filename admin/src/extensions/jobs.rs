@@ -16,6 +16,9 @@ const ACCESS: &str = "
 SELECT has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
         AND NOT row_security_active(c.oid) AS is_readable,
     has_column_privilege(c.oid, 'active', 'UPDATE') AS is_switchable,
+    EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'pg_cron scheduler')
+        AND NOT EXISTS (SELECT FROM pg_settings
+            WHERE name = 'cron.launch_active_jobs' AND setting = 'off') AS is_running,
     ARRAY(SELECT rolname::text FROM pg_roles r
         WHERE rolcanlogin AND has_schema_privilege(r.oid, relnamespace, 'USAGE')
             AND pg_has_role(r.oid, CASE WHEN current_setting('server_version_num')::int < 160000
@@ -25,7 +28,8 @@ FROM pg_class c WHERE relname = 'job' AND c.oid IN ";
 const JOBS: &str = "
 SELECT jobid, username, jobname::text, schedule, command, active,
     database = current_database() AS is_for_this_database,
-    nodename !~ '^(localhost|127[.]0[.]0[.]1|::1|/.*|)$' AS is_remote
+    nodename !~ '^(localhost|127[.]0[.]0[.]1|::1|/.*|)$' AS is_remote,
+    nodeport <> current_setting('port')::int AS has_other_port
 FROM cron.job ORDER BY jobid";
 
 /// What makes jobs on two servers the same job.
@@ -45,6 +49,7 @@ pub(crate) struct ScheduledJob {
     pub(crate) is_active: bool,
     /// It connects to another host.
     pub(crate) is_remote: bool,
+    pub(crate) has_other_port: bool,
 }
 
 impl ScheduledJob {
@@ -60,6 +65,7 @@ impl ScheduledJob {
             },
             is_active: row.get("active"),
             is_remote: row.get("is_remote"),
+            has_other_port: row.get("has_other_port"),
         }
     }
 
@@ -69,7 +75,8 @@ impl ScheduledJob {
         let message = format!("the subscriber's pg_cron job {id} also runs on the publisher");
         Stop::new(StopKind::SubscriberShape, message).hint(format!(
             "As the subscriber's administrator, run SELECT cron.alter_job({id}, active := false). \
-             `walbraid verify` finds the rows that it has written."
+             `walbraid verify` finds the rows that it has written. If both servers need it, give \
+             it another name there."
         ))
     }
 }
@@ -80,6 +87,8 @@ pub(crate) struct JobTable {
     /// Empty unless the table is readable.
     pub(crate) jobs: Vec<ScheduledJob>,
     pub(crate) is_readable: bool,
+    /// Whether pg_cron starts jobs, as far as the role can see.
+    pub(crate) is_running: bool,
     /// Whether the role may activate and deactivate all jobs.
     pub(crate) is_switchable: bool,
     /// The roles for which it can create a job.
@@ -100,18 +109,23 @@ impl JobTable {
         Ok(Some(Self {
             jobs: rows.iter().map(ScheduledJob::from_row).collect(),
             is_readable: true,
+            is_running: access.get("is_running"),
             is_switchable: access.get("is_switchable"),
             usable_roles: access.get("usable_roles"),
         }))
     }
 
+    /// Whether the same job is active on this server.
+    fn runs(&self, job: &ScheduledJob) -> bool {
+        self.jobs
+            .iter()
+            .any(|one| one.is_active && one.definition == job.definition)
+    }
+
     /// The subscriber's jobs that are active there and on the publisher.
     pub(crate) fn list_doubled(&self, publisher: &Self) -> Vec<&ScheduledJob> {
         let is_doubled = |job: &&ScheduledJob| {
-            let mut others = publisher.jobs.iter().filter(|other| other.is_active);
-            job.is_active
-                && job.definition.is_for_this_database
-                && others.any(|other| other.definition == job.definition)
+            job.is_active && job.definition.is_for_this_database && publisher.runs(job)
         };
         self.jobs.iter().filter(is_doubled).collect()
     }
@@ -136,17 +150,25 @@ pub(crate) async fn create_inactive(server: &Session, job: &JobDefinition) -> Re
     run_transaction(server, creation).await
 }
 
-/// Lets the jobs that a cutover has paused run on the publisher again.
+/// Lets the jobs that a cutover has paused run on the publisher again, unless they have moved.
 pub(crate) async fn resume_paused(
     (publisher, subscriber): (&Session, &Session),
     stream: &str,
     operator: &dyn Operator,
 ) -> Result<(), Stop> {
-    let ids = paused_jobs::read(subscriber, stream).await?;
+    let mut ids = paused_jobs::read(subscriber, stream).await?;
     if !ids.is_empty() {
+        let source = JobTable::read(publisher).await?.unwrap_or_default();
+        let target = JobTable::read(subscriber).await?.unwrap_or_default();
+        ids.retain(|id| {
+            !source
+                .jobs
+                .iter()
+                .any(|job| job.id == *id && target.runs(job))
+        });
         set_active(publisher, &ids, true).await?;
         paused_jobs::write(subscriber, stream, &[]).await?;
-        operator.report("resumed   the pg_cron jobs on the publisher");
+        operator.report("resumed   the publisher's pg_cron jobs that had not moved");
     }
     Ok(())
 }

@@ -181,12 +181,13 @@ impl SetupRun<'_> {
     ) -> Result<(), Stop> {
         let new_target = self.find_new_public_target().await?;
         if let Some(plan) = creation {
+            access::claim_privileges(self.subscriber, &self.config.stream, false).await?;
             self.create_planned(plan, made).await?;
         }
         if let Some(target) = new_target {
             self.complete_public_target(target).await?;
         }
-        access::claim_privileges(self.subscriber, &self.config.stream).await
+        access::claim_privileges(self.subscriber, &self.config.stream, true).await
     }
 
     async fn create_planned(

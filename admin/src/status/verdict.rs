@@ -455,6 +455,14 @@ impl StreamVerdict {
     }
 
     fn judge_jobs(&mut self, report: &StreamReport<'_>) {
+        if let Some(source) = report.publisher.as_ref().and_then(|one| one.jobs.as_ref())
+            && let Some(target) = report.subscriber.as_ref().and_then(|one| one.jobs.as_ref())
+        {
+            for job in target.list_doubled(source) {
+                let reason = Reason::from(&job.describe_doubled());
+                self.add(ProblemKind::Incomplete, "a job runs twice", Some(reason));
+            }
+        }
         if let Some(subscriber) = &report.subscriber
             && !subscriber.paused_jobs.is_empty()
         {
@@ -468,7 +476,7 @@ impl StreamVerdict {
             };
             self.add(
                 ProblemKind::Switch,
-                "pg_cron's jobs run on neither server",
+                "pg_cron's jobs may run on neither server",
                 Some(reason),
             );
         }

@@ -6,8 +6,8 @@ use crate::cutover::obstacle::CutoverObstacle;
 use crate::extensions::jobs::{JobTable, ScheduledJob};
 use crate::options::diagnosis::ObstacleKind;
 
-const RUN_SCRIPTS: &str = "Have each server's administrator run the output of `walbraid init \
-    --goal migration --print-sql SERVER`, or move it yourself and accept this.";
+const GRANT_HINT: &str = "On both servers, give that role BYPASSRLS, USAGE on schema cron and \
+    UPDATE (active) on cron.job. Or move the jobs yourself, and accept this.";
 
 pub(super) struct JobMove {
     pub(super) source: ScheduledJob,
@@ -30,7 +30,7 @@ impl JobPlan {
     ) -> Self {
         let mut plan = Self::default();
         if !source.is_readable {
-            let text = format!("walbraid's role cannot read all of pg_cron's table. {RUN_SCRIPTS}");
+            let text = format!("walbraid's role cannot read all of pg_cron's table. {GRANT_HINT}");
             plan.refuse("", text);
         }
         for job in target.iter().flat_map(|one| one.list_doubled(source)) {
@@ -52,7 +52,7 @@ impl JobPlan {
                     plan.add_move(job, target).err()
                 }
                 _ => Some(format!(
-                    "walbraid's role may not switch it on and off. {RUN_SCRIPTS}"
+                    "walbraid's role may not switch it on and off. {GRANT_HINT}"
                 )),
             };
             if let Some(problem) = problem {
@@ -85,6 +85,16 @@ impl JobPlan {
                 && definition.role == wanted.role
         });
         match namesake {
+            _ if !target.is_running => {
+                return Err("pg_cron starts no jobs on the subscriber. Turn it on.".to_owned());
+            }
+            _ if !job.has_other_port && equal.is_some_and(|one| one.has_other_port) => {
+                return Err(
+                    "its copy on the subscriber has another server's port. Correct \
+                    cron.job.nodeport there."
+                        .to_owned(),
+                );
+            }
             _ if equal.is_some() => {}
             // An earlier cutover has moved it, and it has been changed since.
             Some(other) if other.is_active && !job.is_active => return Ok(()),
@@ -131,12 +141,14 @@ mod tests {
                 },
                 is_active: words[3] == "on",
                 is_remote: words[3] == "remote",
+                has_other_port: words[3] == "cloned",
             }
         };
         JobTable {
             jobs: (1..).zip(text.split_terminator(", ")).map(parse).collect(),
             is_readable: true,
             is_switchable: true,
+            is_running: true,
             usable_roles: vec!["app".to_owned()],
         }
     }
@@ -160,6 +172,7 @@ mod tests {
             ),
             ("root a x on", "root a y off", &[], "1"),
             ("root a x on", "root a x off", &[Some(1)], ""),
+            ("app a x on", "app a x cloned", &[], "1"),
             ("app a x remote", "", &[], "1"),
             ("app a x elsewhere", "", &[], ""),
         ] {

@@ -259,7 +259,7 @@ impl ReverseStream {
     ) -> Result<String, Stop> {
         let config = &self.config;
         let found = new
-            .query(CALLABLE_DEFINER, &[&REVERSE_SCHEMA, &config.stream])
+            .query(CALLABLE_DEFINER, &[&REVERSE_SCHEMA, &config.stream, &""])
             .await;
         if !found.or_stop("subscriber")?.is_empty() {
             return Ok(format!("SELECT {}", reverse::name_function(config)));

@@ -87,7 +87,7 @@ impl SwitchProcedure<'_> {
             subscriber: &subscriber,
             operator,
         };
-        Box::pin(jobs.finish()).await?;
+        jobs.finish(&mut self.progress.obstacles).await;
         // The watch must overlap with the following check.
         if let Some(reverse) = reverse {
             write_watches::begin(&publisher, reverse.name()).await?;

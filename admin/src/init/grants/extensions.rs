@@ -20,7 +20,9 @@ impl GrantScript<'_> {
             is_applying: is_subscriber || request.is_reversible,
             moves_jobs: request.is_migration,
         };
-        for privilege in ["USAGE", "SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"] {
+        for privilege in [
+            "USAGE", "CREATE", "SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE",
+        ] {
             self.scopes.add_local(&["EXTENSION", privilege, self.role]);
         }
         self.sql += "-- The tables of extensions keep their owners, so the role needs grants.\n";

@@ -80,7 +80,8 @@ impl<'a> ScopeGroup<'a> {
                 group("", what, after, Some(schema))
             }
             ["EXTENSION", what, role] => {
-                let after = format!(" for role {role} on the replicated tables of extensions");
+                let after =
+                    format!(" for role {role} on extensions' replicated tables and schemas");
                 group("", what, after, None)
             }
             ["NEW SCHEMA", schema] => plain("schema ", schema),

@@ -105,7 +105,11 @@ fn describe_gap(
                 "cannot replicate {} or their catalog: {names}",
                 extension.noun
             );
-            Stop::new(StopKind::Publication, message).hint(unsupported::REMEDY)
+            Stop::new(StopKind::Publication, message).hint(format!(
+                "For a running stream, list them in {keys}. Otherwise drop publication \
+                 {publication}, and start again. {}",
+                unsupported::REMEDY
+            ))
         }
         GapCause::Child(_) => {
             let repair = |one: &&StoredRelation| {

@@ -423,6 +423,12 @@ mod long {
         let counterpart = "SELECT cron.schedule_in_database(
             'vacuum', '3 0 30 2 *', 'VACUUM', current_database(), 'admin', active := false)";
         run_as(&new, "admin", counterpart).await;
+        run_as(&new, "admin", "UPDATE cron.job SET active = true").await;
+        assert_has(
+            &reader.type_command("walbraid status").await.stdout,
+            &["not healthy: a job runs twice"],
+        );
+        run_as(&new, "admin", &deactivate("vacuum")).await;
 
         let writer = reader.open_application(&old).await;
         writer.run("BEGIN").await;
