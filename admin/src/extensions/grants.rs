@@ -1,7 +1,8 @@
 //! Compares the application's privileges on extensions' objects. The schema comparison leaves those
 //! objects out, and only an administrator can change them.
 
-use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind};
 
 use crate::session::Session;
 
@@ -62,6 +63,37 @@ SELECT format(CASE WHEN is_granted THEN 'GRANT %s ON %s %s TO %I'
 FROM compared WHERE differs OR (kind, id, privilege) IN (
     SELECT kind, id, privilege FROM compared WHERE differs AND NOT is_granted)
 GROUP BY is_granted, kind, name, grantee ORDER BY 1";
+
+/// The tables in extensions' schemas whose owner could not have created them, with the remedy.
+const FOREIGN_TABLES: &str = "
+SELECT nspname, relname, format('GRANT USAGE, CREATE ON SCHEMA %I TO %s;', nspname,
+    relowner::regrole) AS statement
+FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
+WHERE n.oid IN (SELECT extnamespace FROM pg_extension WHERE extconfig IS NOT NULL)
+    AND relkind IN ('r', 'p') AND NOT has_schema_privilege(relowner, n.oid, 'CREATE')";
+
+/// Replaces the hint of a refused creation if one of `tables` is such a table, like a template of
+/// pg_partman that a superuser has set up. Only a superuser could give it that owner again.
+pub(crate) async fn explain_refusal(publisher: &Session, tables: &[TableName], stop: Stop) -> Stop {
+    if stop.kind != StopKind::MissingRight {
+        return stop;
+    }
+    for row in publisher
+        .fetch_all(FOREIGN_TABLES, &[])
+        .await
+        .unwrap_or_default()
+    {
+        let table = TableName::new(row.get::<_, &str>("nspname"), row.get::<_, &str>("relname"));
+        if tables.contains(&table) {
+            return stop.hint(format!(
+                "The owner of table {table} may not create tables in that extension's schema. Run \
+                 this on both servers, and repeat the command: {}",
+                row.get::<_, &str>("statement")
+            ));
+        }
+    }
+    stop
+}
 
 /// The statements that give the subscriber the publisher's privileges.
 pub(crate) async fn list_missing(

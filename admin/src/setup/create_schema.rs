@@ -30,7 +30,7 @@ use self::privileges::PrivilegeGuard;
 use self::whole::WholeSchemaPlan;
 use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets::{self, count, list};
-use crate::extensions::access;
+use crate::extensions::{access, grants};
 use crate::options::SchemaExtent;
 use crate::schema_diff::SchemaComparer;
 use crate::session::{self, Session};
@@ -182,7 +182,9 @@ impl SetupRun<'_> {
         let new_target = self.find_new_public_target().await?;
         if let Some(plan) = creation {
             access::claim_privileges(self.subscriber, &self.config.stream, false).await?;
-            self.create_planned(plan, made).await?;
+            if let Err(stop) = self.create_planned(plan, made).await {
+                return Err(grants::explain_refusal(self.publisher, &plan.missing, stop).await);
+            }
         }
         if let Some(target) = new_target {
             self.complete_public_target(target).await?;

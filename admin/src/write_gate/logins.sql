@@ -11,7 +11,7 @@ WITH object (class, id, space, owner, acl, is_table) AS (
         AND prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
 ), application_object AS (
     SELECT o.* FROM object o JOIN pg_namespace n ON n.oid = space
-    WHERE id >= 16384 AND nspname !~ '^walbraid(_ddl|_gate|_reverse)?$' AND NOT EXISTS (
+    WHERE id >= 16384 AND nspname !~ '^walbraid(_ddl|_gate|_reverse|_setup)?$' AND NOT EXISTS (
         SELECT FROM pg_depend WHERE (classid, objid, deptype) = (class, id, 'e'))
 ), writer (id, is_owner) AS MATERIALIZED (
     SELECT owner, true FROM application_object WHERE is_table
