@@ -122,10 +122,12 @@ async fn partitions_come_and_go_while_they_are_published_by_root() {
     bed.publisher().await.run(UNDER_THE_ROOT).await;
     make(&bed, ALIKE).await;
     let mut pipeline = bed.pipeline().await;
-    // The producer does not poll after every ATTACH and DETACH.
-    pipeline
-        .consumer()
-        .expect_in_log(event("table_out_of_sync").with("table public.ev "));
+    // The producer does not poll after every ATTACH and DETACH, and the consumer can see one of
+    // them only after the subscriber has had the next.
+    for table in ["table public.ev ", "table public.ev_c "] {
+        let mark = event("table_out_of_sync").with(table);
+        pipeline.consumer().expect_in_log(mark);
+    }
     work(&bed, &pipeline, ALIKE).await;
     bed.assert_equal().await;
     pipeline.terminate().await;
