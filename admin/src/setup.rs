@@ -91,7 +91,7 @@ pub async fn set_up_stream(
     let protection = Box::pin(stream_slot::assess_protection(config, "walbraid setup")).await;
     if let Ok(Some(protection)) = protection {
         for warning in protection.list_lasting_warnings() {
-            before::report_warning(operator, &warning);
+            before::report_warning(operator, warning);
         }
     }
     let publications = &config.producer.publisher.publications;
