@@ -34,7 +34,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
 use walbraid_subscriber::inspect::Published;
 
 use self::materialized_views::ViewList;
-use self::obstacle::CutoverObstacle;
+use self::obstacle::{CutoverObstacle, describe_refusal};
 use self::relations::CutoverScope;
 use self::reverse::ReverseStream;
 use self::sequences::SequencePlan;
@@ -337,7 +337,7 @@ impl<'a> CutoverProcedure<'a> {
         if let Some(empty) = EmptyPublications::find(config, publisher).await?
             && let Some(stop) = empty.describe_mistake(config)
         {
-            let text = format!("{}. {}", stop.message, stop.hint.unwrap_or_default());
+            let text = describe_refusal(stop);
             let kind = ObstacleKind::Schema;
             found.push(CutoverObstacle::new(kind, "publication", text));
         }

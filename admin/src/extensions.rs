@@ -1,4 +1,4 @@
-//! What extensions need beyond the stream: privileges, and one server for their scheduled jobs.
+//! Handles the privileges on extensions' objects, scheduled jobs, and unsupported extensions.
 
 pub(crate) mod access;
 pub(crate) mod grants;

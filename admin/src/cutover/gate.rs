@@ -10,7 +10,7 @@ use walbraid_schemas::quote::identifier;
 use walbraid_subscriber::store::streams::copies::list_others;
 use walbraid_subscriber::store::{schema, streams};
 
-use super::obstacle::CutoverObstacle;
+use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::roles;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, list};
@@ -321,10 +321,6 @@ async fn list_incoming_streams(config: &Config, publisher: &Session) -> Vec<Stri
     };
     let streams = list_others(publisher, &back.stream).await;
     streams.unwrap_or_default()
-}
-
-fn describe_refusal(refusal: Stop) -> String {
-    format!("{}. {}", refusal.message, refusal.hint.unwrap_or_default())
 }
 
 fn describe_session(session: &OtherSession) -> CutoverObstacle {

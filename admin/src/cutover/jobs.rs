@@ -10,7 +10,7 @@ use walbraid_schemas::Stop;
 use walbraid_subscriber::store::paused_jobs;
 
 use self::plan::{JobMove, JobPlan};
-use super::obstacle::CutoverObstacle;
+use super::obstacle::{CutoverObstacle, add_new};
 use super::{CutoverProcedure, gate};
 use crate::config::Config;
 use crate::copies::copy_targets::list;
@@ -63,7 +63,7 @@ impl JobMover<'_> {
     /// Lets the jobs run on the subscriber, which must be open. Can be repeated. The cutover cannot
     /// go back any more, so a failure is an obstacle.
     pub(super) async fn finish(&self, found: &mut Vec<CutoverObstacle>) {
-        let mut latest = Box::pin(self.move_jobs()).await.unwrap_or_else(|stop| {
+        let latest = Box::pin(self.move_jobs()).await.unwrap_or_else(|stop| {
             let text = format!(
                 "pg_cron's jobs did not move: {}. Compare cron.job on both servers, and let each \
                  job run only on the subscriber.",
@@ -71,8 +71,7 @@ impl JobMover<'_> {
             );
             vec![CutoverObstacle::new(ObstacleKind::Job, "", text)]
         });
-        latest.retain(|one| !found.contains(one));
-        found.extend(latest);
+        add_new(found, latest);
     }
 
     async fn move_jobs(&self) -> Result<Vec<CutoverObstacle>, Stop> {

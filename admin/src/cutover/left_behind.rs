@@ -2,7 +2,7 @@
 
 use walbraid_schemas::{Stop, quote};
 
-use super::obstacle::CutoverObstacle;
+use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::copies::copy_targets::list;
@@ -30,11 +30,7 @@ pub(super) async fn find_obstacles(
             continue;
         }
         let name = quote::readable(&gap.tables[0].schema, &gap.tables[0].name);
-        let text = format!(
-            "{}. {}",
-            gap.stop.message,
-            gap.stop.hint.unwrap_or_default()
-        );
+        let text = describe_refusal(gap.stop);
         found.push(CutoverObstacle::new(ObstacleKind::Rows, name, text));
     }
     let mut others = Vec::new();

@@ -1,6 +1,7 @@
 //! Reasons why the application cannot run on the subscriber yet.
 
 use serde_json::{Value, json};
+use walbraid_schemas::Stop;
 
 use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::text::shell_word;
@@ -61,6 +62,17 @@ impl CutoverObstacle {
         };
         format!("{verb:9} {}{option}", self.text)
     }
+}
+
+/// A cutover repeats some checks, and lists each obstacle once.
+pub(super) fn add_new(found: &mut Vec<CutoverObstacle>, latest: Vec<CutoverObstacle>) {
+    let new = Vec::from_iter(latest.into_iter().filter(|one| !found.contains(one)));
+    found.extend(new);
+}
+
+/// An error's message and hint, as the text of an obstacle.
+pub(super) fn describe_refusal(refusal: Stop) -> String {
+    format!("{}. {}", refusal.message, refusal.hint.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -236,7 +236,7 @@ impl TablePair {
     }
 }
 
-/// What one server's catalog says about a table and its partitions.
+/// The size and properties of a table and its partitions on one server.
 struct TableFacts {
     name: TableName,
     bytes: f64,

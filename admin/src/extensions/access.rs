@@ -22,7 +22,7 @@ WHERE nspname = $1 AND proname = $2 AND proargtypes::text = $3
     AND prosecdef AND nspowner = proowner
     AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')";
 
-/// What one script grants.
+/// The privileges that one script grants.
 pub(crate) struct ExtensionAccess<'a> {
     pub(crate) role: &'a str,
     /// The replicated schemas, or `None` for all.

@@ -32,7 +32,7 @@ SELECT jobid, username, jobname::text, schedule, command, active,
     nodeport <> current_setting('port')::int AS has_other_port
 FROM cron.job ORDER BY jobid";
 
-/// What makes jobs on two servers the same job.
+/// The fields that identify the same job on two servers.
 #[derive(Clone, PartialEq)]
 pub(crate) struct JobDefinition {
     pub(crate) role: String,

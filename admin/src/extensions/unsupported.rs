@@ -6,7 +6,7 @@ use walbraid_schemas::quote::literal;
 #[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct UnsupportedExtension {
     pub(crate) name: &'static str,
-    /// What the extension calls the tables that it manages.
+    /// The extension's term for the tables that it manages.
     pub(crate) noun: &'static str,
     /// Selects their OIDs as `id`. It is valid only where the extension exists.
     pub(crate) select: &'static str,

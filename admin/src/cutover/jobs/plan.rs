@@ -2,7 +2,7 @@
 
 use walbraid_schemas::quote::identifier;
 
-use crate::cutover::obstacle::CutoverObstacle;
+use crate::cutover::obstacle::{CutoverObstacle, describe_refusal};
 use crate::extensions::jobs::{JobTable, ScheduledJob};
 use crate::options::diagnosis::ObstacleKind;
 
@@ -34,11 +34,7 @@ impl JobPlan {
             plan.refuse("", text);
         }
         for job in target.iter().flat_map(|one| one.list_doubled(source)) {
-            let stop = job.describe_doubled();
-            plan.refuse(
-                "doubled",
-                format!("{}. {}", stop.message, stop.hint.unwrap_or_default()),
-            );
+            plan.refuse("doubled", describe_refusal(job.describe_doubled()));
         }
         for job in source
             .jobs

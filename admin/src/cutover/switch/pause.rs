@@ -17,13 +17,13 @@ use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchPhase};
 
 use super::clients::ClientList;
 use super::commands::SwitchTarget;
-use super::preparation::{PreparedPause, add_new};
+use super::preparation::PreparedPause;
 use super::progress::{ClientLocation, PauseTimes};
 use super::record::describe_lost_record;
 use super::{RECORD_PATIENCE, SwitchProcedure};
 use crate::config::Config;
 use crate::cutover::CutoverProcedure;
-use crate::cutover::obstacle::CutoverObstacle;
+use crate::cutover::obstacle::{CutoverObstacle, add_new};
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::session::{OrStop, Session};

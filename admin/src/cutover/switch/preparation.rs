@@ -13,7 +13,7 @@ use super::clients::ClientList;
 use super::pause::SubscriberOpening;
 use super::type_oids;
 use crate::cutover::drain::SwitchDrain;
-use crate::cutover::obstacle::CutoverObstacle;
+use crate::cutover::obstacle::{CutoverObstacle, add_new};
 use crate::cutover::schema_version::{SchemaVersion, WatchedSchemas};
 use crate::cutover::sequences::SequencePlan;
 use crate::cutover::unreplicated::UnreplicatedData;
@@ -252,12 +252,6 @@ impl<'a> CutoverProcedure<'a> {
 
 fn is_short_enough(drain: Duration, round: u32, pause_limit: Duration) -> bool {
     drain <= pause_limit / 2 && (drain <= DRAIN_TARGET || round > TARGETED_DRAINS)
-}
-
-/// A switch repeats its checks, and lists each obstacle once.
-pub(super) fn add_new(found: &mut Vec<CutoverObstacle>, latest: Vec<CutoverObstacle>) {
-    let new = Vec::from_iter(latest.into_iter().filter(|one| !found.contains(one)));
-    found.extend(new);
 }
 
 /// Reports each line only once, although the checks are repeated.
