@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use tokio_postgres::types::Oid;
@@ -23,6 +24,9 @@ use super::sequence_writer::{
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::session::{OrStop, Session};
+
+/// A round of this duration is short enough for the pause.
+const SHORT_ROUND: Duration = Duration::from_millis(100);
 
 /// Whether the application may rely on this sequence of the publisher. A function or a client can
 /// use any sequence, whatever its schema.
@@ -129,14 +133,25 @@ impl SequencePlan {
         Ok((plan, obstacles))
     }
 
-    /// Sets the sequences that have moved, so that few remain for the pause.
+    /// Sets the sequences that have moved, so that few remain for the pause. Others move during a
+    /// round, so it is repeated for as long as that makes it much shorter.
     pub(super) async fn follow_early_changes(
         &mut self,
         config: &Config,
         servers: Servers<'_>,
     ) -> Result<Vec<CutoverObstacle>, Stop> {
-        self.follow_moved(config, servers, SequenceRound::Early)
-            .await
+        let mut previous = Duration::MAX;
+        loop {
+            let start = Instant::now();
+            let obstacles = self
+                .follow_moved(config, servers, SequenceRound::Early)
+                .await?;
+            let took = start.elapsed();
+            if !obstacles.is_empty() || took <= SHORT_ROUND || took > previous / 4 * 3 {
+                return Ok(obstacles);
+            }
+            previous = took;
+        }
     }
 
     /// Sets the sequences that have moved, once the subscriber has the last row.

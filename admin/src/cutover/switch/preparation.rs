@@ -194,8 +194,6 @@ impl<'a> CutoverProcedure<'a> {
         publisher_gate.connect().await?;
         let mut opening = SubscriberOpening::new(config);
         Box::pin(opening.connect()).await?;
-        let moved = sequences.follow_early_changes(config, sessions).await?;
-        add_new(found, moved);
         add_new(found, gate::check_watch(config).await);
         // The pause repeats these checks, but the clients need not wait for a known refusal.
         add_new(found, schemas.find_migrations(sessions).await?);
@@ -205,7 +203,10 @@ impl<'a> CutoverProcedure<'a> {
             return Ok(None);
         }
         self.reduce_lag(&drain).await?;
-        Ok(Some(PreparedPause {
+        // This comes last, because each sequence that moves afterwards lengthens the pause.
+        let moved = sequences.follow_early_changes(config, sessions).await?;
+        add_new(found, moved);
+        Ok(self.is_clear(found).then_some(PreparedPause {
             drain,
             sequences,
             schemas,
