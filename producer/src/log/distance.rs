@@ -23,6 +23,8 @@ const NEAR_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// machine delays many requests, but not all.
 const SAMPLING_TIME: Duration = Duration::from_secs(2);
 const SAMPLES_MIN: usize = 8;
+/// Distance delays all requests alike. Scattered times suggest load, and are sampled for longer.
+const SCATTERED_SAMPLING_TIME: Duration = Duration::from_secs(10);
 
 const BUFFER_SETTINGS: [&str; 2] = ["socket.receive.buffer.bytes", "socket.send.buffer.bytes"];
 const BUFFER_BYTES_MIN: i64 = 1_000_000;
@@ -66,14 +68,25 @@ pub(crate) async fn check(found: Option<&Topic>, kafka: &Kafka, limits: &Limits)
 
 /// The shortest time of repeated requests. `None` if Kafka is near, or if a request fails.
 fn find_long_round_trip(mut request: impl FnMut() -> Option<Duration>) -> Option<Duration> {
-    let (mut shortest, mut total, mut samples) = (Duration::MAX, Duration::ZERO, 0);
-    while samples < SAMPLES_MIN || total < SAMPLING_TIME {
+    let mut times: Vec<Duration> = Vec::new();
+    let mut total = Duration::ZERO;
+    loop {
         let time = request().filter(|time| *time > NEAR_ROUND_TRIP)?;
         // The first request includes connecting, which says nothing about later ones.
-        total += if samples == 0 { Duration::ZERO } else { time };
-        (shortest, samples) = (shortest.min(time), samples + 1);
+        if !times.is_empty() {
+            total += time;
+        }
+        times.insert(times.partition_point(|other| *other < time), time);
+        let is_steady = times[times.len() / 2] <= times[0] * 5 / 4;
+        let needed = if is_steady {
+            SAMPLING_TIME
+        } else {
+            SCATTERED_SAMPLING_TIME
+        };
+        if times.len() >= SAMPLES_MIN && total >= needed {
+            return Some(times[0]);
+        }
     }
-    Some(shortest)
 }
 
 /// The brokers that can lead a partition of the topic; all of them if it does not exist yet.
@@ -170,6 +183,8 @@ mod tests {
         assert_eq!(measure(&[40; 45], 1), None);
         assert_eq!(measure(&[900; 7], 1), None);
         assert_eq!(measure(&[5_000, 20, 20, 20, 20, 20, 20, 20, 20], 1), None);
+        assert_eq!(measure(&[14, 30, 56].repeat(80), 1), None);
+        assert_eq!(measure(&[50; 45], 1), Some(FAR));
         assert_eq!(measure(&[400, 50], 70), Some(FAR));
         assert_eq!(find_long_round_trip(|| None), None);
     }
