@@ -1,6 +1,8 @@
 //! The frame around a server's statements, and the pieces of SQL that several of them use.
 
 pub(super) mod summary;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Write;
 

@@ -9,6 +9,7 @@
 pub(crate) mod audit;
 pub(crate) mod signature;
 
+use sha2::{Digest, Sha256};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
@@ -218,10 +219,29 @@ fn version() -> String {
 
 /// The script that installs or updates the capture, and lets the unquoted `role` run a producer.
 /// A role that may create event triggers must run it, in one transaction.
+///
+/// Comments mark the part that is the same for every role, and give its checksum.
 pub fn capture_script(role: &str) -> String {
-    script()
-        .replace("{version}", &quote::literal(&version()))
-        .replace("{role}", &quote::identifier(role))
+    let version = version();
+    let script = script().replace("{version}", &quote::literal(&version));
+    // The common part ends before the first paragraph that names the role.
+    let role_start = script.find("{role}").unwrap_or(script.len());
+    let common_end = script[..role_start].rfind("\n\n").unwrap_or(0);
+    let (common, activation) = script.split_at(common_end);
+    mark_common_part(common, &version) + &activation.replace("{role}", &quote::identifier(role))
+}
+
+/// The checksum includes both marker lines, so that it covers every line that a reviewer skips.
+/// The caller ends the last line.
+fn mark_common_part(statements: &str, version: &str) -> String {
+    let part = format!("-- BEGIN CAPTURE ({version})\n{statements}\n-- END CAPTURE");
+    let digest = Sha256::digest(format!("{part}\n"));
+    let checksum = String::from_iter(digest.iter().map(|byte| format!("{byte:02x}")));
+    format!(
+        "-- The marked part is the same on every site with walbraid {}.\n\
+         -- Capture SHA-256: {checksum}\n{part}",
+        env!("CARGO_PKG_VERSION")
+    )
 }
 
 /// The capture of the session's database, if it has one.

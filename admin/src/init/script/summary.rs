@@ -222,7 +222,7 @@ impl ScriptSummary {
         ) + &write_list(
             "It may also add these, which its undo keeps:",
             &self.lasting,
-        )
+        ) + "-- `walbraid help security` says how to review this script.\n"
     }
 
     /// The comment for the undo.
