@@ -210,8 +210,19 @@ async fn advance_sequence(
         is_called: true,
         ..state
     };
+    let mut problem = writer.follow(sequence, source).await?;
+    if problem.is_none()
+        && let Some(next) = state.definition.find_next((source.last_value.into(), true))
+        && uses.passes_partitions(sql, oid, next).await?
+    {
+        problem = Some(format!(
+            "would continue at {next}, beyond the range partitions of its table. Create \
+             partitions well past that value. For pg_partman, raise premake and run its \
+             maintenance."
+        ));
+    }
     Ok(SequenceOutcome {
-        problem: writer.follow(sequence, source).await?,
+        problem,
         margin_steps: steps + unpolled_steps,
     })
 }

@@ -16,6 +16,7 @@ pub mod catalog;
 pub mod definition;
 mod fragments;
 pub mod next_value;
+mod partitions;
 pub mod polls;
 pub(crate) mod range;
 pub mod rows;

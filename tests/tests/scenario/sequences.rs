@@ -3,6 +3,7 @@
 mod domains;
 mod long;
 mod migrations;
+mod partitions;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;

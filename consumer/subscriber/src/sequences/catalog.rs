@@ -43,7 +43,12 @@ macro_rules! describe {
 ///
 /// The schema is a subquery, because a join could first read all tables of that name.
 const NUMBERED_COLUMNS: &str = describe!(
-    "w.number, a.attrelid, a.attname, y.typlen, c.oid AS relation",
+    "w.number, a.attrelid, a.attname, y.typlen, c.oid AS relation,
+     (SELECT p.partrelid FROM pg_partition_ancestors(c.oid) r
+      JOIN pg_partitioned_table p ON p.partrelid = r.relid AND p.partstrat = 'r'
+      JOIN pg_attribute k ON k.attrelid = p.partrelid AND k.attname = a.attname
+      WHERE k.attnum = ANY (p.partattrs)
+      ORDER BY p.partrelid = pg_partition_root(c.oid) DESC LIMIT 1) AS range_parent",
     r"
 FROM {tables} AS w (schema, name, number)
 JOIN pg_class c ON c.relname = w.name::name AND c.relkind IN ('r', 'p')
@@ -157,6 +162,8 @@ pub(crate) struct FedColumn {
     pub(super) name: String,
     pub(crate) sequence: Arc<LocalSequence>,
     pub(super) range: ValueRange,
+    /// The table or ancestor that is partitioned by ranges of this column.
+    pub(super) range_parent: Option<Oid>,
 }
 
 impl FedColumn {
@@ -166,6 +173,7 @@ impl FedColumn {
             relation: row.try_get("relation")?,
             name: row.try_get("attname")?,
             range: read_column_definition(row)?.range(),
+            range_parent: row.try_get("range_parent")?,
             sequence: Arc::new(LocalSequence::from_row(row)?),
         })
     }

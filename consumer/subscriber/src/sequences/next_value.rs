@@ -10,6 +10,7 @@ use walbraid_schemas::quote;
 
 use super::catalog::{self, FedColumn};
 use super::last_values;
+use super::partitions::lacks_partition;
 
 /// The columns that are unique by themselves.
 const UNIQUE_COLUMNS: &str = "
@@ -116,6 +117,23 @@ impl SequenceUses {
             }
         }
         Ok(true)
+    }
+
+    /// Whether a table is partitioned by ranges of the sequence's values, and none has `next`.
+    pub async fn passes_partitions(
+        &self,
+        client: &Client,
+        sequence: Oid,
+        next: i64,
+    ) -> Result<bool, Failure> {
+        let columns = self.columns(sequence).iter();
+        let parents: HashSet<Oid> = columns.filter_map(|one| one.column.range_parent).collect();
+        for parent in parents {
+            if lacks_partition(client, parent, next).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Tests `value` against all columns of the sequence.

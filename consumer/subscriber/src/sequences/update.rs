@@ -56,7 +56,12 @@ impl SequenceUpdate {
         column.range.contains(value).then(|| Self {
             sequence: Arc::clone(&column.sequence),
             value,
-            target: column.range.with_margin(value),
+            // A gap could pass the partitions that exist.
+            target: if column.range_parent.is_some() {
+                value
+            } else {
+                column.range.with_margin(value)
+            },
             precondition: column.range.precondition(value),
             is_exact: false,
             restart: None,
