@@ -375,8 +375,10 @@ impl<'a> CutoverProcedure<'a> {
         let unequal =
             verify::unequal_tables(self.config, &options, clears_marks, operator, &show).await?;
         // `prepare` reports the gaps.
-        for UnequalTable { name, error, .. } in unequal.into_iter().filter(|one| !one.is_gap) {
-            let text = match error {
+        let is_reported = |one: &UnequalTable| one.is_different || !one.is_gap;
+        for table in unequal.into_iter().filter(is_reported) {
+            let name = table.name;
+            let text = match table.error.filter(|_| !table.is_gap) {
                 None => format!(
                     "the rows of table {name} differ. Run `walbraid verify --repair`, or resync \
                      the table."

@@ -44,6 +44,7 @@ pub struct UnequalTable {
     pub error: Option<Stop>,
     /// The error is that the stream does not carry all its rows.
     pub(crate) is_gap: bool,
+    pub(crate) is_different: bool,
 }
 
 /// Compares, and repairs if asked to. `show` gets the result, and the differences before a repair.
@@ -128,6 +129,7 @@ pub async fn unequal_tables(
         name: one.name,
         error: one.error,
         is_gap: one.is_gap,
+        is_different: one.status == VerifyStatus::Different,
     };
     Ok(tables.into_iter().map(unequal).collect())
 }

@@ -55,22 +55,35 @@ pub(super) async fn add_gaps(
             {
                 continue;
             }
-            let name = quote::readable(schema, name);
-            outcomes.retain(|one| one.name != name || one.status != VerifyStatus::Equal);
-            let mut outcome = VerifyOutcome {
-                name,
-                is_gap: true,
-                ..VerifyOutcome::default()
-            };
-            outcome.fail(gap.stop.clone());
-            outcomes.push(outcome);
+            add_gap(outcomes, quote::readable(schema, name), gap.stop.clone());
         }
     }
     Ok(())
 }
 
+/// An outcome holds one error, so only a second error lists the table again.
+fn add_gap(outcomes: &mut Vec<VerifyOutcome>, name: String, stop: Stop) {
+    let is_same = |one: &VerifyOutcome| one.name == name && one.error.is_none();
+    let place = outcomes.iter().position(is_same).unwrap_or(outcomes.len());
+    if place == outcomes.len() {
+        outcomes.push(VerifyOutcome {
+            name,
+            ..VerifyOutcome::default()
+        });
+    }
+    let outcome = &mut outcomes[place];
+    outcome.is_gap = true;
+    if outcome.status == VerifyStatus::Different {
+        outcome.error = Some(stop);
+    } else {
+        outcome.fail(stop);
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use walbraid_schemas::StopKind;
+
     use super::*;
 
     #[test]
@@ -81,6 +94,23 @@ mod tests {
             (["(f(a))", "true"], ["(f(a))", "true"]),
         ] {
             assert_eq!(unite_conditions(conditions.map(String::from)), expected);
+        }
+    }
+
+    #[test]
+    fn a_table_with_a_gap_is_listed_once_and_keeps_its_difference() {
+        use VerifyStatus::{Different, Equal, Error, Skipped};
+        for (status, expected) in [(Equal, Error), (Skipped, Error), (Different, Different)] {
+            let mut outcomes = vec![VerifyOutcome {
+                name: "t".to_owned(),
+                status,
+                ..VerifyOutcome::default()
+            }];
+            let stop = Stop::new(StopKind::Publication, "gap");
+            add_gap(&mut outcomes, "t".to_owned(), stop);
+            assert_eq!(outcomes.len(), 1);
+            assert_eq!(outcomes[0].status, expected);
+            assert!(outcomes[0].is_gap && outcomes[0].error.is_some());
         }
     }
 }
