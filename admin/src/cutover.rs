@@ -197,6 +197,10 @@ impl<'a> CutoverProcedure<'a> {
         }
         // This comes first, because it clears the marks of equal tables.
         self.compare_rows(found).await?;
+        // The other checks would wait for the same lock.
+        if found.iter().any(|one| one.kind == ObstacleKind::Writes) && !self.is_clear(found) {
+            return Ok(());
+        }
         if self.expects_writes() {
             Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
             if self.options.switch {
@@ -364,7 +368,7 @@ impl<'a> CutoverProcedure<'a> {
                 self.options.timeout,
                 self.operator,
             );
-            found.extend(Box::pin(finding).await?);
+            found.extend(Box::pin(finding).await.or_else(unproven::describe_lock)?);
             return Ok(());
         }
         // The comparison clears only the marks that exist before it. `prepare` reports a failure.

@@ -11,7 +11,7 @@ use futures_util::future::try_join;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::inspect::Published;
 use walbraid_subscriber::store::{clones, streams, table_sync};
 
@@ -101,6 +101,19 @@ pub(super) async fn find_obstacles(
     }
     short.sort();
     Ok(short.iter().map(describe_table).collect())
+}
+
+/// Turns a lock timeout of [`find_obstacles`] into an obstacle, and passes other errors on.
+pub(super) fn describe_lock(stop: Stop) -> Result<Vec<CutoverObstacle>, Stop> {
+    if stop.kind != StopKind::OpenTransactions {
+        return Err(stop);
+    }
+    let text = format!(
+        "a locked table could not be counted: {}. Let the transaction that locks it end, and \
+         repeat the command.",
+        stop.message
+    );
+    Ok(vec![CutoverObstacle::new(ObstacleKind::Writes, "", text)])
 }
 
 /// The remedy covers all tables, because equal counts prove little about the others.

@@ -155,6 +155,12 @@ mod long {
         let mut pipeline = bed.pipeline_with(&config).await;
         pipeline.catch_up().await;
 
+        let blocker = bed.subscriber().await;
+        blocker.run("BEGIN; LOCK seeded").await;
+        let locked = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
+        assert!(locked.contains("could not be counted"), "{locked}");
+        blocker.run("COMMIT").await;
+
         let is_done = Cell::new(false);
         let rehearse = async {
             let outcome = pipeline.run(&["cutover", "--check"]).await;
