@@ -87,4 +87,28 @@ mod long {
         }
         pipeline.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_copy_with_a_generated_column_omits_the_extensions_own_rows() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE TABLE unit (id int PRIMARY KEY, twice int); INSERT INTO unit VALUES (1, 2);
+             ALTER EXTENSION plpgsql ADD TABLE unit;
+             UPDATE pg_extension SET extconfig = ARRAY['unit'::regclass::oid],
+                 extcondition = ARRAY['WHERE id > 1'] WHERE extname = 'plpgsql'",
+        )
+        .await;
+        let publisher = bed.publisher().await;
+        publisher.run("INSERT INTO unit VALUES (2, 4)").await;
+        let subscriber = bed.subscriber().await;
+        subscriber
+            .run("ALTER TABLE unit DROP twice, ADD twice int GENERATED ALWAYS AS (id * 2) STORED")
+            .await;
+        let mut pipeline = bed
+            .pipeline_with(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        pipeline.catch_up().await;
+        assert_eq!(subscriber.value("SELECT sum(twice) FROM unit").await, "6");
+        pipeline.terminate().await;
+    }
 }

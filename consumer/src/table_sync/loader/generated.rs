@@ -19,11 +19,22 @@ use super::sessions::redact;
 /// Statements sent before their replies are read.
 const PIPELINE_MAX: usize = 256;
 
-/// Each row has the text of every published column.
+/// A query that returns a row if its parameters, named by the quoted `columns`, meet `condition`.
+pub(super) fn write_probe(columns: &[String], condition: &str) -> String {
+    let values = Vec::from_iter((1..=columns.len()).map(|number| format!("${number}")));
+    format!(
+        "SELECT FROM (SELECT {}) copied ({}) WHERE {condition}",
+        values.join(", "),
+        columns.join(", ")
+    )
+}
+
+/// Each row has the text of every published column. Those that fail `probe` are left out.
 pub(super) async fn insert(
     session: &Session,
     mapped: &Mapped,
-    rows: Vec<Vec<Option<Vec<u8>>>>,
+    mut rows: Vec<Vec<Option<Vec<u8>>>>,
+    probe: Option<String>,
 ) -> Result<(), Failure> {
     let statement = mapped.statement(&Shape {
         operation: Operation::Insert,
@@ -32,6 +43,15 @@ pub(super) async fn insert(
     });
     let by_oid = |oid: &u32| Type::new(String::new(), *oid, Kind::Simple, String::new());
     let types = Vec::from_iter(statement.parameter_types().iter().map(by_oid));
+    if let Some(probe) = probe {
+        let probe = session.prepare_typed(&probe, &types).await?;
+        for row in std::mem::take(&mut rows) {
+            let values = Vec::from_iter(row.iter().cloned().map(TextParameter));
+            if session.execute_raw(&probe, values).await.map_err(redact)? > 0 {
+                rows.push(row);
+            }
+        }
+    }
     let prepared = session.prepare_typed(statement.sql(), &types).await?;
     let mut replies = stream::iter(rows)
         .map(|row| {

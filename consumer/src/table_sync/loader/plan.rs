@@ -147,7 +147,8 @@ impl LoadPlan {
         {
             let rows = filter.values(&rows, narrowed);
             let rows = rows.map_err(|error| Failure::Definite(error.stop()))?;
-            return generated::insert(session, filter.mapped(), rows).await;
+            let probe = condition.map(|one| generated::write_probe(&self.quote_columns(), one));
+            return generated::insert(session, filter.mapped(), rows, probe).await;
         }
         if self.column_names.is_empty() {
             // COPY has no syntax for an empty column list.
