@@ -24,8 +24,8 @@ use walbraid_producer::claim::slot_position;
 use walbraid_producer::inspect;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
+use walbraid_schemas::StopKind;
 use walbraid_schemas::finding::{CheckId, Finding, Standing};
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::schema_maps;
@@ -40,6 +40,7 @@ use crate::startup::{refusal, resume, same_database};
 use crate::stream_slot;
 use crate::subscriber::{self, SetUp};
 use crate::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};
+use crate::text::warnings::{unchecked, warn_of};
 
 /// What is said of a thing that is to come.
 const NOT_THERE: &str = "does not exist yet; `walbraid setup` creates it";
@@ -218,11 +219,6 @@ fn omitted(side: &str) -> Finding {
     .detail("The published tables are compared with the subscriber's only if both URLs are set.")
 }
 
-/// A check that could not run. Another finding usually reports the cause as an error.
-fn unchecked(subject: &str, cause: &Stop) -> Finding {
-    Finding::warning(subject, format!("not checked: {}", cause.message), "")
-}
-
 /// Without the subscriber, a slot or a record in the topic shows that setup has run.
 async fn set_up_by_producer_side(config: &Config) -> SetUp {
     let has_slot = async {
@@ -279,7 +275,7 @@ async fn subscriber(
         // Other checks report a schema that cannot be read.
         findings.extend(trust::check_schema(&session).await.ok().flatten());
         if let Ok(Some(stop)) = location::find_copy(&session, &config.stream).await {
-            findings.push(lifecycle::warn_of("subscriber: location", stop));
+            findings.push(warn_of("subscriber: location", stop));
         }
     }
     findings.extend(conflicts::findings(config, &session).await);

@@ -10,6 +10,7 @@ use walbraid_schemas::finding::Finding;
 
 use self::jobs::JobTable;
 use crate::session::Session;
+use crate::text::warnings::{unchecked, warn_of};
 
 const SUBJECT: &str = "subscriber: extensions";
 
@@ -19,13 +20,7 @@ const PARTMAN_WORKER: &str = "SELECT FROM pg_stat_activity, pg_extension
 /// The warnings of `check` and `setup`.
 pub(crate) async fn check(publisher: &Session, subscriber: &Session) -> Vec<Finding> {
     let warnings = Box::pin(list_warnings(publisher, subscriber)).await;
-    warnings.unwrap_or_else(|cause| {
-        vec![Finding::warning(
-            SUBJECT,
-            format!("not checked: {}", cause.message),
-            "",
-        )]
-    })
+    warnings.unwrap_or_else(|cause| vec![unchecked(SUBJECT, &cause)])
 }
 
 async fn list_warnings(publisher: &Session, subscriber: &Session) -> Result<Vec<Finding>, Stop> {
@@ -40,12 +35,7 @@ async fn list_warnings(publisher: &Session, subscriber: &Session) -> Result<Vec<
         && let Some(source) = JobTable::read(publisher).await?
     {
         for job in target.list_doubled(&source) {
-            let stop = job.describe_doubled();
-            found.push(Finding::warning(
-                SUBJECT,
-                stop.message,
-                stop.hint.unwrap_or_default(),
-            ));
+            found.push(warn_of(SUBJECT, job.describe_doubled()));
         }
     }
     if subscriber

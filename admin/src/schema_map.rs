@@ -14,6 +14,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::SchemaMap;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::database::catalog::find_mapped_reference;
+use walbraid_subscriber::database::extensions;
 use walbraid_subscriber::inspect::{OBJECT_REFERENCE_HINT, Published};
 use walbraid_subscriber::store::schema_maps::{self, SchemaClaim};
 
@@ -22,18 +23,12 @@ use crate::config::Config;
 use crate::config::nearest::nearest;
 use crate::copies::copy_targets::{self, list};
 use crate::published::read_applied;
-use crate::session::{self, Session};
+use crate::session::{self, OrStop, Session};
 
 /// The time that [`adopt_stored`] may add to a command whose subscriber does not answer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 const SCHEMAS: &str = "SELECT nspname::text FROM pg_namespace WHERE nspname !~ '^pg_'";
-
-const EXTENSION_TABLES: &str = "
-SELECT nspname::text, relname::text
-FROM pg_depend JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid)
-JOIN pg_namespace n ON n.oid = relnamespace
-WHERE deptype = 'e' AND relkind IN ('r', 'p')";
 
 /// Whether the column `$1`.`$2`.`$3` exists, and holds strings or arrays of them.
 const IS_TEXT_COLUMN: &str = "
@@ -132,9 +127,10 @@ impl SchemaMapSurvey {
         }
         let schemas = publisher.fetch_all(SCHEMAS, &[]).await?;
         survey.publisher_schemas = schemas.iter().map(|row| row.get(0)).collect();
-        for row in publisher.fetch_all(EXTENSION_TABLES, &[]).await? {
-            let target = map.find_target(row.get(0));
-            let table = target.map(|schema| TableName::new(schema, row.get::<_, &str>(1)));
+        let members = extensions::read_tables(publisher).await;
+        for member in members.or_stop("publisher")?.keys() {
+            let target = map.find_target(&member.schema);
+            let table = target.map(|schema| TableName::new(schema, &member.name));
             let replicated = table.filter(|table| tables.binary_search(table).is_ok());
             survey.extension_tables.extend(replicated);
         }

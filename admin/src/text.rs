@@ -1,6 +1,7 @@
 //! Pieces of text that all commands use, and the escaping of control characters.
 
 pub mod time;
+pub(crate) mod warnings;
 
 use std::fmt::Write as _;
 

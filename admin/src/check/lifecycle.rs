@@ -1,10 +1,11 @@
 //! Reports the phase of a stream that is neither new nor active.
 
+use walbraid_schemas::StopKind;
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams::StreamEnd;
 
 use crate::lifecycle::StreamPhase;
+use crate::text::warnings::warn_of;
 
 const SWITCH: &str = "subscriber: switch";
 const REVERSAL: &str = "subscriber: reversal";
@@ -42,13 +43,4 @@ pub(super) fn report_phase(phase: &StreamPhase, stream: &str) -> Option<Finding>
         | StreamPhase::Unknown(..) => return None,
     };
     Some(warn_of(subject, stop))
-}
-
-/// A warning in the words of an error.
-pub(super) fn warn_of(subject: &str, stop: Stop) -> Finding {
-    let finding = Finding::warning(subject, stop.message, stop.hint.unwrap_or_default());
-    match stop.detail {
-        Some(detail) => finding.detail(detail),
-        None => finding,
-    }
 }

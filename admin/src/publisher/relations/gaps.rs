@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::extensions::unsupported;
 use crate::session::Session;
+use crate::text::warnings::warn_of;
 
 /// The subject of the findings.
 pub(crate) const SUBJECT: &str = "publisher: unreplicated rows";
@@ -37,11 +38,7 @@ impl RowGap {
     }
 
     pub(crate) fn to_warning(&self) -> Finding {
-        Finding::warning(
-            SUBJECT,
-            &self.stop.message,
-            self.stop.hint.as_deref().unwrap_or_default(),
-        )
+        warn_of(SUBJECT, self.stop.clone())
     }
 }
 
