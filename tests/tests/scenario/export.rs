@@ -43,7 +43,7 @@ fn with_subscriber(bed: &Bed) -> Config {
     config
 }
 
-fn alone(bed: &Bed) -> Config {
+pub(crate) fn alone(bed: &Bed) -> Config {
     let mut config = with_subscriber(bed);
     config.remove_section("subscriber");
     config

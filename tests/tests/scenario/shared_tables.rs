@@ -239,6 +239,11 @@ mod long {
             pipeline.catch_up().await;
         }
         assert_eq!(list_rows(&subscriber, "u").await, "(0,1,a) (1,1,a)");
+        for (publisher, pipeline) in &shards {
+            publisher.run("ALTER TABLE u ADD c int DEFAULT 7").await;
+            pipeline.catch_up().await;
+        }
+        assert_eq!(list_rows(&subscriber, "u").await, "(0,1,a,7) (1,1,a,7)");
         for table in ["walbraid.out_of_sync", "walbraid.ddl_reports"] {
             let found = subscriber.rows(&format!("TABLE {table}")).await;
             assert!(found.is_empty(), "{found:?}");

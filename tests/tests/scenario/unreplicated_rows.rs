@@ -2,8 +2,10 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::process::Process;
 
     use crate::ddl_commands::assert_has;
+    use crate::export::alone;
 
     #[tokio::test]
     async fn a_table_with_an_unpublished_child_is_neither_equal_safe_nor_healthy() {
@@ -110,5 +112,31 @@ mod long {
         pipeline.catch_up().await;
         assert_eq!(subscriber.value("SELECT sum(twice) FROM unit").await, "6");
         pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn an_export_of_a_table_with_an_unpublished_child_is_not_healthy() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(&format!(
+                "CREATE TABLE sample (id int PRIMARY KEY); DROP PUBLICATION {PUBLICATION};
+                 CREATE PUBLICATION {PUBLICATION} FOR TABLE ONLY sample"
+            ))
+            .await;
+        let pipeline = bed.not_set_up(&alone(&bed));
+        pipeline.run(&["setup"]).await.expect(0);
+        let mut process = Process::start(&pipeline.config, &["run"]);
+        process.expect_in_log("public.chunk");
+        pipeline.run(&["wait", "--timeout", "55"]).await.expect(0);
+        pipeline.run(&["status", "--strict"]).await.expect(0);
+
+        publisher
+            .run("CREATE TABLE chunk () INHERITS (sample); INSERT INTO chunk VALUES (1)")
+            .await;
+        let status = pipeline.run(&["status", "--strict"]).await.expect(4).stdout;
+        let gap = "public.sample has children that are not published: public.chunk";
+        assert_has(&status, &["is not healthy", gap]);
+        process.terminate().await;
     }
 }
