@@ -10,7 +10,7 @@
 
 pub(crate) mod parking;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
@@ -68,6 +68,9 @@ pub struct Mapped {
     parking: Option<parking::ParkingKey>,
     omits_nulls: bool,
     truncate_guard: Mutex<Option<String>>,
+    /// An SQL condition that holds if a slot decodes the subscriber's changes.
+    pub(crate) reader_condition: Option<Arc<str>>,
+    has_reader: AtomicBool,
 }
 
 /// Why a table of the publisher cannot be applied to the subscriber.
@@ -251,6 +254,8 @@ impl Mapped {
             parking: None,
             omits_nulls: false,
             truncate_guard: Mutex::default(),
+            reader_condition: None,
+            has_reader: AtomicBool::new(false),
         }
     }
 
@@ -327,6 +332,24 @@ impl Mapped {
     pub(crate) fn truncate_guard(&self) -> Option<String> {
         let guard = self.truncate_guard.lock();
         guard.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the SQL condition under which a folded unit fails, because a reader would miss changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_reader_condition(mut self, condition: Arc<str>) -> Self {
+        self.reader_condition = Some(condition);
+        self
+    }
+
+    /// Sets the last known value of that condition. Readers come and go while the mapping lives.
+    #[doc(hidden)]
+    pub fn set_has_reader(&self, has_reader: bool) {
+        self.has_reader.store(has_reader, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_reader(&self) -> bool {
+        self.has_reader.load(Ordering::Relaxed)
     }
 
     /// Whether the table's changes are dropped.

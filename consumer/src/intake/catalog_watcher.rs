@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{TryFutureExt, join, try_join};
+use futures_util::future::{TryFutureExt, join3, try_join};
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
@@ -21,7 +21,9 @@ use walbraid_schemas::envelope::TableRef;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::Table;
 use walbraid_subscriber::conflicts;
-use walbraid_subscriber::database::catalog::{self, RelationVersion, Session, TruncateScope};
+use walbraid_subscriber::database::catalog::{
+    self, ReaderState, RelationVersion, Session, TruncateScope,
+};
 use walbraid_subscriber::database::target;
 
 use crate::intake::catalog_session::CatalogSession;
@@ -86,6 +88,7 @@ pub(super) struct RelationCheck {
     used: BTreeSet<Oid>,
     /// The tables whose indexes are due for a check.
     indexed: Option<Vec<Oid>>,
+    options: Arc<Options>,
 }
 
 /// The result of a [`RelationCheck`].
@@ -93,6 +96,7 @@ pub(super) struct RelationCheck {
 pub(super) struct RelationReply {
     versions: HashMap<Oid, Option<String>>,
     hidden_indexes: Option<Vec<Row>>,
+    has_reader: bool,
 }
 
 impl RelationCheck {
@@ -102,10 +106,12 @@ impl RelationCheck {
         }
         let versions = catalog::read_versions(session, &self.used);
         let indexes = IndexWatch::read_hidden(session, self.indexed);
-        let (versions, hidden_indexes) = join(versions, indexes).await;
+        let readers = ReaderState::read(session, &self.options);
+        let (versions, hidden_indexes, readers) = join3(versions, indexes, readers).await;
         Ok(RelationReply {
             versions: versions?,
             hidden_indexes,
+            has_reader: readers?.has_reader,
         })
     }
 }
@@ -343,7 +349,11 @@ impl CatalogWatcher {
     pub(super) fn prepare_check(&mut self) -> RelationCheck {
         let used = self.relations.list_used();
         let indexed = self.indexes.list_due(&used);
-        RelationCheck { used, indexed }
+        RelationCheck {
+            used,
+            indexed,
+            options: Arc::clone(&self.rules.options),
+        }
     }
 
     /// Verifies the checked relations. Returns whether a mapping that a record holds is outdated.
@@ -358,6 +368,11 @@ impl CatalogWatcher {
         });
         if let Some(rows) = &reply.hidden_indexes {
             self.indexes.report(rows, &self.relations);
+        }
+        for oid in reply.versions.keys() {
+            for mapped in self.relations.list_mapped(*oid) {
+                mapped.set_has_reader(reply.has_reader);
+            }
         }
         let change_count = self.change_count();
         self.relations.start_period();

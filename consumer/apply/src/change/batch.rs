@@ -40,6 +40,7 @@ pub use self::rows::{Rows, copy_row};
 
 use crate::mapping::{Mapped, Target, target};
 pub use crate::sql::batch_form::{Allowed, Form};
+use crate::table::relation::RelationKind;
 use crate::transaction::unit::Unit;
 
 /// Fewer INSERTs are not worth a COPY, which costs the server as much as three of them. Of four
@@ -146,7 +147,11 @@ fn form_of<'a>(
         Change::Update { .. } | Change::Truncate { .. } | Change::Message { .. } => return None,
     };
     let mapped = target(targets, *table)?;
+    let relation = mapped.relation();
+    let is_in_tree = relation.kind == RelationKind::Partitioned || relation.hindrances.is_partition;
     let may = match form {
+        // Batches group the rows by partition, which would reorder the events of an outbox.
+        Form::Copy if is_in_tree && mapped.has_reader() => false,
         Form::Copy => sharing != Sharing::Nothing,
         Form::Update | Form::Delete => sharing == Sharing::All,
     };

@@ -10,9 +10,9 @@ use super::ChangeEncoder;
 use super::fallback::TableFallback;
 use crate::change::batch::interact;
 use crate::change::failure::{Failure, Place};
-use crate::change::fold::{NetRun, TableFold};
+use crate::change::fold::{FoldedCounts, NetRun, TableFold};
 use crate::mapping::{Mapped, Target, table_of};
-use crate::sql::count_check::ExpectedCount;
+use crate::sql::count_check::{ExpectedCount, check_no_reader};
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
@@ -25,6 +25,7 @@ const TABLES_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub(in crate::worker) struct Folding {
     is_enabled: bool,
+    has_checked_readers: bool,
     tables: Vec<TableFold>,
     bytes: usize,
     /// Set if a net change could not be written. The unit must then rerun row by row.
@@ -69,6 +70,7 @@ impl ChangeEncoder {
         let is_guarded = self.guards.apply_to(mapped);
         let can_guard = || self.group.is_active() && self.guards.can_fold(mapped);
         if !mapped.batch().allowed.fold
+            || mapped.has_reader()
             || fallback == Some(TableFallback::Unfolded)
             || is_guarded && known.is_none() && !can_guard()
         {
@@ -117,6 +119,18 @@ impl ChangeEncoder {
             }));
             return;
         };
+        if let Some(condition) = &mapped.reader_condition
+            && !std::mem::replace(&mut self.folding.has_checked_readers, true)
+        {
+            let step = ExpectedReply::Net {
+                rows: 0,
+                is_checked: true,
+                folded: FoldedCounts::default(),
+                mapped: Arc::clone(&mapped),
+            };
+            out.expecting(step)
+                .execute_once(&check_no_reader(condition));
+        }
         let statements = runs.iter().map(NetRun::statement_count);
         folded.is_batched = statements.sum::<u64>() < folded.total();
         for NetRun {

@@ -12,6 +12,7 @@ use tokio_postgres::{Row, Statement};
 use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
+use super::readers::ReaderState;
 use super::versions::VersionCache;
 
 /// The planner overestimates recursive queries, and would scan whole catalogs to find a few rows.
@@ -27,6 +28,7 @@ pub struct Session {
     sql: Sql,
     prepared: Mutex<HashMap<&'static str, Statement>>,
     pub(super) version_cache: tokio::sync::Mutex<VersionCache>,
+    pub(super) reader_state: tokio::sync::Mutex<Option<ReaderState>>,
 }
 
 impl Session {
@@ -48,6 +50,7 @@ impl Session {
             sql,
             prepared: Mutex::default(),
             version_cache: Default::default(),
+            reader_state: Default::default(),
         })
     }
 
