@@ -6,7 +6,7 @@
 //! Policies, privileges and comments follow.
 //!
 //! The steps run as the apply role. Code is created only for a trusted owner, and nothing may name
-//! walbraid's own schemas.
+//! walbraid's own schemas. In a cascade, a trusted owner creates its objects itself.
 
 mod access;
 mod admission;
@@ -14,6 +14,7 @@ mod label;
 mod merging;
 mod names;
 mod overlay;
+mod owners;
 mod policies;
 mod steps;
 
@@ -44,6 +45,9 @@ pub struct SubscriberRules {
     pub is_two_way: bool,
     /// Grants are applied instead of reported.
     pub replicates_grants: bool,
+    /// The unquoted roles as which the apply role can act, if the subscriber captures its own DDL.
+    #[doc(hidden)]
+    pub acting_roles: BTreeSet<String>,
 }
 
 /// The consequence of a failed step.

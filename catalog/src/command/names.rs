@@ -98,6 +98,10 @@ impl CommandPlanner<'_> {
         step.condition = part.and_then(|part| owns_part(subject, kind, part));
         let is_carried = part.is_some() || dropped.identity.is_none();
         step.role = self.acting_role(subject, is_carried && STRUCTURE.contains(&kind));
+        // The capture knows the owner of a routine.
+        if !is_carried && kind != "ROUTINE" {
+            self.drop_as_owner(&mut step, subject);
+        }
         step
     }
 

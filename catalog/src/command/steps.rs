@@ -27,7 +27,7 @@ impl CommandPlanner<'_> {
             last,
             ..
         } = SchemaOverlay::build(self, target, provisional)?;
-        let first = plan_hierarchy(&source, &target);
+        let first = plan_hierarchy(self, &source, &target);
         if first.has_more {
             return Ok(first);
         }
@@ -115,6 +115,7 @@ impl CommandPlanner<'_> {
                 }
             }
             (ObjectKind::DomainConstraint, _) => step.table = None,
+            (_, StepAction::Create) => self.create_as_owner(&mut step, object),
             _ => {}
         }
         step
@@ -131,7 +132,11 @@ impl CommandPlanner<'_> {
 
 /// A detached partition gets constraints from its parent, and so does a new inheritance child. The
 /// rest is planned once the subscriber's description shows those.
-fn plan_hierarchy(source: &CatalogSchema, target: &CatalogSchema) -> CommandPlan {
+fn plan_hierarchy(
+    planner: &CommandPlanner<'_>,
+    source: &CatalogSchema,
+    target: &CatalogSchema,
+) -> CommandPlan {
     let (mut plan, parts) = (CommandPlan::default(), source.parts());
     for new in source.of_kind(ObjectKind::Table) {
         let parents = statements::list(new, "inherits");
@@ -156,7 +161,9 @@ fn plan_hierarchy(source: &CatalogSchema, target: &CatalogSchema) -> CommandPlan
                 columns.sort_by_key(|column| column.position());
                 plan.created.extend(new.table_name());
                 let sql = statements::create_table(new, &columns, &parents, source);
-                plan.steps.push(make_step(sql));
+                let mut step = make_step(sql);
+                planner.create_as_owner(&mut step, new);
+                plan.steps.push(step);
             }
         }
     }

@@ -19,6 +19,15 @@ use super::SESSION_PURPOSE;
 use super::row_worker::RowWorker;
 use crate::table_sync::gate::lock_requests;
 
+/// The roles that the apply role inherits from and can become, if the database has a capture.
+const ACTING_ROLES: &str = "
+SELECT ARRAY(
+    SELECT rolname::text FROM pg_roles
+    WHERE to_regnamespace('walbraid_ddl') IS NOT NULL AND rolname <> current_user
+        AND pg_has_role(oid, 'USAGE') AND pg_has_role(session_user, oid, CASE
+            WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
+) AS roles";
+
 /// The settings and metrics of DDL replication. They are fixed while a bundle is assigned.
 pub(crate) struct DdlContext {
     pub(crate) config: Arc<Config>,
@@ -83,6 +92,14 @@ impl DdlSession {
             })
         };
         in_time(subscriber.answer_limit(), open).await
+    }
+
+    /// Reads the roles that can create their own objects. A capture can be installed at any time.
+    pub(super) async fn refresh_acting_roles(&mut self) -> Result<(), Failure> {
+        let row = self.sql.query_one(ACTING_ROLES, &[]).await?;
+        let roles: Vec<String> = row.try_get("roles")?;
+        self.rules.acting_roles = roles.into_iter().collect();
+        Ok(())
     }
 }
 

@@ -80,6 +80,7 @@ impl DdlTransaction {
             is_rerun,
         };
         session.worker.begin(&session.sql, &attempt).await?;
+        session.refresh_acting_roles().await?;
         Ok(Self {
             copies: CopyLedger::read(&session.sql, &context.config.stream).await?,
             boundary: StreamBoundary::read(&session.sql, context).await?,

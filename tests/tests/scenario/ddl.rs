@@ -1,6 +1,7 @@
 //! `ddl.mode = "replicate"`: a migration of the publisher alone reaches the subscriber.
 
 mod access;
+mod cascade;
 mod copies;
 mod index_builds;
 mod lost_schemas;

@@ -66,7 +66,7 @@ pub struct AccessHolder {
     pub comment: Option<String>,
     /// The privileges of other roles than the owner, each with its unquoted grantor.
     pub grants: Vec<(RoleGrant, String)>,
-    /// The privileges that other roles would get by default if its owner created it now.
+    /// The privileges that others would get by default if its owner or the apply role created it.
     pub default_grants: Vec<RoleGrant>,
 }
 

@@ -79,8 +79,8 @@ impl AccessPlanner<'_> {
         steps
     }
 
-    /// The apply role creates an object before it gives it away, so PostgreSQL does not use the
-    /// owner's default privileges. This applies them for the roles that the publisher lacks.
+    /// PostgreSQL uses only the default privileges of the creator, which is the apply role or the
+    /// owner. This applies those of both, for the roles that the publisher lacks.
     pub(super) fn plan_default_grants(&self, rules: &HeldRules<'_>, plan: &mut CommandPlan) {
         let holder = rules.holder;
         if !rules.is_created || self.closed.contains(&holder.address.1) {

@@ -93,7 +93,8 @@ CROSS JOIN LATERAL (
     SELECT array_agg(CASE WHEN grantee <> 0 THEN pg_get_userbyid(grantee)::text END),
         array_agg(privilege_type), array_agg(is_grantable)
     FROM pg_default_acl, aclexplode(CASE WHEN cardinality(defaclacl) > 0 THEN defaclacl END)
-    WHERE defaclrole = h.owner AND grantee <> h.owner
+    WHERE (defaclrole = h.owner OR pg_get_userbyid(defaclrole) = current_user)
+        AND grantee <> h.owner
         AND (defaclnamespace = 0 OR defaclnamespace = n.oid)
         AND defaclobjtype::text = ('{"TABLE": "r", "VIEW": "r", "MATERIALIZED VIEW": "r",
             "SEQUENCE": "S", "ROUTINE": "f", "TYPE": "T", "DOMAIN": "T", "SCHEMA": "n"}'::jsonb
