@@ -10,11 +10,15 @@ use walbraid_schemas::snapshot::Message;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::ExportConfig;
+use crate::handover::remove_predecessor;
 use crate::listing::has_followed;
 use crate::producer::TransactionalProducer;
-use crate::state::{ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, TableListing, encode};
+use crate::state::{
+    ExportEnd, ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, TableListing, encode,
+};
 use crate::state_topic::{StateReader, write_records};
 use crate::table_topics::list_former_tables;
+use crate::takeover::open_successor;
 use crate::topics::TopicAdmin;
 use crate::writer::read_clock_us;
 
@@ -36,6 +40,9 @@ pub struct ExportStatus {
     pub tables: Vec<ExportedTable>,
     /// The tables that were dropped, renamed, unpublished or excluded, and have left a topic.
     pub former_tables: Vec<FormerTable>,
+    /// Set once a cutover has ended the export. It keeps its position, and has no stop.
+    #[doc(hidden)]
+    pub end: Option<ExportEnd>,
 }
 
 /// A table that is no longer exported.
@@ -116,7 +123,9 @@ impl ExportWatch {
             unheld_lsn: state.progress.as_ref().map(|one| one.exported_lsn),
             commit_time: commit_time_us
                 .map(|time| SystemTime::UNIX_EPOCH + Duration::from_micros(time.unsigned_abs())),
-            stop: state.stop.clone(),
+            // An exporter of an earlier release reports the seal as an error.
+            stop: state.stop.clone().filter(|_| state.end.is_none()),
+            end: state.end.clone(),
             open_requests: state.requests.len() + renamed.count(),
             tables: tables.collect(),
             former_tables: former.collect(),
@@ -138,14 +147,23 @@ impl ExportWatch {
     /// with existing rows follows a recreated stream by itself.
     #[doc(hidden)]
     pub async fn needs_reset(&self, config: &ExportConfig) -> Result<bool, Stop> {
+        if self.state.end.is_some() {
+            return Ok(false);
+        }
         let mut requests = self.state.requests.values();
         let is_requested = requests.any(|request| *request == ExportRequest::Reset);
         let Some(progress) = self.state.find_oldest_progress().filter(|_| !is_requested) else {
             return Ok(false);
         };
-        let position = ReadPosition::from_json(&progress.position)?;
         let (source, options) = (&config.source, &config.source_options);
         let read = async {
+            if progress.is_unread() {
+                return open_successor(config, progress.start_lsn, false)
+                    .await
+                    .map(drop);
+            }
+            let position =
+                ReadPosition::from_json(&progress.position).map_err(Failure::Definite)?;
             let mut reader = TransactionReader::resume(source, options, &position, false).await?;
             reader.poll_piece().await.map(drop)
         };
@@ -160,11 +178,15 @@ impl ExportWatch {
         }
     }
 
-    /// Cancels the export's copies and deletes its state topic. The table topics stay.
+    /// Cancels the export's copies and deletes its state topic, and the sealed one of a
+    /// predecessor whose stream is gone. The table topics stay.
     pub async fn remove_export(self, config: &ExportConfig) -> Result<(), Stop> {
         let (topics, progress) = (config.side_topics(), self.state.progress.as_ref());
         let position = progress.and_then(|one| ReadPosition::from_json(&one.position).ok());
         drop(self.reader);
+        if let Some(predecessor) = &self.state.predecessor {
+            Box::pin(remove_predecessor(config, predecessor)).await?;
+        }
         if let Some(position) = position
             && topics.exist().await?
         {

@@ -127,7 +127,7 @@ impl<'a> EncoderFactory<'a> {
         self.check_avro_name(state, &name, &encoder)
             .map_err(Failure::Definite)?;
         let entry = state.tables().get(&name).cloned().unwrap_or_default();
-        let has_other_writer = entry.schemas.key.is_some() || config.start_lsn.is_some();
+        let has_other_writer = entry.schemas.key.is_some() || state.has_other_writer(config);
         let history = entry.schemas.key_history.clone();
         let mut registration = TableRegistration {
             name,

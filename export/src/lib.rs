@@ -12,6 +12,7 @@ mod copies;
 mod encoders;
 mod event_output;
 mod exposure;
+mod handover;
 mod letter_case;
 mod links;
 mod listing;
@@ -36,8 +37,9 @@ pub use admin::{
     send_requests,
 };
 pub use config::ExportConfig;
+pub use handover::{end_export, hand_over_export, record_export_baseline};
 pub use listing::MARK_HINT;
 pub use pipeline::{run, run_with_readiness};
-pub use state::{ExportRequest, ExportStop};
+pub use state::{ExportEnd, ExportRequest, ExportStop};
 pub use table_topics::check_topic_names;
 pub use topics::{check_state_topic, check_topic_collisions};

@@ -8,7 +8,7 @@ mod sessions;
 mod stops;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
@@ -28,6 +28,7 @@ use self::sessions::run_sessions;
 use self::stops::{StopTracker, record_stop};
 use crate::config::ExportConfig;
 use crate::context::SessionContext;
+use crate::handover::read_state;
 use crate::metrics::ExportMetrics;
 use crate::state::ExportStop;
 use crate::topics::{PRIVILEGES_HINT, TopicAdmin};
@@ -37,6 +38,7 @@ const STANDBY_NOTICE: Duration = Duration::from_secs(5);
 
 /// Registers the export's metrics, and returns the future that exports until `shutdown`, or until
 /// a person must act. With [`ExportConfig::waits_on_error`], it waits for that instead.
+/// It also ends, without an error, once a cutover has ended the export.
 pub fn run(
     config: ExportConfig,
     registry: &mut Registry,
@@ -64,6 +66,7 @@ pub fn run_with_readiness(
         shutdown,
         last_link_lsn: AtomicU64::default(),
         successes: AtomicU64::default(),
+        has_ended: AtomicBool::default(),
     });
     let metrics = context.metrics.clone();
     let is_ready = move || metrics.active.get() == 1 || metrics.standby.get() == 1;
@@ -79,7 +82,7 @@ async fn supervise_exporter(context: Arc<SessionContext>) -> Result<(), Stop> {
     task.spawn(Box::pin(async move { run_exporter(&shared).await }));
     let stop = match task.join_next().await {
         Some(Ok(Ok(()) | Err(Failure::Shutdown))) | None => {
-            if context.shutdown.is_cancelled() {
+            if context.shutdown.is_cancelled() || context.has_ended.load(Ordering::Relaxed) {
                 return Ok(());
             }
             Stop::new(StopKind::Internal, "a thread of the export has ended")
@@ -114,7 +117,7 @@ async fn run_exporter(context: &SessionContext) -> Result<(), Failure> {
 async fn run_member(context: &SessionContext, stops: &mut StopTracker<'_>) -> Result<(), Failure> {
     let (config, shutdown) = (&context.config, &context.shutdown);
     let created = shutdown
-        .run_until_cancelled(create_state_topic(config))
+        .run_until_cancelled(create_state_topic(context))
         .await;
     created.ok_or(Failure::Shutdown)??;
     let clients = Clients {
@@ -157,13 +160,21 @@ async fn run_member(context: &SessionContext, stops: &mut StopTracker<'_>) -> Re
     ended
 }
 
-/// Waits for Kafka if necessary. The stream's topic must exist.
-async fn create_state_topic(config: &ExportConfig) -> Result<(), Failure> {
+/// Waits for Kafka if necessary. The stream's topic must exist, unless the export has ended.
+async fn create_state_topic(context: &SessionContext) -> Result<(), Failure> {
+    let config = &context.config;
     let (admin, mut retry) = (TopicAdmin::new(config)?, Retry::new("connecting to Kafka"));
     loop {
         let create = async {
             let topic = &config.source.kafka.topic;
-            admin.require_topic(topic, SET_UP_OR_RESYNC).await?;
+            let required = admin.require_topic(topic, SET_UP_OR_RESYNC).await;
+            if let Err(Failure::Definite(stop)) = &required
+                && stop.kind == StopKind::TopicMissing
+                && let Some(state) = read_state(config).await?
+            {
+                context.end_if_sealed(&state)?;
+            }
+            required?;
             Ok(admin.create_state_topic(config).await?)
         };
         match create.await {

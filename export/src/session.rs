@@ -145,6 +145,7 @@ impl<'a> ExportSession<'a> {
     async fn follow_tables(&mut self, inventories: Vec<Inventory>) -> Result<bool, Failure> {
         let state = &mut self.writer.state;
         self.state_reader.read_fetched(state, true)?;
+        self.context.end_if_sealed(state)?;
         if state
             .requests
             .values()

@@ -11,6 +11,7 @@ mod request;
 mod route;
 mod schemas;
 mod stop;
+mod succession;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,8 @@ pub use request::*;
 pub(crate) use route::RouteState;
 pub(crate) use schemas::*;
 pub use stop::*;
+pub use succession::ExportEnd;
+pub(crate) use succession::ExportPredecessor;
 pub(crate) use table::*;
 
 /// The last record of each commit.
@@ -38,6 +41,9 @@ pub(crate) const OWNER_KEY: &str = "owner";
 pub(crate) const STOP_KEY: &str = "stop";
 pub(crate) const REQUEST_PREFIX: &str = "request/";
 const RESET_KEY: &str = "reset";
+const END_KEY: &str = "end";
+const BASELINE_KEY: &str = "baseline";
+const PREDECESSOR_KEY: &str = "predecessor";
 const TABLE_PREFIX: &str = "table/";
 const ROUTE_PREFIX: &str = "route/";
 const INVENTORY_PREFIX: &str = "inventory/";
@@ -62,6 +68,11 @@ pub(crate) struct ExportState {
     /// The progress before the last reset, from which outbox records and messages continue.
     pub(crate) before_reset: Option<ExportProgress>,
     pub(crate) stop: Option<ExportStop>,
+    /// Set once a cutover has sealed the state.
+    pub(crate) end: Option<ExportEnd>,
+    /// Whether `inventory` is the baseline of a hand-over that has not happened yet.
+    pub(crate) awaits_handover: bool,
+    pub(crate) predecessor: Option<ExportPredecessor>,
     /// By key, which orders them by time.
     pub(crate) requests: BTreeMap<String, ExportRequest>,
     tables: BTreeMap<TableName, TableState>,
@@ -86,6 +97,10 @@ impl ExportState {
             }
         } else if key == RESET_KEY {
             self.before_reset = parse(key, value)?;
+        } else if key == BASELINE_KEY {
+            self.awaits_handover = value.is_some();
+        } else if key == PREDECESSOR_KEY {
+            self.predecessor = parse(key, value)?;
         } else if let Some(name) = key.strip_prefix(TABLE_PREFIX) {
             let (schema, name): (String, String) =
                 serde_json::from_str(name).map_err(|_| unreadable(key))?;
@@ -126,6 +141,8 @@ impl ExportState {
     pub(crate) fn apply_foreign(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Stop> {
         if key == STOP_KEY {
             self.stop = parse(key, value)?;
+        } else if key == END_KEY {
+            self.end = parse(key, value)?;
         } else if key.starts_with(REQUEST_PREFIX) {
             match parse(key, value)? {
                 Some(request) => self.requests.insert(key.to_owned(), request),

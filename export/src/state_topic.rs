@@ -13,9 +13,11 @@ use walbraid_kafka::Error;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_kafka::error::classify_call;
 use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION};
+use walbraid_reader::error::Failure;
 
 use crate::admin::ExportWatch;
 use crate::config::ExportConfig;
+use crate::producer::TransactionalProducer;
 use crate::state::{
     ExportState, ExportStop, OWNER_KEY, PROGRESS_KEY, REQUEST_PREFIX, STOP_KEY, StateRecord,
 };
@@ -93,12 +95,21 @@ impl StateReader {
         Ok(())
     }
 
-    /// Reads up to the owner record with this value. No earlier exporter can write after it.
-    pub(crate) async fn read_to_owner(
+    /// Reads the final state of the exporters that `producer` has fenced.
+    pub(crate) async fn take_ownership(
         &mut self,
         state: &mut ExportState,
-        owner: &[u8],
-    ) -> Result<(), Error> {
+        producer: &TransactionalProducer,
+    ) -> Result<(), Failure> {
+        let owner = format!("\"{}\"", uuid::Uuid::new_v4()).into_bytes();
+        producer
+            .commit(&[(OWNER_KEY.to_owned(), Some(owner.clone()))])
+            .await?;
+        Ok(self.read_to_owner(state, &owner).await?)
+    }
+
+    /// Reads up to the owner record with this value. No earlier exporter can write after it.
+    async fn read_to_owner(&mut self, state: &mut ExportState, owner: &[u8]) -> Result<(), Error> {
         let failed = |error| classify(error, &self.topic);
         loop {
             // The topic's end can come first: the record is visible only after its commit marker.

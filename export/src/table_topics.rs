@@ -213,8 +213,7 @@ impl<'a> TableTopics<'a> {
                 );
             } else if before.is_none()
                 && !entry.has_events
-                // An export with a start LSN continues the topics of another program.
-                && config.start_lsn.is_none()
+                && !state.has_other_writer(config)
                 && !created.contains(&name)
             {
                 let topic = topic.filter(|one| !shared_ids.contains(&one.id));

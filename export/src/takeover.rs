@@ -15,7 +15,7 @@ use crate::links::BUSY_POLL;
 use crate::listing::{follow_inventory, reset_state};
 use crate::producer::TransactionalProducer;
 use crate::session::ExportSession;
-use crate::state::{ExportProgress, ExportState, OWNER_KEY, follow_requests};
+use crate::state::{ExportProgress, ExportState, follow_requests};
 use crate::state_topic::StateReader;
 use crate::writer::ExportWriter;
 
@@ -29,11 +29,11 @@ pub(crate) async fn open_session<'a>(
 ) -> Result<ExportSession<'a>, Failure> {
     let (config, metrics) = (&context.config, &context.metrics);
     let (mut state_reader, mut state) = (StateReader::open(config)?, ExportState::default());
-    let owner = format!("\"{}\"", uuid::Uuid::new_v4()).into_bytes();
-    producer
-        .commit(&[(OWNER_KEY.to_owned(), Some(owner.clone()))])
-        .await?;
-    state_reader.read_to_owner(&mut state, &owner).await?;
+    state_reader.take_ownership(&mut state, producer).await?;
+    context.end_if_sealed(&state)?;
+    if state.awaits_handover {
+        return Err(describe_unfinished_cutover());
+    }
     if state.stop.as_ref().is_some_and(|stop| !stop.is_retrying) {
         state.clear_stop();
     }
@@ -82,9 +82,15 @@ async fn resume_reader(
     config: &ExportConfig,
     state: &mut ExportState,
 ) -> Result<Option<TransactionReader>, Failure> {
-    let Some(progress) = &state.progress else {
+    let Some(progress) = &mut state.progress else {
         return Ok(None);
     };
+    if progress.is_unread() {
+        let reader = open_successor(config, progress.start_lsn, true).await?;
+        let reader = reader.ok_or_else(describe_unfinished_cutover)?;
+        progress.position = reader.position().to_json();
+        return Ok(Some(reader));
+    }
     let position = ReadPosition::from_json(&progress.position).map_err(Failure::Definite)?;
     let (source, options) = (&config.source, &config.source_options);
     match TransactionReader::resume(source, options, &position, true).await {
@@ -100,6 +106,32 @@ async fn resume_reader(
         }
         resumed => resumed.map(Some),
     }
+}
+
+/// A reader for an export that was handed over at `start`, unless the topic is still empty.
+pub(crate) async fn open_successor(
+    config: &ExportConfig,
+    start: Lsn,
+    follows: bool,
+) -> Result<Option<TransactionReader>, Failure> {
+    let options = &config.source_options;
+    Box::pin(TransactionReader::open(
+        &config.source,
+        options,
+        Start::After(start),
+        follows,
+    ))
+    .await
+}
+
+fn describe_unfinished_cutover() -> Failure {
+    let message = "the cutover has not finished moving the export";
+    let stop = Stop::new(StopKind::PipelineStopped, message).hint(
+        "If the cutover was interrupted, repeat it. To start a new export instead, stop this one \
+         and run \"walbraid teardown --export-only\".",
+    );
+    let cause = Cause::Kafka;
+    Failure::Transient(Transient { cause, stop })
 }
 
 async fn open_reader(config: &ExportConfig, start: Start) -> Result<TransactionReader, Failure> {

@@ -6,7 +6,7 @@ use walbraid_schemas::{Column, Stop, Table};
 
 use crate::config::ExportConfig;
 use crate::exposure::{require_exclusion, require_masks};
-use crate::listing::{check_former_name, trace_root_exclusions};
+use crate::listing::{check_former_name, follow_inherited_columns, trace_root_exclusions};
 use crate::state::ExportState;
 
 /// Fails if a column is exported in clear although its earlier name is still masked or excluded.
@@ -17,6 +17,7 @@ pub(crate) fn follow_hidden_columns(
     (table, facts): (&Table, &TableFacts),
 ) -> Result<(), Stop> {
     let (events, name) = (&config.events, TableName::new(&table.schema, &table.name));
+    follow_inherited_columns(state, config, (table, facts))?;
     follow_exclusions(state, config, (table, facts))?;
     if events.masks.columns.is_empty() {
         return check_former_name(state, config, (table, facts));
@@ -34,10 +35,23 @@ pub(crate) fn follow_hidden_columns(
     }
     let before = state.tables().get(&name).map(|one| &one.masked_columns);
     let has_masks = !masked.is_empty();
+    // A producer that is behind finds no number, or another one, for a column that is renamed in
+    // later rows.
+    let numbers = Vec::from_iter(table.columns.iter().map(|one| find_number(facts, one)));
+    let may_be_renamed = |number: i16, former: &str| {
+        let has_name = table.columns.iter().any(|one| one.name == former);
+        !numbers.contains(&Some(number)) && (has_name || numbers.contains(&None))
+    };
     let others = before
         .into_iter()
         .flatten()
-        .filter(|(oid, ..)| *oid != facts.oid && may_exist(state, *oid));
+        .filter(|(oid, number, former)| {
+            if *oid == facts.oid {
+                may_be_renamed(*number, former)
+            } else {
+                may_exist(state, *oid)
+            }
+        });
     masked.extend(others.cloned());
     if has_masks && before != Some(&masked) {
         state.change_table(&name).masked_columns = masked;

@@ -33,7 +33,7 @@ pub(super) fn find_source(state: &ExportState, oid: u32) -> Option<&Member> {
 }
 
 /// The earlier name of a member's rows, if its settings must not be lost.
-fn find_guarded_name(
+pub(super) fn find_guarded_name(
     state: &ExportState,
     config: &ExportConfig,
     member: &Member,

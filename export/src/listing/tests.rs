@@ -1,5 +1,6 @@
 //! Tests the decisions about rows and marks, without servers. This file has the fixtures.
 
+mod handover;
 mod inventories;
 mod marks;
 mod masks;

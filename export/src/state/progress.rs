@@ -7,12 +7,14 @@ use walbraid_schemas::Lsn;
 const FORMAT: u32 = 1;
 /// The version during a replay. Version 0.2.0 would lose the held changes, and refuses it.
 const REPLAY_FORMAT: u32 = 2;
+/// The version of a sealed state. Version 0.4.0 would go on exporting, and refuses it.
+const SEALED_FORMAT: u32 = 3;
 
 /// How far the stream has been exported.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct ExportProgress {
     format: u32,
-    /// The reader's position, in its own text.
+    /// The reader's position, in its own text. It is empty after a hand-over.
     pub(crate) position: String,
     /// The export consists of the transactions that end above this LSN.
     pub(crate) start_lsn: Lsn,
@@ -46,13 +48,25 @@ impl ExportProgress {
         }
     }
 
+    /// The progress after a hand-over, when the topic may not have a position yet.
+    pub(crate) fn start_unread(start_lsn: Lsn) -> Self {
+        Self::start(String::new(), start_lsn)
+    }
+
+    pub(crate) fn is_unread(&self) -> bool {
+        self.position.is_empty()
+    }
+
+    pub(super) fn seal(&mut self) {
+        self.format = SEALED_FORMAT;
+    }
+
     pub(super) fn is_readable(&self) -> bool {
-        self.format
-            == if self.replay.is_some() {
-                REPLAY_FORMAT
-            } else {
-                FORMAT
-            }
+        match self.format {
+            FORMAT => self.replay.is_none(),
+            REPLAY_FORMAT => self.replay.is_some(),
+            format => format == SEALED_FORMAT,
+        }
     }
 
     /// The progress that all tables have made.

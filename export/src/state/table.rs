@@ -75,6 +75,9 @@ pub(crate) struct TableState {
     /// The excluded columns of a partitioned table that inventories have shown under new names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) root_exclusions: Vec<RootExclusion>,
+    /// The columns that were hidden on another server, until their numbers on this one are known.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) inherited_columns: Vec<InheritedColumn>,
     /// The name under which its rows were published before, if that has masks or exclusions, or is
     /// an outbox.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -142,6 +145,24 @@ impl RootExclusion {
             ..self.clone()
         }
     }
+}
+
+/// A column that was masked or excluded on the server from which the export has moved.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub(crate) struct InheritedColumn {
+    /// The OID of the table that may have it.
+    pub(crate) oid: u32,
+    /// Its last name on that server.
+    pub(crate) name: String,
+    /// The names that the pattern matched.
+    pub(crate) former_table: TableName,
+    pub(crate) former_column: String,
+    /// The table's columns on that server, without generated ones.
+    pub(crate) known_names: Vec<String>,
+    /// Whether rows are expected to have them in that order.
+    pub(crate) is_ordered: bool,
+    /// The highest column number on this server while the table had no other names.
+    pub(crate) last_column: Option<i16>,
 }
 
 /// A table's part in the replay.
