@@ -3,7 +3,7 @@
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Column, Stop, StopKind, Table};
+use walbraid_schemas::{Column, Stop, StopKind, Table, quote};
 
 use crate::config::ExportConfig;
 
@@ -11,8 +11,8 @@ const PARTITION_HINT: &str = "Add a pattern that matches the names of all partit
     that ends in *, or remove the parent's pattern.";
 
 impl ExportConfig {
-    /// Fails if a mask or an exclusion misses the table only by case, or if an exclusion matches
-    /// only a table of which it is a partition.
+    /// Fails if a mask or an exclusion misses the table only by case, if an exclusion matches
+    /// only a table of which it is a partition, or if a generated column would bypass either.
     #[doc(hidden)]
     pub fn check_patterns(&self, (table, facts): (&Table, &TableFacts)) -> Result<(), Stop> {
         self.check_pattern_case((table, facts))?;
@@ -34,8 +34,77 @@ impl ExportConfig {
                 require_exclusion(self, (table, column), other, &detail, PARTITION_HINT)?;
             }
         }
+        self.check_generated_columns((table, facts))
+    }
+
+    /// Fails if events would have a column in clear that is generated from a masked or excluded
+    /// one, unless `include_columns` names it without wildcards.
+    #[doc(hidden)]
+    pub fn check_generated_columns(
+        &self,
+        (table, facts): (&Table, &TableFacts),
+    ) -> Result<(), Stop> {
+        let name = TableName::new(&table.schema, &table.name);
+        for column in &table.columns {
+            if let Some(source) = find_hidden_source(self, (table, facts), column)
+                && self.may_export((table, facts), column)
+                && !self.is_masked(&name, &column.name)
+                && !is_included_by_name(self, table, &column.name)
+            {
+                let message = format!(
+                    "cannot export column \"{}\" of table {name}, because it is generated from \
+                     masked or excluded column \"{source}\"",
+                    column.name
+                );
+                let hint = describe_choices(self, table, column);
+                return Err(Stop::new(StopKind::SubscriberShape, message).hint(hint));
+            }
+        }
         Ok(())
     }
+}
+
+/// A masked or excluded column from which `column` is generated.
+fn find_hidden_source<'a>(
+    config: &ExportConfig,
+    (table, facts): (&'a Table, &'a TableFacts),
+    column: &Column,
+) -> Option<&'a String> {
+    let sources = &facts.find_column(&column.name)?.generated_from;
+    // The catalog can be ahead of the stream. A source that was renamed since then may be any
+    // column that has no facts.
+    let is_renamed = sources.iter().any(|one| facts.find_column(one).is_none());
+    let names = table.columns.iter().map(|one| &one.name);
+    let former = names.filter(|one| is_renamed && facts.find_column(one).is_none());
+    former.chain(sources).find(|source| {
+        let name = TableName::new(&table.schema, &table.name);
+        config.is_masked(&name, source)
+            || !(config.events).includes_column(&table.schema, &table.name, source)
+    })
+}
+
+/// The hint for a column that is generated from a hidden one.
+fn describe_choices(config: &ExportConfig, table: &Table, column: &Column) -> String {
+    let prefix = quote::readable(&table.schema, &table.name);
+    let pattern = format!("{prefix}.{}", quote::identifier(&column.name));
+    let mut included = config.events.include_columns.iter();
+    // The first pattern for a table leaves out all of its other columns.
+    let others = if included.any(|one| one.matches_table(&table.schema, &table.name)) {
+        String::new()
+    } else {
+        format!(" and '{prefix}.*'")
+    };
+    format!(
+        "Mask it, or add '{pattern}' to \"export.exclude_columns\". A key's column can only be \
+         hashed. To export it in clear, add that pattern{others} to \"export.include_columns\"."
+    )
+}
+
+/// Whether `include_columns` names the column without wildcards.
+fn is_included_by_name(config: &ExportConfig, table: &Table, column: &str) -> bool {
+    let mut included = config.events.include_columns.iter();
+    included
+        .any(|one| one.names_one_column() && one.matches_column(&table.schema, &table.name, column))
 }
 
 /// Fails if values have a column that a filter leaves out under its other name. A column that
@@ -49,9 +118,7 @@ pub(crate) fn require_exclusion(
 ) -> Result<(), Stop> {
     let (events, schema, name, column) = (&config.events, &table.schema, &table.name, &column.name);
     let included = || events.include_columns.iter();
-    let names_it =
-        |one: &Pattern| one.names_one_column() && one.matches_column(schema, name, column);
-    if !events.includes_column(schema, name, column) || included().any(names_it) {
+    if !events.includes_column(schema, name, column) || is_included_by_name(config, table, column) {
         return Ok(());
     }
     let matches = |one: &Pattern, column| one.matches_any_case(&other.schema, &other.name, column);

@@ -68,6 +68,11 @@ pub struct ColumnFacts {
     /// The default expression, as PostgreSQL prints it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
+    /// For a stored generated column, the columns that it is computed from, published or not.
+    /// Earlier producers do not write them.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub generated_from: Vec<String>,
     /// The column's type.
     #[serde(rename = "type")]
     pub column_type: TypeFacts,

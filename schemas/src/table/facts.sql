@@ -1,5 +1,5 @@
 WITH RECURSIVE columns AS (
-    SELECT attrelid, attnum, attname, atttypid, attnotnull
+    SELECT attrelid, attnum, attname, atttypid, attnotnull, attgenerated
     FROM pg_attribute
     WHERE attrelid = ANY ($1::oid[]) AND attnum > 0 AND NOT attisdropped
 ), steps AS (
@@ -40,6 +40,18 @@ WITH RECURSIVE columns AS (
             FROM pg_attrdef d
             JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.adrelid, d.adnum)
             WHERE (d.adrelid, d.adnum) = (c.attrelid, c.attnum) AND a.attgenerated = ''),
+        'generated_from', CASE WHEN c.attgenerated = 's' THEN (
+            SELECT json_agg(a.attname ORDER BY a.attnum)
+            FROM pg_attrdef d
+            -- PostgreSQL 14 records the dependencies for the column, not for its expression.
+            CROSS JOIN LATERAL (
+                VALUES (d.tableoid, d.oid, 0), ('pg_class'::regclass::oid, d.adrelid, d.adnum)
+            ) dependent (classid, objid, objsubid)
+            JOIN pg_depend p USING (classid, objid, objsubid)
+            JOIN pg_attribute a ON (a.attrelid, a.attnum) = (p.refobjid, p.refobjsubid)
+            WHERE (d.adrelid, d.adnum) = (c.attrelid, c.attnum)
+                AND p.refclassid = 'pg_class'::regclass AND a.attnum > 0 AND a.attnum <> c.attnum
+        ) END,
         'type', t.facts,
         'element_type', e.facts
     ) ORDER BY c.attnum) AS facts
@@ -98,7 +110,7 @@ SELECT wanted.oid, json_strip_nulls(json_build_object(
         JOIN pg_class c ON c.oid = a.relid AND c.oid <> wanted.oid
         JOIN pg_namespace n ON n.oid = c.relnamespace),
     'columns', described.facts
-))::text
+))::text AS facts
 FROM unnest($1::oid[]) AS wanted (oid)
 LEFT JOIN described ON described.attrelid = wanted.oid
 LEFT JOIN indexes first ON first.indrelid = wanted.oid AND first.place = 1

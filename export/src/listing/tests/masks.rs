@@ -165,6 +165,54 @@ fn a_partition_is_refused_if_an_exclusion_matches_only_its_parent() {
     }
 }
 
+#[test]
+fn a_column_that_is_generated_from_a_hidden_one_needs_a_decision() {
+    // `#` masks a column. The source is `v`, which the catalog may already know as `renamed`.
+    for (settings, generated, is_refused) in [
+        ("", "g", false),
+        ("#t.other -t.other", "g", false),
+        ("#t.v", "g", true),
+        ("-t.v", "g", true),
+        ("+t.g*", "g", true),
+        ("#t.v +t.*", "g", true),
+        ("#t.v +t.* +*.g", "g", true),
+        ("#t.v +t.* +t.\"g\"", "g", false),
+        ("#t.v -t.\"g\"", "g", false),
+        ("#t.v #t.g", "g", false),
+        ("+t.id", "g", false),
+        ("#t.v -t.id", "id", true),
+        ("#t.v #t.id", "id", false),
+    ] {
+        let mut export = TestExport::new();
+        set_filters(&mut export.config, settings);
+        for mask in settings.split(' ').filter_map(|one| one.strip_prefix('#')) {
+            add_mask(&mut export, &format!("public.{mask}"));
+        }
+        let table = define_table("t", &["id", "v", "other", "g"]);
+        for source in ["v", "renamed"] {
+            let mut facts = TableFacts::default();
+            for column in table
+                .columns
+                .iter()
+                .filter(|one| one.name != "v" || source == "v")
+            {
+                let mut one = ColumnFacts::default();
+                one.name.clone_from(&column.name);
+                if one.name == generated {
+                    one.generated_from.push(source.to_owned());
+                }
+                facts.columns.push(one);
+            }
+            let result = export.config.check_patterns((&table, &facts));
+            assert_eq!(
+                result.is_err(),
+                is_refused,
+                "{settings}, {source}: {result:?}"
+            );
+        }
+    }
+}
+
 /// Prepares events of the table with `OID`, whose second column has this name.
 fn follow_names(export: &mut TestExport, table: &str, column: &str) -> Result<(), Stop> {
     follow_columns(export, table, &["id", column])

@@ -278,6 +278,42 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_generated_column_does_not_expose_a_masked_one() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let add = |name: &str| {
+            format!("ALTER TABLE t ADD {name} text GENERATED ALWAYS AS (lower(v)) STORED")
+        };
+        let create = format!(
+            "CREATE TABLE t (id int PRIMARY KEY, v text); {}; INSERT INTO t VALUES (1, 'Secret');
+             ALTER PUBLICATION {PUBLICATION} SET (publish_generated_columns = stored)",
+            add("w")
+        );
+        publisher.run(&create).await;
+        let mut config = alone(&bed);
+        config.text("export", "mask_columns", "public.t.v=1");
+        let refused = bed.not_set_up(&config);
+        let check = refused.run(&["check"]).await;
+        assert!(
+            check.code != 0 && check.stdout.contains("is generated from"),
+            "{}",
+            check.stdout
+        );
+        assert!(refused.run(&["setup"]).await.stops(26).contains("\"w\""));
+
+        config.text("export", "exclude_columns", "public.t.w");
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        let mut exporter = start_marking(&pipeline, "export");
+        wait(&pipeline).await;
+        let later = format!("{}; INSERT INTO t VALUES (2, 'Secret')", add("x"));
+        publisher.run(&later).await;
+        assert!(exporter.stops(26).await.contains("\"x\""));
+        assert_eq!(crate::export::events(&bed, "t").await, ["r 1 *"]);
+        pipeline.producer.take().unwrap().kill().await;
+    }
+
+    #[tokio::test]
     async fn a_hashed_key_that_values_leave_out_does_not_escape_its_mask() {
         for rename in ["RENAME email TO address", "RENAME TO u"] {
             let bed = Bed::new().await;
