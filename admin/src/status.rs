@@ -9,6 +9,7 @@
 //! holds the result.
 
 pub mod copies;
+mod departure;
 mod drift;
 pub mod export;
 pub mod failover;
@@ -55,6 +56,7 @@ use crate::stream_slot;
 use crate::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
 use crate::subscriber::{location, progress};
 use crate::write_gate::read_closure;
+use departure::PublisherDeparture;
 use export::ExportReport;
 use failover::FailoverReport;
 use lane::LaneReport;
@@ -74,8 +76,7 @@ pub struct PublisherStatus {
     jobs: Option<JobTable>,
     gaps: Vec<RowGap>,
     empty_publications: Option<EmptyPublications>,
-    /// Says that a switch has closed the database to writes, if one has.
-    pub closure: Option<String>,
+    departure: Option<PublisherDeparture>,
 }
 
 /// The subscriber's record of the stream.
@@ -439,7 +440,7 @@ async fn ask_publisher(
         jobs: JobTable::read(&publisher).await?,
         gaps: RowGap::find_all(config, &publisher).await?,
         empty_publications: EmptyPublications::find(config, &publisher).await?,
-        closure: describe_closure(&publisher).await?,
+        departure: PublisherDeparture::read(&publisher).await?,
     };
     if stream_slot::is_on_standby(config) {
         return Ok((status, None));

@@ -9,6 +9,7 @@
 //! an uncommitted step back.
 
 mod closure;
+pub(crate) mod departure;
 mod logins;
 mod sessions;
 pub(crate) mod step;

@@ -214,6 +214,7 @@ pub(crate) async fn open_subscriber(
     {
         operator.report(write_gate::OPENED_SUBSCRIBER);
     }
+    write_gate::departure::unmark_subscriber(config, subscriber, operator).await;
     Ok(())
 }
 

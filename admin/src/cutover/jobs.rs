@@ -154,6 +154,9 @@ impl CutoverProcedure<'_> {
             ))
             .await?;
             self.jobs().finish(found).await;
+            if self.reverse.is_some() {
+                super::readers::record_departure(self.config, &self.publisher, self.operator).await;
+            }
         }
         Ok(())
     }

@@ -71,6 +71,7 @@ impl ExportReport {
 
     pub fn state(&self) -> &'static str {
         match &self.status.stop {
+            _ if self.has_ended() => "stopped",
             Some(stop) if !stop.is_retrying => "stopped",
             _ if !self.has_exporter => "down",
             Some(_) => "retrying",
@@ -79,6 +80,11 @@ impl ExportReport {
             None if self.count_pending() > 0 => "copying",
             None => "running",
         }
+    }
+
+    /// Whether a cutover has moved the export, or left it behind.
+    pub(super) fn has_ended(&self) -> bool {
+        self.status.end.is_some()
     }
 
     pub(super) fn count_pending(&self) -> usize {
@@ -136,6 +142,16 @@ impl ExportReport {
 
     /// Why the export is stopped, retrying, down or stalled.
     pub fn explain(&self) -> Option<Reason> {
+        if let Some(end) = &self.status.end {
+            let message = match &end.successor_topic {
+                Some(topic) => format!("a cutover has moved it to the stream of topic \"{topic}\""),
+                None => "a cutover has ended it".to_owned(),
+            };
+            return Some(Reason {
+                hint: Some("See \"walbraid help other-readers\".".to_owned()),
+                ..Reason::of(message)
+            });
+        }
         let absent = || Reason {
             hint: Some("Start \"walbraid export\" or \"walbraid run\".".to_owned()),
             ..Reason::of("no exporter is running")

@@ -10,6 +10,7 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::stops::StoppedLane;
 use walbraid_subscriber::store::switches::SwitchPhase;
 
+use super::export::ExportReport;
 use super::lane::{LaneReport, describe_time};
 use super::report::StreamReport;
 use crate::copies::copy_targets::{count, list};
@@ -203,18 +204,34 @@ impl StreamVerdict {
                     "an unfinished switch has paused no client. {advice}"
                 ));
             }
-        } else if let Some(closed) = (report.publisher.as_ref()).and_then(|one| one.closure.clone())
-        {
-            if report.subscriber.is_some() {
-                return self.remarks.push(closed);
-            }
-            let mut reason = Reason::of(closed);
+        } else {
+            self.judge_departure(report);
+        }
+    }
+
+    fn judge_departure(&mut self, report: &StreamReport<'_>) {
+        let publisher = report.publisher.as_ref();
+        let Some(departure) = publisher.and_then(|one| one.departure.as_ref()) else {
+            return;
+        };
+        let config = report.config;
+        let export = config.export.as_ref();
+        let needs_messages = export.is_some_and(|one| !one.events.message_prefixes.is_empty());
+        let lacks_record = report.subscriber.is_none() && config.lone_export().is_none();
+        let has_ended = report.ending().is_some()
+            || report.export.as_ref().is_some_and(ExportReport::has_ended);
+        if lacks_record && departure.closure.is_some() && departure.stream == config.stream {
+            let mut reason = Reason::of(departure.describe());
             reason.hint = Some(SWITCH_HINT.to_owned());
             self.add(
                 ProblemKind::Switch,
                 "a switch may be unfinished",
                 Some(reason),
             );
+        } else if !has_ended && let Some((title, reason)) = departure.find_loss(needs_messages) {
+            self.add(ProblemKind::Switch, title, Some(reason));
+        } else {
+            self.remarks.push(departure.describe());
         }
     }
 

@@ -15,9 +15,13 @@ pub(crate) const GATE_FUNCTION: &str = "run_step";
 /// Orders the steps of all sessions.
 pub(super) const LOCK: &str = "pg_advisory_xact_lock(hashtext('walbraid'), hashtext('write gate'))";
 
-/// One step. Only `Close` has an effect unless the stream's switch has closed the database.
+/// One step. Those that follow `Close` have no effect unless the stream has closed the database.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum GateStep {
+    /// Marks the database as left by its clients, whether or not it is closed.
+    Leave,
+    /// Removes that mark.
+    Return,
     /// Makes new sessions read-only, and stores the record.
     Close,
     /// Takes CONNECT from the roles that can write, in the transaction of `Close`. The function of
@@ -26,13 +30,15 @@ pub(crate) enum GateStep {
     /// Restores the setting and the privileges. The record stays until the read-only sessions have
     /// been ended.
     Open,
-    /// Signals the sessions that have the previous setting. It follows each of the others.
+    /// Signals the sessions that have the previous setting. It follows closing and opening.
     EndSessions,
 }
 
 impl GateStep {
     fn name(self) -> &'static str {
         match self {
+            Self::Leave => "leave",
+            Self::Return => "return",
             Self::Close => "close",
             Self::RefuseWriters => "refuse writers",
             Self::Open => "open",
@@ -58,6 +64,7 @@ pub(crate) fn build_body() -> String {
     include_str!("step.sql")
         .replace("{refusal}", include_str!("refusal.sql").trim_end())
         .replace("{logins}", &super::logins::build_select("current_user"))
+        .replace("{mark}", super::departure::MARK_PREFIX)
         .replace("{lock}", LOCK)
         .replace("{state}", STATE.trim_end())
         .replace("{sessions}", OTHER_SESSIONS.trim_end())

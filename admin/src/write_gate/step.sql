@@ -5,8 +5,18 @@ DECLARE
     next_setting boolean;
     other_pid integer;
     holder text;
+    mark_prefix text;
 BEGIN
 PERFORM {lock};
+IF step IN ('leave', 'return') THEN
+    mark_prefix := {mark};
+    PERFORM pg_replication_origin_drop(roname) FROM pg_replication_origin
+    WHERE starts_with(roname, mark_prefix);
+    IF step = 'leave' THEN
+        PERFORM pg_replication_origin_create(mark_prefix || stream_name);
+    END IF;
+    RETURN;
+END IF;
 SELECT * INTO found_state FROM ({state}) s;
 kept := found_state.closure::jsonb;
 next_setting := found_state.setting;

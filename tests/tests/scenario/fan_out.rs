@@ -140,12 +140,60 @@ async fn a_hint_names_the_configuration_if_the_default_is_another_subscribers() 
 }
 
 mod long {
+    use walbraid_tests::process::{Process, run};
     use walbraid_tests::wait::{PATIENCE, until};
 
     use super::*;
+    use crate::ddl_commands::assert_has;
 
     fn copying(config: &mut Config) -> &mut Config {
         config.text("snapshot", "mode", "initial")
+    }
+
+    async fn await_health(pipeline: &Pipeline) {
+        until("the stream is healthy", PATIENCE, async || {
+            (pipeline.run(&["status", "--strict"]).await.code == 0).then_some(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_replica_that_stays_is_an_obstacle_and_healthy_only_while_its_server_is_fed() {
+        let bed = Bed::new().await;
+        bed.both(TABLE).await;
+        let other = Bed::new().await;
+        other.subscriber().await.run(TABLE).await;
+        let mut config = other.config();
+        config.text("publisher", "url", &bed.publisher_url);
+        let mut replica = other.pipeline_with(&config).await;
+        let migration = bed.set_up(&bed.config()).await;
+        let mut forward = Process::start(&migration.config, &["run"]);
+        migration.catch_up().await;
+
+        let waiver = format!("reader:{}", other.name);
+        let refused = migration.run(&["cutover", "--check"]).await.expect(8);
+        assert_has(&refused.stdout, &[&waiver, "none of the new server's"]);
+        let file = migration.config.with_extension("back.toml");
+        let reverse = format!("--reverse={}", file.display());
+        let cutover = ["cutover", "--quiet-period=0", &reverse, "--accept", &waiver];
+        migration.run(&cutover).await.expect(0);
+        assert_eq!(forward.expect_in_log("").end().await, 0);
+        let unfed = ["is not healthy: nothing feeds the publisher"];
+        assert_has(&replica.run(&["status"]).await.stdout, &unfed);
+
+        let back = Process::start(&file, &["run"]);
+        run(&file, &["wait"]).await.expect(0);
+        await_health(&replica).await;
+        back.terminate().await;
+        run(&file, &["teardown", "--yes"]).await.expect(0);
+        let status = replica.run(&["status"]).await.stdout;
+        assert_has(&status, &unfed);
+
+        let remedy = &status[status.find("SELECT").unwrap()..];
+        let (remedy, _) = remedy.split_once(';').unwrap();
+        bed.publisher().await.run(remedy).await;
+        await_health(&replica).await;
+        replica.terminate().await;
     }
 
     #[tokio::test]
@@ -166,7 +214,7 @@ mod long {
                  CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t",
             )
             .await;
-        let cutover = ["cutover", "--verify", "--quiet-period", "0"];
+        let cutover = ["cutover", "--verify", "--quiet-period=0", "--accept=reader"];
         for pipeline in [&mut first, &mut second.pipeline] {
             pipeline
                 .consumer()
@@ -180,7 +228,8 @@ mod long {
                 .consumer()
                 .expect_in_log(event("table_out_of_sync"));
             pipeline.catch_up().await;
-            pipeline.run(&cutover).await.expect(0);
+            let report = pipeline.run(&cutover).await.expect(0).stdout;
+            assert_eq!(report.matches("[--accept reader:").count(), 1, "{report}");
         }
         second.assert_equal(&bed).await;
         let work = "INSERT INTO added DEFAULT VALUES RETURNING concat(id, (TABLE total))";
