@@ -6,6 +6,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
 use crate::subscriber::out_of_sync;
+use crate::text::printable;
 
 /// The export of a command that cannot do without one.
 pub fn require_export(config: &Config) -> Result<&ExportConfig, Stop> {
@@ -62,6 +63,39 @@ pub(crate) fn describe_marks(status: &ExportStatus) -> impl Iterator<Item = (&Ta
             Stop::new(StopKind::PipelineStopped, message).hint(MARK_HINT),
         ))
     })
+}
+
+/// The export's state, if it has one.
+pub(crate) async fn read_status(export: &ExportConfig) -> Result<Option<ExportStatus>, Stop> {
+    let watch = ExportWatch::open(export).await?;
+    watch.map(|mut watch| watch.read_status()).transpose()
+}
+
+/// Says what has become of an export that a cutover has sealed.
+pub(crate) fn describe_end(status: &ExportStatus) -> Option<Stop> {
+    Some(match &status.end.as_ref()?.successor_topic {
+        Some(topic) => Stop::new(StopKind::NotSetUp, "the export has moved to another server")
+            .detail(format!("It now reads topic \"{}\".", printable(topic)))
+            .hint(
+                "Use the configuration file that the cutover wrote. By default, its name ends in \
+                 \".moved.toml\" or \".reverse.toml\".",
+            ),
+        None => Stop::new(StopKind::NotSetUp, "a switch has ended the export")
+            .hint("Nothing is left to run. To clean up, see `walbraid help phases after-the-end`."),
+    })
+}
+
+/// Refuses the setup of a sealed export without a subscriber, whose new slot nothing would read.
+pub async fn refuse_ended_export(config: &Config) -> Result<(), Stop> {
+    // Setup itself reports a Kafka that is unavailable.
+    if let Some(export) = config.lone_export()
+        && let Ok(Some(status)) = read_status(export).await
+        && let Some(mut stop) = describe_end(&status)
+    {
+        stop.kind = StopKind::Usage;
+        return Err(stop);
+    }
+    Ok(())
 }
 
 /// The error with which the exporter stopped or retries.

@@ -9,6 +9,7 @@ mod advice;
 mod facts;
 mod phase;
 mod process;
+mod producer_end;
 mod switch;
 #[cfg(test)]
 mod tests;

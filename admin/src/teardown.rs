@@ -4,7 +4,8 @@
 //! it), its subjects in the registry (only if the log in the topic is its own: setup may have been
 //! refused there), its lanes and origins; with the last stream the schema too.
 //! The row goes last, so that a teardown that was cut off is finished by the next one. A stream
-//! that is still produced or consumed is refused before anything is touched.
+//! that is still produced or consumed is refused before anything is touched, but a cutover takes
+//! the slot from its producers.
 //!
 //! A publisher with another system identifier is refused, as `publisher.url` may lead to the wrong
 //! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
@@ -15,7 +16,10 @@ mod clone;
 mod consumers;
 mod ending;
 mod export;
+mod kept_export;
 mod ownership;
+mod producers;
+mod readers;
 mod reopening;
 pub mod report;
 mod shared;
@@ -31,6 +35,8 @@ use walbraid_subscriber::store::streams::{self, Stream};
 
 use self::consumers::{refuse_consumed, refuse_consumed_elsewhere};
 use self::export::ExportTeardown;
+use self::kept_export::ExportFate;
+pub use self::kept_export::remove_subscriber_section;
 use self::report::TeardownReport;
 use self::shared::StreamSharing;
 use crate::config::Config;
@@ -70,13 +76,15 @@ pub async fn tear_down(
     {
         return Box::pin(clone::remove_unjoined(config, options, on_loss, report)).await;
     }
-    let export = ExportTeardown::prepare(config, options, on_loss, report).await?;
+    let fate = Box::pin(kept_export::decide_fate(config, options)).await?;
+    let export = ExportTeardown::prepare(config, options, fate, on_loss, report).await?;
     if !options.export_only && config.lone_export().is_none() {
-        remove_from(config, options, on_loss, report).await?;
+        remove_from(config, options, fate, on_loss, report).await?;
         if options.cause == TeardownCause::Command {
             Box::pin(reopening::reopen_databases(config, options, report)).await?;
         }
     }
+    report.keeps_export = fate == ExportFate::Kept;
     match export {
         Some(export) => Box::pin(export.remove(options, report)).await,
         None => Ok(()),
@@ -109,7 +117,14 @@ pub async fn remove(
         without_slot,
         ..TeardownArgs::default()
     };
-    remove_from(config, &options, on_loss, &mut report).await?;
+    remove_from(
+        config,
+        &options,
+        ExportFate::FollowsStream,
+        on_loss,
+        &mut report,
+    )
+    .await?;
     Ok(report.removed)
 }
 
@@ -126,6 +141,7 @@ async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bo
 async fn remove_from(
     config: &Config,
     options: &TeardownArgs,
+    fate: ExportFate,
     on_loss: OnLoss,
     report: &mut TeardownReport,
 ) -> Result<(), Stop> {
@@ -134,6 +150,7 @@ async fn remove_from(
     if let Some((stream, ready)) = found {
         let mut sharing =
             StreamSharing::read(config, &subscriber, &stream, options.all_subscribers).await?;
+        sharing.keeps_export = fate == ExportFate::Kept;
         if ready {
             sharing.refuse_copy()?;
         }
@@ -142,7 +159,9 @@ async fn remove_from(
         }
         let connect = async || match options.without_slot {
             true => Ok(None),
-            false => idle_publisher(config, &stream).await.map(Some),
+            false => idle_publisher(config, &stream, options.cause)
+                .await
+                .map(Some),
         };
         let publisher = if sharing.is_last() {
             connect().await?
@@ -189,6 +208,9 @@ async fn remove_from(
             report.kept.push(sharing.kept(&stream));
         }
         Box::pin(write_watch::end_watch(config, &subscriber)).await?;
+        if ready && options.cause == TeardownCause::Command {
+            Box::pin(readers::note_readers(config, &subscriber, &stream, report)).await?;
+        }
         warn_of_missing_keys(&subscriber, &stream).await?;
         jobs::warn_of_paused(&subscriber, &stream.name).await?;
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
@@ -212,11 +234,19 @@ async fn warn_of_missing_keys(subscriber: &Session, stream: &Stream) -> Result<(
     Ok(())
 }
 
-/// A session with the stream's publisher, provided that nothing is reading the slot.
-async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Stop> {
+/// A session with the stream's publisher, provided that nothing is reading the slot. A cutover
+/// ensures that by dropping it.
+async fn idle_publisher(
+    config: &Config,
+    stream: &Stream,
+    cause: TeardownCause,
+) -> Result<Session, Stop> {
     let publisher = session::primary(config, "walbraid teardown").await?;
     refuse_other_publisher(config, stream).await?;
     refuse_other_database(&publisher, stream).await?;
+    if cause != TeardownCause::Command {
+        Box::pin(producers::evict_producers(&publisher, &stream.slot)).await?;
+    }
     publisher.refuse_held_slot(&stream.slot).await?;
     Ok(publisher)
 }

@@ -11,6 +11,7 @@ mod command;
 mod demo;
 mod report;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -96,7 +97,10 @@ fn execute(
                 {
                     config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
                 }
-                return end(format, runtime.block_on(run(command, config)));
+                return end(
+                    format,
+                    runtime.block_on(run(command, config, &shared.file())),
+                );
             }
             Err(invalid) => {
                 log::invalid(format, &invalid);
@@ -142,7 +146,7 @@ fn needs(command: &CliCommand) -> ServerSides {
     }
 }
 
-async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, Stop> {
+async fn run(command: CliCommand, config: config::Config, file: &Path) -> Result<ExitCode, Stop> {
     let done = match command {
         // Its errors are in its report already.
         CliCommand::Check(options) => return check::run(&config, &options).await,
@@ -172,7 +176,7 @@ async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, St
         }
         CliCommand::Resync(options) => return resync::run(&config, &options).await,
         CliCommand::MarkSynced(options) => mark_synced::run(&config, &options).await,
-        CliCommand::Teardown(options) => teardown::run(&config, &options).await,
+        CliCommand::Teardown(options) => teardown::run(&config, file, &options).await,
         CliCommand::Demo(options) => match options.only {
             Some(part) => demo::run_part(&options, part, &config).await,
             None => demo::run(&options).await,

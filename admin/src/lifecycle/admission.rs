@@ -168,7 +168,7 @@ fn judge_ended(ending: &StreamEnding, command: StreamCommand) -> CommandAdmissio
         StreamEnd::Switching | StreamEnd::Switched
     );
     match command {
-        Run if ending.is_handover() => Finish,
+        Consume | Run if ending.is_handover() => Finish,
         Setup => Finish,
         // With both streams, every change would come back to its server.
         Resync { is_whole: true } | Cutover { reverse: true } if ending.has_reverse_slot => {
@@ -186,6 +186,8 @@ fn judge_ended(ending: &StreamEnding, command: StreamCommand) -> CommandAdmissio
 fn judge_removed(ending: &StreamEnding, command: StreamCommand) -> CommandAdmission {
     match command {
         Switch | Run => Finish,
+        // A stream that an earlier release has removed keeps that release's exit code.
+        Consume if !ending.is_inferred => Finish,
         Setup | SetupForClone | ApplySchema => CONTRADICTS,
         Cutover { reverse: true } if ending.has_reverse_slot => CONTRADICTS,
         _ => judge_before_setup(command),

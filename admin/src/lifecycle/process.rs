@@ -3,6 +3,7 @@
 //! A process does not ask for the phase before it starts: the fence keeps it from doing harm, and
 //! it must start while a server is unavailable.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
@@ -11,6 +12,7 @@ use walbraid_schemas::{Stop, StopKind};
 use super::admission::{CommandAdmission, StreamCommand};
 use super::facts::PhaseInquiry;
 use super::phase::{OpenQuestion, StreamPhase};
+use super::producer_end::is_producer_finished;
 use crate::config::Config;
 
 const SWITCH_POLL: Duration = Duration::from_millis(250);
@@ -23,8 +25,18 @@ pub async fn conclude_process(
     mut stop: Stop,
     shutdown: &CancellationToken,
 ) -> Result<(), Stop> {
+    let has_consumer = command != StreamCommand::Produce && config.sides.subscriber;
+    if !has_consumer && Box::pin(is_producer_finished(config)).await {
+        tracing::info!(
+            event = "stream_switched",
+            hint = "If the cutover wrote a configuration file, use that.",
+            "a cutover has removed stream \"{}\", so there is nothing left to run",
+            config.stream
+        );
+        return Ok(());
+    }
     let is_of_phase = stop.kind.is_loss_of_stream() || stop.kind == StopKind::LaneOwnedElsewhere;
-    // No phase makes a producer succeed, and its host may not reach the subscriber.
+    // A producer's host may not reach the subscriber.
     if command == StreamCommand::Produce && !is_of_phase {
         return Err(stop);
     }
@@ -71,6 +83,11 @@ async fn await_switch(inquiry: &PhaseInquiry<'_>) {
 }
 
 fn log_end(stream: &str, phase: &StreamPhase) {
+    // Both the consumer and the producer of `run` can meet the end.
+    static IS_LOGGED: AtomicBool = AtomicBool::new(false);
+    if IS_LOGGED.swap(true, Ordering::Relaxed) {
+        return;
+    }
     let is_reversed = match phase {
         StreamPhase::Ended(_) => true,
         StreamPhase::Removed(ending) => ending.record.successor.is_some(),

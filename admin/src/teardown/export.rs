@@ -1,6 +1,7 @@
 //! Teardown of the export: its state, and the stream if the export is its last user.
 //!
-//! The table topics and their subjects belong to their readers, and stay.
+//! The table topics and their subjects belong to their readers, and stay. A cutover also leaves the
+//! state that it has sealed, so that a restarted exporter ends instead of starting again.
 
 use walbraid_export::{ExportConfig, ExportWatch};
 use walbraid_kafka::snapshot::Subscriber;
@@ -8,12 +9,13 @@ use walbraid_producer::log::survey;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::Stream;
 
+use super::kept_export::ExportFate;
 use super::report::TeardownReport;
 use super::shared::StreamSharing;
-use super::{OnLoss, idle_publisher, open_subscriber, remove_shared, unapplied};
+use super::{OnLoss, ending, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::config::Config;
-use crate::export::{require_export, roster_id};
-use crate::options::TeardownArgs;
+use crate::export::{read_status, require_export, roster_id};
+use crate::options::{TeardownArgs, TeardownCause};
 use crate::session::Session;
 use crate::startup::refusal;
 use crate::stream_state::SlotState;
@@ -23,6 +25,8 @@ use crate::subscriber::fan_out;
 pub(super) struct ExportTeardown<'a> {
     config: &'a Config,
     export: &'a ExportConfig,
+    fate: ExportFate,
+    /// Set if the state is to be removed.
     state: Option<ExportWatch>,
     /// Set if the stream goes with the export.
     stream: Option<(Stream, StreamSharing, Option<Session>)>,
@@ -33,14 +37,20 @@ impl<'a> ExportTeardown<'a> {
     pub(super) async fn prepare(
         config: &'a Config,
         options: &TeardownArgs,
+        fate: ExportFate,
         on_loss: OnLoss,
         report: &mut TeardownReport,
     ) -> Result<Option<Self>, Stop> {
-        if config.export.is_none() && !options.export_only {
+        if fate == ExportFate::Kept || config.export.is_none() && !options.export_only {
             return Ok(None);
         }
         let export = require_export(config)?;
-        let leaves_stream = !options.export_only && config.lone_export().is_none();
+        let keeps_seal = options.cause != TeardownCause::Command
+            && read_status(export)
+                .await?
+                .is_some_and(|status| status.end.is_some());
+        let is_alone = config.lone_export().is_some() || fate == ExportFate::RemovedLast;
+        let leaves_stream = !options.export_only && !is_alone && !keeps_seal;
         if leaves_stream && !options.all_subscribers && serves_others(config, export).await? {
             report.kept.push(format!(
                 "export \"{}\", as the stream stays; teardown --export-only removes it",
@@ -56,7 +66,10 @@ impl<'a> ExportTeardown<'a> {
                     "Stop the exporters first. A killed one counts as running for 10 seconds.",
                 ));
             }
-            exported_lsn = watch.read_status()?.exported_lsn;
+            let status = watch.read_status()?;
+            // A sealed export owes no events, and a cutover asks about none.
+            let may_lose = status.end.is_none() && options.cause == TeardownCause::Command;
+            exported_lsn = status.exported_lsn.filter(|_| may_lose);
         }
         let ends = match survey::inspect_all(&config.producer.kafka, refusal::PATIENCE).await {
             Err(stop) if stop.kind == StopKind::TopicMissing => Vec::new(),
@@ -70,7 +83,7 @@ impl<'a> ExportTeardown<'a> {
             ));
         }
         let mut stream = None;
-        if config.lone_export().is_some() && !options.export_only {
+        if is_alone && !options.export_only {
             let newest = ends.first().and_then(|end| end.newest.as_ref());
             let incarnation = newest.map(|newest| newest.envelope.incarnation);
             let id = roster_id(export);
@@ -86,7 +99,8 @@ impl<'a> ExportTeardown<'a> {
         Ok(Some(Self {
             config,
             export,
-            state,
+            fate,
+            state: state.filter(|_| !keeps_seal),
             stream,
         }))
     }
@@ -109,6 +123,9 @@ impl<'a> ExportTeardown<'a> {
         }
         if let Some((stream, sharing, publisher)) = &self.stream {
             let (publisher, stream) = (publisher.as_ref(), (stream, true));
+            if let Some(publisher) = publisher.filter(|_| self.fate == ExportFate::RemovedLast) {
+                ending::forget_predecessor(config, publisher, report).await?;
+            }
             return remove_shared(config, options, publisher, None, stream, sharing, report).await;
         }
         // The last user stays in the roster, so that a later teardown can remove the slot.
@@ -166,7 +183,7 @@ pub(super) async fn find_own_stream(
     }
     let publisher = match options.without_slot {
         true => None,
-        false => Some(idle_publisher(config, &stream).await?),
+        false => Some(idle_publisher(config, &stream, options.cause).await?),
     };
     Ok(Some((stream, sharing, publisher)))
 }

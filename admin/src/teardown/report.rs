@@ -15,6 +15,8 @@ use crate::session::{OrStop, Session};
 pub struct TeardownReport {
     pub removed: Vec<String>,
     pub kept: Vec<String>,
+    /// Whether the export continues as a stream without a subscriber.
+    pub keeps_export: bool,
     /// The servers that a switch had closed to writes.
     pub reopened: Vec<&'static str>,
     /// The statements that the publisher's role may not run.

@@ -20,6 +20,8 @@ pub(super) struct StreamSharing {
     id: String,
     /// `--all-subscribers` was given.
     is_forced: bool,
+    /// The configuration's export takes this subscriber's place.
+    pub(super) keeps_export: bool,
     roster: Vec<Subscriber>,
 }
 
@@ -44,6 +46,7 @@ impl StreamSharing {
         };
         Ok(Self {
             is_forced,
+            keeps_export: false,
             id: id.unwrap_or_else(|| FIRST.to_owned()),
             roster,
             config,
@@ -61,6 +64,7 @@ impl StreamSharing {
             config: config.clone(),
             id,
             is_forced,
+            keeps_export: false,
             roster,
         }
     }
@@ -73,9 +77,10 @@ impl StreamSharing {
         fan_out::refuse_other_group(&self.roster, &self.id, &self.config.consumer.group_id())
     }
 
-    /// The export of this configuration leaves together with the last subscriber.
+    /// The export of this configuration leaves with the last subscriber, unless it is kept.
     fn others(&self) -> impl Iterator<Item = &Subscriber> {
         let export = self.config.export.as_ref().map(roster_id);
+        let export = export.filter(|_| !self.keeps_export);
         let is_own = move |id: &String| *id == self.id || Some(id) == export.as_ref();
         self.roster
             .iter()
@@ -85,7 +90,7 @@ impl StreamSharing {
     /// Whether the slot and the topics are this subscriber's to remove.
     pub(super) fn is_last(&self) -> bool {
         let is_member = self.id == FIRST || self.roster.iter().any(|one| one.id == self.id);
-        self.is_forced || is_member && self.others().next().is_none()
+        self.is_forced || is_member && !self.keeps_export && self.others().next().is_none()
     }
 
     /// Whether the setup of a subscriber that has left created the topic.
@@ -100,6 +105,19 @@ impl StreamSharing {
         subscriber: &Session,
         stream: &Stream,
     ) -> Result<(), Stop> {
+        if let Some(export) = self.config.export.as_ref().filter(|_| self.keeps_export) {
+            let mut entry = Subscriber::default();
+            entry.id = roster_id(export);
+            entry.group = Some(export.group());
+            entry.producer_stream.clone_from(&stream.name);
+            entry.source = Some((
+                stream.publisher_system_identifier.clone(),
+                stream.slot.clone(),
+            ));
+            entry.is_kept = true;
+            fan_out::register_entry(&self.config, entry).await?;
+            self.roster = fan_out::subscribers(&self.config).await?;
+        }
         let Some(mut entry) = self.roster.iter().find(|one| one.id == self.id).cloned() else {
             return Ok(());
         };
@@ -127,12 +145,7 @@ impl StreamSharing {
 
     /// Says for whom the slot and the topic are kept.
     pub(super) fn kept(&self, stream: &Stream) -> String {
-        let name = |one: &Subscriber| match &one.group {
-            Some(group) => format!("group \"{group}\""),
-            None if fan_out::is_awaited_clone(one) => "a clone that has not joined".to_owned(),
-            None => "the first subscriber".to_owned(),
-        };
-        let reason = match &self.others().map(name).collect::<Vec<_>>()[..] {
+        let reason = match &self.others().map(name_member).collect::<Vec<_>>()[..] {
             [] => "this subscriber is not registered with them".to_owned(),
             others => format!("they serve {}", list(others)),
         };
@@ -167,6 +180,14 @@ impl StreamSharing {
             .iter()
             .map(|name| format!("topic \"{name}\""))
             .collect())
+    }
+}
+
+pub(super) fn name_member(entry: &Subscriber) -> String {
+    match &entry.group {
+        Some(group) => format!("group \"{group}\""),
+        None if fan_out::is_awaited_clone(entry) => "a clone that has not joined".to_owned(),
+        None => "the first subscriber".to_owned(),
     }
 }
 

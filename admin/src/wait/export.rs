@@ -13,7 +13,7 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::copies::copy_targets::{count, list};
-use crate::export::{describe_marks, describe_stop, list_tables, require_state};
+use crate::export::{describe_end, describe_marks, describe_stop, list_tables, require_state};
 use crate::startup::refusal;
 use crate::stream_state::{find_notice, poll};
 use crate::subscriber::{out_of_sync, progress};
@@ -97,6 +97,15 @@ impl<'a> ExportWait<'a> {
         let old_stop = watch.read_status()?.stop;
         poll(POLL, async || {
             self.status = watch.read_status()?;
+            if let Some(stop) = describe_end(&self.status) {
+                // A repeated cutover waits again for an export that it has sealed.
+                let has_passed = self.status.exported_lsn >= Some(self.lsn);
+                return if has_passed && self.has_stream().await {
+                    Ok(Some(()))
+                } else {
+                    Err(stop)
+                };
+            }
             let has_followed = |catalog| watch.has_followed(catalog);
             if self.is_reached() && (catalogs.is_empty() || catalogs.iter().any(has_followed)) {
                 return Ok(Some(()));

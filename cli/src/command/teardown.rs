@@ -2,6 +2,8 @@
 //!
 //! The report is valid SQL: each line is a comment, apart from the statements for a superuser.
 
+use std::path::Path;
+
 use walbraid_admin::config::Config;
 use walbraid_admin::options::TeardownArgs;
 use walbraid_admin::schema_map::adopt_stored;
@@ -14,7 +16,7 @@ use crate::report::output::{block, line};
 use crate::report::terminal::Terminal;
 
 /// Removes the stream, and reports what was removed and what remains.
-pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, file: &Path, options: &TeardownArgs) -> Result<(), Stop> {
     let adopted = Box::pin(adopt_stored(config)).await;
     let config = adopted.as_ref().unwrap_or(config);
     let on_loss = if options.yes {
@@ -27,6 +29,10 @@ pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), S
     let outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
     print(&report);
     outcome?;
+    if report.keeps_export {
+        continue_export(has_subscriber, file);
+        return Ok(());
+    }
     if !report.reopened.is_empty() {
         return Ok(());
     }
@@ -39,6 +45,24 @@ pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), S
         line("-- nothing to remove: the export is not set up");
     }
     Ok(())
+}
+
+/// Makes the file that of an export without a subscriber, or says how to.
+fn continue_export(has_subscriber: bool, file: &Path) {
+    line("-- kept the export, with its slot, its topics and any DDL capture");
+    if has_subscriber {
+        line(if teardown::remove_subscriber_section(file) {
+            "-- removed section [subscriber] from the configuration file; do the same in its copies"
+        } else {
+            "-- Remove section [subscriber] from the configuration file."
+        });
+        line("-- Unset WALBRAID_SUBSCRIBER_URL wherever it is set for this stream.");
+    }
+    advice("-- Continue the export with `walbraid run`, or its slot retains WAL.");
+    advice(
+        "-- To remove it instead, run `walbraid teardown --export-only`, and then `walbraid \
+         teardown`.",
+    );
 }
 
 fn print(report: &TeardownReport) {

@@ -49,6 +49,10 @@ pub struct Subscriber {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving_xid: Option<i64>,
+    /// Whether it is an export that the teardown of its reverse stream has kept.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_kept: bool,
 }
 
 /// Reads and writes the list.

@@ -38,7 +38,6 @@ async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
         (&["setup", "--for-clone"], 2),
         (&["schema", "apply"], 2),
         (&["resync", "--all", "--yes"], 37),
-        (&["consume"], 37),
     ] {
         let outcome = pipeline.run(command).await.expect(code);
         assert_has(
@@ -46,7 +45,9 @@ async fn a_switched_tenant_is_not_set_up_again_until_its_teardown() {
             &["has been switched", "ended at 20"],
         );
     }
-    pipeline.run(&["run"]).await.expect(0);
+    for command in ["run", "produce", "consume"] {
+        pipeline.run(&[command]).await.expect(0);
+    }
     let repeated = pipeline.run(&["cutover", "--switch"]).await.expect(0);
     assert_has(&repeated.stdout, &["The switch is complete."]);
 

@@ -136,13 +136,9 @@ mod long {
             "--reverse",
         ];
         let forward = pipeline.config.clone();
-        // The cutover removes the slot once the processes have ended.
-        let stop_processes = async {
-            pipeline.consumer().stops(31).await;
-            pipeline.producer.take().unwrap().terminate().await;
-        };
-        let (outcome, ()) = tokio::join!(run(&forward, &cutover), stop_processes);
-        outcome.expect(0);
+        run(&forward, &cutover).await.expect(0);
+        assert_eq!(pipeline.consumer().end().await, 0);
+        assert_eq!(pipeline.producer().end().await, 0);
         let file = forward.with_extension("reverse.toml");
         assert!(!std::fs::read_to_string(&file).unwrap().contains("standby"));
         assert_eq!(standby.session().await.value(LOGICAL_SLOTS).await, "0");

@@ -75,7 +75,7 @@ mod long {
         assert_eq!(process.end().await, 0);
         assert_eq!(process.count_in_log(event("stream_switched")), 1);
         let name = back.file_name().unwrap().to_str().unwrap();
-        for command in ["status", "wait", "consume"] {
+        for command in ["status", "wait"] {
             let error = pipeline.run(&[command]).await.stops(37);
             assert_has(&error, &["has been reversed", name]);
         }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use walbraid_export::ExportWatch;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;
@@ -20,8 +19,8 @@ use crate::teardown::report::TeardownReport;
 use crate::teardown::{self, OnLoss};
 use crate::wait::export::ExportWait;
 
-/// How long the stream's processes get to exit. `walbraid run` does, but a separate producer stays.
-const EXIT_PATIENCE: Duration = Duration::from_secs(10);
+/// How long the stream's consumers and exporters get to exit. Kafka lists a killed one for 10 s.
+const EXIT_PATIENCE: Duration = Duration::from_secs(20);
 const EXIT_POLL: Duration = Duration::from_millis(250);
 
 /// Waits until the export, if there is one, has passed `lsn`. Its marks are an obstacle.
@@ -103,21 +102,10 @@ pub(super) async fn report_readers(config: &Config, is_reversed: bool, operator:
     if others.any(|one| Some(&one.id) != export.as_ref()) {
         operator.report(if is_reversed {
             "note      the other subscribers follow the old publisher: keep `walbraid produce` \
-             running for them"
+             running for them, or start it in place of `walbraid run`"
         } else {
             "note      the other subscribers follow the old publisher, which does not get the new \
              server's changes"
         });
     }
-}
-
-/// The fence keeps a stream that stays from doing harm, but not its export.
-pub(super) async fn find_former_export(config: &Config) -> Result<Option<CutoverObstacle>, Stop> {
-    let Some(export) = &config.export else {
-        return Ok(None);
-    };
-    let text = "the former export would repeat the events of the reverse stream's. Stop it and \
-                run `walbraid teardown --export-only --yes`. No other cutover is needed.";
-    let state = ExportWatch::open(export).await?;
-    Ok(state.map(|_| CutoverObstacle::new(ObstacleKind::Reverse, "", text)))
 }

@@ -232,7 +232,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn a_stream_with_a_separate_producer_stays_fenced_and_sends_nothing_back() {
+    async fn a_stream_with_a_separate_producer_ends_and_sends_nothing_back() {
         let bed = Bed::new().await;
         bed.both("CREATE TABLE t (id serial PRIMARY KEY); CREATE TABLE log (id int)")
             .await;
@@ -247,9 +247,9 @@ mod long {
             .run("ALTER TABLE log REPLICA IDENTITY FULL")
             .await;
         let report = pipeline.run(&cutover).await.expect(0).stdout;
-        assert_has(&report, &["kept      stream", "It is safe to switch"]);
-        let fenced = pipeline.consumer().expect_in_log("").stops(31).await;
-        assert_has(&fenced, &["has been reversed"]);
+        assert_has(&report, &["removed   stream", "It is safe to switch"]);
+        assert_eq!(pipeline.consumer().expect_in_log("").end().await, 0);
+        assert_eq!(pipeline.producer().end().await, 0);
 
         let file = pipeline.config.with_extension("reverse.toml");
         let reverse = Process::start(&file, &["run"]);
@@ -257,20 +257,17 @@ mod long {
         new.run("ALTER TABLE t ADD note text; INSERT INTO log VALUES (1)")
             .await;
         run(&file, &["wait"]).await.expect(0);
-        pipeline.run(&["consume"]).await.expect(31);
+        pipeline.run(&["consume"]).await.expect(0);
         let resync = pipeline.run(&["resync", "--all", "--yes"]).await;
-        assert_has(&resync.stops(2), &["the other way"]);
+        assert_has(&resync.stops(37), &["the other way"]);
         for server in [&bed.publisher().await, &new] {
             let select = "SELECT (SELECT count(*) FROM log) + count(note) FROM t";
             assert_eq!(server.value(select).await, "1");
         }
-        pipeline.producer.take().unwrap().terminate().await;
-        bed.publisher().await.until_free(&bed.name).await;
         let check = pipeline.run(&["check"]).await.stdout;
         assert_has(&check, &["has been reversed"]);
         let restarted = pipeline.run(&["run"]).await.expect(0).stderr;
         assert_has(&restarted, &["has been reversed"]);
-        bed.publisher().await.until_free(&bed.name).await;
         pipeline.run(&["teardown", "--yes"]).await.expect(0);
         run(&file, &["cutover", "--verify", "--quiet-period=0"])
             .await

@@ -1,0 +1,136 @@
+//! Keeps the export of a reverse stream when the user removes the way back.
+//!
+//! The export enters the list of subscribers, and so keeps the slot, the topics and the capture.
+//! Its entry is marked, so that a repeated teardown keeps it too.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::Path;
+
+use uuid::Uuid;
+use walbraid_schemas::Stop;
+use walbraid_subscriber::store::streams;
+
+use super::open_subscriber;
+use crate::config::Config;
+use crate::export::{read_status, roster_id};
+use crate::options::{TeardownArgs, TeardownCause};
+use crate::subscriber::fan_out;
+
+/// The start of every configuration file that a cutover writes.
+const CUTOVER_HEADER: &str = "# Written by walbraid cutover";
+
+/// What a teardown does with the configuration's export.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum ExportFate {
+    /// It goes with the stream, if there is an export at all.
+    FollowsStream,
+    Kept,
+    /// An earlier teardown has kept it. It now goes, and takes the stream along.
+    RemovedLast,
+}
+
+pub(super) async fn decide_fate(
+    config: &Config,
+    options: &TeardownArgs,
+) -> Result<ExportFate, Stop> {
+    let is_clean_up = options.cause == TeardownCause::Command && !options.export_only;
+    let Some(export) = config.export.as_ref().filter(|_| is_clean_up) else {
+        return Ok(ExportFate::FollowsStream);
+    };
+    let (is_protected, otherwise) = if config.sides.subscriber
+        && let (subscriber, Some((_, is_ready))) = open_subscriber(config).await?
+    {
+        let is_way_back = is_ready
+            && streams::is_reversal(&subscriber, &config.stream).await?
+            && streams::read_end(&subscriber, &config.stream)
+                .await?
+                .is_none();
+        (is_way_back, ExportFate::FollowsStream)
+    } else {
+        let id = roster_id(export);
+        let roster = fan_out::roster(config).read().await?;
+        let was_kept = (roster.iter()).any(|one| one.id == id && one.is_kept && !one.has_left);
+        (was_kept, ExportFate::RemovedLast)
+    };
+    if !is_protected {
+        return Ok(ExportFate::FollowsStream);
+    }
+    if options.all_subscribers || options.without_slot {
+        return Ok(otherwise);
+    }
+    let is_live = read_status(export)
+        .await?
+        .is_some_and(|status| status.end.is_none());
+    Ok(if is_live { ExportFate::Kept } else { otherwise })
+}
+
+/// Removes the subscriber from a file that a cutover wrote. Returns whether that has worked.
+pub fn remove_subscriber_section(path: &Path) -> bool {
+    let Some(metadata) = path.symlink_metadata().ok().filter(Metadata::is_file) else {
+        return false;
+    };
+    let Some(text) = fs::read_to_string(path)
+        .ok()
+        .and_then(|text| omit_subscriber(&text))
+    else {
+        return false;
+    };
+    let draft = path.with_extension(Uuid::new_v4().to_string());
+    let written = write_draft(&draft, &text, &metadata).and_then(|()| fs::rename(&draft, path));
+    if written.is_err() {
+        let _ = fs::remove_file(&draft);
+    }
+    written.is_ok()
+}
+
+/// The draft gets the original's owner and mode, so that a service can still read it.
+fn write_draft(path: &Path, text: &str, original: &Metadata) -> io::Result<()> {
+    let mut file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    fchown(&file, Some(original.uid()), Some(original.gid()))?;
+    file.set_permissions(original.permissions())?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+/// `None` for a user's file, and if the result would differ in anything but the subscriber.
+fn omit_subscriber(text: &str) -> Option<String> {
+    let mut expected: toml::Table = text.parse().ok()?;
+    expected.remove("subscriber")?;
+    let mut is_omitted = false;
+    let rest = String::from_iter(text.split_inclusive('\n').filter(|line| {
+        if line.starts_with('[') {
+            is_omitted = line.starts_with("[subscriber]");
+        }
+        !is_omitted
+    }));
+    let found: toml::Table = rest.parse().ok()?;
+    (text.starts_with(CUTOVER_HEADER) && found == expected).then_some(rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_subscriber_leaves_a_file_that_a_cutover_wrote() {
+        let add_header = |keys: &str| format!("{CUTOVER_HEADER}\n{keys}");
+        for (keys, expected) in [
+            (
+                "[subscriber]\nurl = 'a'\n[export]\n# mine\n",
+                Some("[export]\n# mine\n"),
+            ),
+            ("[subscriber]\nurl = 'a'\n  [export]\nb = 1\n", None),
+            ("subscriber.url = 'a'\n", None),
+            ("[export]\n", None),
+        ] {
+            assert_eq!(omit_subscriber(&add_header(keys)), expected.map(add_header));
+            assert_eq!(omit_subscriber(keys), None);
+        }
+    }
+}
