@@ -9,4 +9,5 @@ mod lost_schemas;
 pub mod partitions;
 pub(crate) mod relations;
 pub(crate) mod scope;
+pub(crate) mod script_records;
 pub(crate) mod whole_rows;

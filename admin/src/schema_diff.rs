@@ -3,6 +3,7 @@
 //! The publisher's description is translated where it is read, so all names are the subscriber's.
 
 mod executor;
+mod other_streams;
 mod owners;
 mod public_schema;
 mod reader;
@@ -33,6 +34,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams;
 
 pub use self::executor::{CopyPolicy, StepExecutor};
+use self::other_streams::OtherStreamRoles;
 use self::owners::OwnerComparison;
 pub(crate) use self::owners::OwnerPolicy;
 use self::public_schema::PublicSchemaRules;
@@ -119,6 +121,7 @@ struct ReductionRules {
     writers: Option<OtherWriters>,
     owners: OwnerComparison,
     public_schema: PublicSchemaRules,
+    other_roles: OtherStreamRoles,
 }
 
 /// Both descriptions, reduced to what is compared.
@@ -261,6 +264,7 @@ impl SchemaComparer {
             writers: self.read_writers(config).await?,
             owners: self.read_owner_rules(config).await?,
             public_schema: PublicSchemaRules::read(self).await?,
+            other_roles: OtherStreamRoles::read(self).await?,
         })
     }
 
@@ -311,6 +315,9 @@ impl SchemaComparer {
         let used = self.sharing.list_used(&target, &replicated);
         self.sharing.place_extensions(&mut source);
         translation::compare_dependencies(&mut source, &mut target);
+        rules.other_roles.omit_grants(&mut source);
+        rules.other_roles.omit_grants(&mut target);
+        other_streams::ignore_whole_rows(&source, &mut target);
         self.scope.restrict(&mut source, &mut target);
         let omitted = (self.sharing).omit_others(&published, &mut source, &mut target)?;
         self.unattributed.extend(omitted);

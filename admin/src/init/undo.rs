@@ -19,15 +19,13 @@ use crate::config::Config;
 use crate::extensions::access;
 use crate::options::SqlServer;
 use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::publisher::script_records::RECORD_PATTERN;
 use crate::publisher::whole_rows::WholeRowRule;
 use crate::publisher::{inheritance, keyless};
 use crate::script::locks::{self, TableLock};
 use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 
 const HIDE_NOTICES: &str = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true);";
-
-/// An SQL literal for the regular expression that finds the record in a role's comment.
-const RECORD_PATTERN: &str = r"E'(?:^|\n)walbraid init: ([{][^\n]*[}])$'";
 
 /// Selects the statements of `undo/remove.sql` for each table.
 const TABLE_STATEMENTS: &str = "SELECT id, id::regclass::text, string_agg(statement, '; ')

@@ -211,6 +211,7 @@ impl<'a> SurveyRun<'a> {
             ),
             self.rules.owners.classify_administrators(),
             &self.rules.public_schema,
+            &self.rules.other_roles,
         ));
         let hash_context = |place: usize| {
             let context = outline.find_context(place);

@@ -5,6 +5,7 @@ use walbraid_schemas::quote::{identifier, literal};
 
 use super::GrantScript;
 use crate::init::script::FROM_15;
+use crate::init::undo::select_subscriber_roles;
 use crate::script::{attempt, do_block, text_array};
 
 /// The role that holds the privileges on the replication origin functions in a migration.
@@ -191,7 +192,7 @@ ELSIF {FROM_15} THEN
         RETURN;
     END IF;
 END IF;
-IF {} AND {} THEN
+IF {} AND {} AND {name} NOT IN ({}) THEN
 {}
 END IF;
 RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
@@ -200,6 +201,7 @@ RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
             grant_parameter("temp_file_limit", &role),
             !self.request.is_reversible,
             self.test_dedication(),
+            select_subscriber_roles(),
             attempt(&default, "NULL;")
         ));
     }
