@@ -8,10 +8,13 @@
 //! The record is the last line of the role's comment. No dump of the database contains it, and it
 //! ends with the role. Without a record, the undo removes no privilege and only lists them.
 
+mod remaining_export;
+
 use walbraid_producer::DROP_CAPTURE_TRIGGERS;
 use walbraid_schemas::quote::literal;
 use walbraid_subscriber::store::{ended_streams, streams};
 
+use self::remaining_export::RemainingExport;
 use super::reverse::name_function;
 use super::script::IS_NEON;
 use super::write_gate;
@@ -110,7 +113,7 @@ impl ScriptScopes {
     }
 
     /// The undo. It fails while the stream or its reverse exists, which need the privileges and
-    /// the publications.
+    /// the publications. A reverse stream with an export counts as a [`RemainingExport`] instead.
     pub(super) fn undo(
         &self,
         server: SqlServer,
@@ -121,15 +124,26 @@ impl ScriptScopes {
         parts.extend(reverse.map(|reverse| (server.reverse(), reverse)));
         let (mut refusals, mut first) = (PIN_SEARCH_PATH.to_owned(), HIDE_NOTICES.to_owned());
         let mut last = String::new();
+        let export = RemainingExport::find(server, config);
+        let may_keep_slot = export.is_some() && matches!(server, SqlServer::Subscriber);
         for (server, config) in parts {
-            refusals.extend(["\n", &refuse_stream(server, config)]);
+            if !(may_keep_slot && matches!(server, SqlServer::Publisher)) {
+                refusals.extend(["\n", &refuse_stream(server, config)]);
+            }
             if let SqlServer::Publisher = server {
                 first += &if_capture_is_unused(DROP_CAPTURE_TRIGGERS);
                 let removal = if_capture_is_unused(&capture::drop_schema());
                 last = do_block(&format!("{PIN_SEARCH_PATH}{removal}"));
-                if let Some(rule) = config.export.as_ref().map(WholeRowRule::select_nothing) {
-                    last += &rule.configure_capture();
-                    last += &locks::procedure(&rule.set_identities());
+                let rule = config.export.as_ref().map(WholeRowRule::select_nothing);
+                if let Some((rule, export)) = rule.zip(export.as_ref()) {
+                    let slot = export.select_slot();
+                    let guard =
+                        format!("{PIN_SEARCH_PATH}\nIF EXISTS ({slot}) THEN RETURN; END IF;");
+                    last += &do_block(&format!("{guard}\n{}", rule.configure_capture()));
+                    last += &locks::procedure(&format!("{guard}\n{}", rule.set_identities()));
+                }
+                for publication in &config.producer.publisher.publications {
+                    last += &keyless::forget_publication(publication);
                 }
                 last += &keyless::restore_identities();
                 last += &write_gate::undo(&config.stream);
@@ -152,7 +166,10 @@ impl ScriptScopes {
             "IF is_last_pass THEN\n    RAISE WARNING '%', SQLERRM;\nEND IF;\nis_complete := false;",
         );
         let revoke = locks::change_tables(TABLE_STATEMENTS, TableLock::AgainstDdl, &revoke);
-        let removal = include_str!("undo/remove.sql").replace("{revoke on tables}", &revoke);
+        let mut removal = include_str!("undo/remove.sql").replace("{revoke on tables}", &revoke);
+        if let Some(export) = &export {
+            removal = export.protect(&self.role, &self.words, &removal);
+        }
         // A table that is created during the first pass still gets the default privileges.
         let removal = format!(
             "{refusals}\n{first}

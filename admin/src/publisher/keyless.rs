@@ -11,7 +11,7 @@ use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, 
 use super::whole_rows::WholeRowRule;
 use crate::config::{Config, KeylessTables};
 use crate::script::locks::{self, TableLock};
-use crate::script::{attempt, do_block, text_array};
+use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 use crate::session::Session;
 
 /// How often the tables are listed before a publication is given up.
@@ -314,6 +314,24 @@ END;",
             TableLock::Exclusive,
             "EXECUTE next_table.change;"
         )
+    ))
+}
+
+/// A statement that makes a capture that stays forget a publication, if that no longer exists.
+pub(crate) fn forget_publication(publication: &str) -> String {
+    let name = literal(publication);
+    let removal = attempt(
+        &configure_capture(&[publication.to_owned()], false),
+        "RAISE WARNING 'the capture still names a dropped publication: %', SQLERRM;",
+    );
+    do_block(&format!(
+        "{PIN_SEARCH_PATH}
+IF NOT EXISTS (SELECT FROM pg_publication WHERE pubname = {name}) AND EXISTS (
+    SELECT FROM pg_enum JOIN pg_type t ON t.oid = enumtypid WHERE enumlabel = {name}
+        AND typname = 'keyless_publication' AND typnamespace = to_regnamespace('walbraid_ddl'))
+THEN
+{removal}
+END IF;"
     ))
 }
 

@@ -20,6 +20,9 @@ use crate::text::count_of;
 /// The query's estimated cost is far above its real one, so compiling it would take longer.
 const NO_JIT: &str = "PERFORM set_config('jit', 'off', true);";
 
+/// The end of the slot and the topic of an export that has moved an odd number of times.
+pub(crate) const MOVED_SUFFIX: &str = "_moved";
+
 /// The tables that one export wants whole rows of.
 pub(crate) struct WholeRowRule {
     export_name: String,
@@ -67,8 +70,19 @@ impl WholeRowRule {
 
     /// The rule that restores the identities that were replaced for this export.
     pub(crate) fn select_nothing(export: &ExportConfig) -> Self {
+        // A moved export keeps the name, because the script of its first file prepares each server.
+        let topic = &export.source.kafka.topic;
+        let first_topic = topic.strip_suffix(MOVED_SUFFIX).unwrap_or(topic);
+        Self::withdraw(
+            export
+                .state_topic()
+                .replacen(topic.as_str(), first_topic, 1),
+        )
+    }
+
+    fn withdraw(export_name: String) -> Self {
         Self {
-            export_name: export.state_topic(),
+            export_name,
             publications: Vec::new(),
             patterns: Vec::new(),
             tracks_conflicts: false,

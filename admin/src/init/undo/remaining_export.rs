@@ -1,0 +1,105 @@
+//! The part of a script's additions that the undo leaves to the stream's export.
+//!
+//! After a switch, the export reads the new server through the reverse stream's slot or a moved
+//! one, with the same role and publication. The undo keeps its record too, and removes the rest
+//! when it is repeated after the export's end.
+
+use crate::config::Config;
+use crate::options::SqlServer;
+use crate::publisher::capture::SLOTS_OF_DATABASE;
+use crate::publisher::whole_rows::MOVED_SUFFIX;
+use crate::script::text_array;
+
+/// The names under which a stream's export can outlive it on one server.
+pub(super) struct RemainingExport {
+    slots: Vec<String>,
+    publications: Vec<String>,
+}
+
+impl RemainingExport {
+    /// `None` for a stream without an export.
+    pub(super) fn find(server: SqlServer, config: &Config) -> Option<Self> {
+        config.export.as_ref()?;
+        let settings = &config.producer.publisher;
+        Some(match server {
+            SqlServer::Publisher => Self {
+                slots: vec![name_moved(&settings.slot)],
+                publications: settings.publications.clone(),
+            },
+            SqlServer::Subscriber => {
+                let reverse = config.given.reverse();
+                let slot = reverse.get("publisher.slot")?;
+                Self {
+                    slots: vec![name_moved(&slot), slot],
+                    publications: vec![reverse.get("publisher.publication")?],
+                }
+            }
+        })
+    }
+
+    /// Selects the export's slot, if the database has it.
+    pub(super) fn select_slot(&self) -> String {
+        format!(
+            "SELECT slot_name FROM ({SLOTS_OF_DATABASE}) s WHERE slot_name = ANY ({}) LIMIT 1",
+            text_array(&self.slots)
+        )
+    }
+
+    /// Wraps `remove.sql`, which then treats the export's scopes like another script's. `words`
+    /// are those of the script's scopes.
+    pub(super) fn protect(&self, role: &str, words: &[Vec<String>], removal: &str) -> String {
+        let mut needed = vec![
+            format!("ROLE {role}"),
+            format!("REPLICATION {role}"),
+            format!("BYPASSRLS {role}"),
+            format!("MEMBER {role} rds_replication"),
+            format!("MEMBER {role} pg_read_all_data"),
+            format!("MEMBER {role} pg_read_all_stats"),
+            format!("TEMP PARAMETER {role}"),
+            format!("TEMP SETTING {role}"),
+            format!("DATABASE CONNECT {role}"),
+            format!("FUNCTION EXECUTE {role} walbraid_ddl"),
+        ];
+        needed.extend((self.publications.iter()).map(|name| format!("PUBLICATION {name}")));
+        for scope in words {
+            if let [_, privilege, grantee, ..] = scope.as_slice()
+                && matches!(privilege.as_str(), "SELECT" | "USAGE")
+                && grantee == role
+            {
+                needed.push(scope.join(" "));
+            }
+        }
+        format!(
+            "DECLARE export_slot name := ({}); whole_ledger jsonb := ledger;
+BEGIN
+IF export_slot IS NOT NULL THEN
+    others_scopes := others_scopes || (
+        SELECT jsonb_agg(hashtextextended(opening || needed, 0))
+        FROM unnest({}) needed, unnest(ARRAY['', current_database()::text || ' ']) opening);
+    -- The role may read only as a member of the owners.
+    IF EXISTS (SELECT FROM pg_roles
+        WHERE rolname = role_name AND NOT pg_has_role(rolname, 'pg_read_all_data'::name, 'USAGE'))
+    THEN
+        others_scopes := others_scopes || scopes;
+    END IF;
+END IF;
+{removal}IF export_slot IS NOT NULL THEN
+    ledger := whole_ledger;
+    RAISE WARNING 'kept what the export needs, because slot \"%\" exists', export_slot USING
+        DETAIL = format('That is role %I with its read privileges, the publication, the capture '
+            'and the replica identities.', role_name),
+        HINT = 'To remove them too, tear the export down, and run this script again.';
+END IF;
+END;\n",
+            self.select_slot(),
+            text_array(&needed)
+        )
+    }
+}
+
+fn name_moved(slot: &str) -> String {
+    match slot.strip_suffix(MOVED_SUFFIX) {
+        Some(first) => first.to_owned(),
+        None => format!("{slot}{MOVED_SUFFIX}"),
+    }
+}
