@@ -1,5 +1,7 @@
-//! Compares what no schema holds: the database's encoding and locale, the roles, and their
-//! privileges on extensions.
+//! Compares what no schema holds: the database's encoding and locale, the roles, their
+//! privileges on extensions, and the effect of publications.
+
+mod publications;
 
 use walbraid_schemas::Stop;
 
@@ -31,6 +33,7 @@ pub(super) async fn obstacles(
         operator.report(&format!("note      {note}"));
     }
     found.extend(roles::obstacles(config, servers, scope, operator).await?);
+    found.extend(publications::find_obstacles(servers, scope.foreign.names()).await?);
     let statements = grants::list_missing(&servers.publisher, &servers.subscriber).await?;
     if !statements.is_empty() {
         let statements = statements.join("; ");

@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::extensions::access;
 use crate::options::SqlServer;
 use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
-use crate::publisher::script_records::RECORD_PATTERN;
+use crate::publisher::script_records::{RECORD_PATTERN, select_scripts};
 use crate::publisher::whole_rows::WholeRowRule;
 use crate::publisher::{inheritance, keyless};
 use crate::script::locks::{self, TableLock};
@@ -188,22 +188,70 @@ END;",
         locks::procedure(&removal) + &last
     }
 
-    /// A block that reads the record and the additions, runs `body`, and stores the record.
+    /// [`wrap_in_record`] for this script.
     fn with_record(&self, body: &str) -> String {
-        format!(
-            "{PIN_SEARCH_PATH}\nDECLARE\n    role_name name := {};\n    \
-             script_name text := current_database() || ' ' || {};\n    \
-             shared_scopes text[] := {};\n    local_scopes text[] := {};\n    \
-             pattern text := {RECORD_PATTERN};\n{}{}{body}{}",
-            literal(&self.role),
-            literal(&self.script_name),
-            text_array(&self.shared),
-            text_array(&self.local),
-            include_str!("undo/read.sql"),
-            include_str!("undo/additions.sql"),
-            include_str!("undo/store.sql").trim_end()
-        )
+        let script = format!(
+            "current_database() || ' ' || {}",
+            literal(&self.script_name)
+        );
+        let shared = text_array(&self.shared);
+        wrap_in_record(&literal(&self.role), &script, &shared, &self.local, body)
     }
+}
+
+/// A block that reads the record and the additions, runs `body`, and stores the record. `role`,
+/// `script` and the `shared` scopes are SQL expressions.
+fn wrap_in_record(role: &str, script: &str, shared: &str, local: &[String], body: &str) -> String {
+    format!(
+        "{PIN_SEARCH_PATH}\nDECLARE\n    role_name name := {role};\n    \
+         script_name text := {script};\n    \
+         shared_scopes text[] := {shared};\n    local_scopes text[] := {};\n    \
+         pattern text := {RECORD_PATTERN};\n{}{}{body}{}",
+        text_array(local),
+        include_str!("undo/read.sql"),
+        include_str!("undo/additions.sql"),
+        include_str!("undo/store.sql").trim_end()
+    )
+}
+
+/// Selects the publisher's scripts that have run in this database, with their roles.
+pub(super) fn select_publisher_scripts() -> String {
+    format!(
+        "SELECT rolname, script FROM ({}) listed
+    WHERE starts_with(script, current_database()::text || ' {} ') ORDER BY 1, 2",
+        select_scripts(),
+        SqlServer::Publisher.name()
+    )
+}
+
+/// A block for a clone that undoes those scripts from their records, and commits nothing. The
+/// clone's own script has taken over its stream's record, and keeps the scopes that it uses.
+pub(super) fn undo_inherited_scripts() -> String {
+    let removal =
+        include_str!("undo/remove.sql").replace("{revoke on tables}", "EXECUTE one.statements;");
+    let shared = "ARRAY['ROLE ' || role_name::text]";
+    format!(
+        "DECLARE inherited record; is_complete boolean; is_last_pass boolean := true;
+BEGIN
+FOR inherited IN {} LOOP
+BEGIN
+is_complete := true;
+{}
+-- The second code is that of a full lock table.
+EXCEPTION WHEN insufficient_privilege OR out_of_memory THEN
+    RAISE WARNING 'role \"%\" keeps its inherited privileges: %', inherited.rolname, SQLERRM;
+END;
+END LOOP;
+END;\n",
+        select_publisher_scripts(),
+        wrap_in_record(
+            "inherited.rolname",
+            "inherited.script",
+            shared,
+            &[],
+            &removal
+        )
+    )
 }
 
 /// Selects the names of the roles for which a subscriber's script has run in this database. A

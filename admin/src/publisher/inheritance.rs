@@ -8,6 +8,7 @@ use walbraid_producer::REMOVE_CAPTURE;
 use walbraid_schemas::quote::{identifier, literal};
 
 use super::capture::INSTALLED_CAPTURE;
+use super::script_records::select_scripts;
 use crate::script::dollar_quote;
 
 /// Holds the function.
@@ -27,9 +28,35 @@ pub(crate) fn drop_removal() -> String {
     format!("DROP FUNCTION IF EXISTS {REMOVAL_FUNCTION};\nDROP SCHEMA IF EXISTS {CLONE_SCHEMA};")
 }
 
+/// Selects a row if a stream reads the clone itself. Setup refuses the slots that it has inherited.
+pub(crate) const OWN_SLOTS: &str =
+    "SELECT FROM pg_replication_slots WHERE database = current_database()";
+
+/// A block that drops the publications that the scripts of `init` have created for any stream, as
+/// far as the role may. The hashes are those of `init/undo/additions.sql`.
+pub(crate) fn drop_publications() -> String {
+    format!(
+        "DECLARE next_drop text;
+BEGIN
+FOR next_drop IN SELECT removal FROM (
+    SELECT format('DROP PUBLICATION %I', pubname),
+        concat_ws(' ', current_database(), 'PUBLICATION', pubname)
+    FROM pg_publication WHERE pg_has_role(pubowner, 'USAGE') AND NOT EXISTS ({OWN_SLOTS})
+    ) p (removal, scope)
+    JOIN ({}) listed ON recorded_scopes @> to_jsonb(hashtextextended(scope, 0))
+    GROUP BY removal HAVING NOT bool_or(existed @> to_jsonb(hashtextextended(scope || removal, 0)))
+LOOP
+    EXECUTE next_drop;
+END LOOP;
+END;\n",
+        select_scripts()
+    )
+}
+
 /// The statements that create the function for an unquoted role. `publication` is the one that
-/// `init` has created on the publisher.
-pub(crate) fn create_removal(role: &str, publication: Option<&String>) -> String {
+/// `init` has created on the publisher. `undo` is further PL/pgSQL for the function.
+pub(crate) fn create_removal(role: &str, publication: Option<&String>, undo: &str) -> String {
+    let others = drop_publications();
     let (name, role, removal) = (literal(role), identifier(role), drop_removal());
     let publication = publication.map_or(String::new(), |name| {
         format!("DROP PUBLICATION IF EXISTS {};\n", identifier(name))
@@ -43,7 +70,7 @@ END IF;
 IF EXISTS ({INSTALLED_CAPTURE}) THEN
 {REMOVE_CAPTURE}
 END IF;
-{publication}{removal}
+{publication}{others}{undo}{removal}
 END "
     ));
     format!(

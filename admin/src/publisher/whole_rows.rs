@@ -20,6 +20,12 @@ use crate::text::count_of;
 /// The query's estimated cost is far above its real one, so compiling it would take longer.
 const NO_JIT: &str = "PERFORM set_config('jit', 'off', true);";
 
+/// The exports that the records of the tables name.
+const RECORDED_EXPORTS: &str = "
+SELECT DISTINCT unnest(string_to_array(substring(description,
+    '(?n)^walbraid set REPLICA IDENTITY FULL instead of .* for exports (.+)$'), ' ')) AS export_name
+FROM pg_description WHERE classoid = 'pg_type'::regclass";
+
 /// The end of the slot and the topic of an export that has moved an odd number of times.
 pub(crate) const MOVED_SUFFIX: &str = "_moved";
 
@@ -190,6 +196,15 @@ END;",
             );
         }
         Ok(before.len().saturating_sub(after.len()))
+    }
+
+    /// Restores the identities that were replaced for any export, as far as the role may.
+    pub(crate) async fn withdraw_all(server: &Session) -> Result<(), Stop> {
+        for row in server.fetch_all(RECORDED_EXPORTS, &[]).await? {
+            let rule = Self::withdraw(row.get("export_name"));
+            locks::run_procedure(server, &rule.set_identities()).await?;
+        }
+        Ok(())
     }
 
     /// The names of the tables that have FULL for any export.

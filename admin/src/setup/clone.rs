@@ -139,6 +139,7 @@ impl SetupRun<'_> {
         clones::mark_tables(clone, &stream.name, &doubted, reason).await?;
         local::start(clone, stream, &plan.positions).await?;
         clone.run("COMMIT").await?;
+        inherited::end_whole_rows(clone).await?;
 
         if had_capture {
             let removal = "removed the DDL capture and its signing key from the clone";

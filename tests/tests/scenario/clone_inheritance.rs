@@ -156,6 +156,60 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_clone_inherits_nothing_of_an_export_and_a_harmful_publication_is_an_obstacle() {
+        let rig = ClusterBed::for_clone(18).await;
+        let bed = &rig.bed;
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("walbraid.toml");
+        initialize(&rig, &file).await;
+        let indexed = "SET ROLE app; CREATE TABLE u (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE);
+            ALTER TABLE u REPLICA IDENTITY USING INDEX u_b_key";
+        bed.publisher().await.run(indexed).await;
+        let events = directory.path().join("events.toml");
+        let url = rig.server("publisher").url_as("exporter");
+        let line = format!("init --goal export --whole-rows --stream events --publisher {url}");
+        run(&events, &Vec::from_iter(line.split(' ')))
+            .await
+            .expect(0);
+        let export_script = events.with_extension("publisher.sql");
+        run_psql(&bed.publisher_url, &export_script).await.expect(0);
+        run(&file, &["setup", "--for-clone"]).await.expect(0);
+        let producer = Process::start(&file, &["produce"]);
+        bed.publisher().await.run("INSERT INTO t VALUES (2)").await;
+        let server = rig.make_clone(CloneMethod::PromotedStandby).await;
+        let script = file.with_extension("subscriber.sql");
+        run_psql(&bed.subscriber_url, &script).await.expect(0);
+        let clone = server.session().await;
+        let identities = "SELECT string_agg(relreplident::text, '' ORDER BY relname)
+            FROM pg_class WHERE relname IN ('t', 'u')";
+        assert_eq!(clone.value(identities).await, "ff");
+        run(&file, &["setup", "--from-clone"]).await.expect(0);
+        assert_eq!(clone.value(LEFTOVERS).await, "");
+        assert_eq!(clone.value(identities).await, "di");
+        assert!(clone.holds("SELECT to_regrole('exporter') IS NULL").await);
+
+        let consumer = Process::start(&file, &["consume"]);
+        run(&file, &["schema", "diff"]).await.expect(0);
+        run_psql(&bed.subscriber_url, &export_script)
+            .await
+            .expect(0);
+        assert_eq!(clone.value(identities).await, "ff");
+        run(&file, &["schema", "diff"]).await.expect(0);
+        let harmful = "ALTER TABLE side.empty ADD twice int GENERATED ALWAYS AS (id * 2) STORED;
+            ALTER TABLE side.empty REPLICA IDENTITY FULL;
+            CREATE PUBLICATION theirs FOR TABLE side.empty";
+        clone.run(harmful).await;
+        let refusal = run(&file, &["cutover", "--check"]).await.expect(8).stdout;
+        assert_has(
+            &refusal,
+            &["fail on side.empty", "schema:publication theirs"],
+        );
+        assert_eq!(refusal.matches("schema:").count(), 1, "{refusal}");
+        consumer.terminate().await;
+        producer.terminate().await;
+    }
+
+    #[tokio::test]
     async fn an_idle_publisher_is_no_clone_and_a_crash_hides_no_write() {
         let rig = ClusterBed::for_clone(18).await;
         let bed = &rig.bed;

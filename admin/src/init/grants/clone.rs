@@ -7,6 +7,7 @@ use walbraid_subscriber::store::streams;
 use super::GrantScript;
 use super::roles::TEMP_FILE_LIMIT;
 use crate::config::Config;
+use crate::init::undo::{select_publisher_scripts, undo_inherited_scripts};
 use crate::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::publisher::inheritance;
 use crate::script::{attempt, do_block};
@@ -64,12 +65,14 @@ END IF;",
 {}
 IF EXISTS ({ACTIVE_SLOTS}) OR NOT EXISTS ({INSTALLED_CAPTURE})
     AND NOT EXISTS (SELECT FROM pg_catalog.pg_publication WHERE pubname = {name})
+    AND NOT EXISTS ({})
 THEN
     RETURN;
 END IF;
 {}",
             attempt(&if_set_up, "RETURN;"),
-            inheritance::create_removal(self.role, publication)
+            select_publisher_scripts(),
+            inheritance::create_removal(self.role, publication, &undo_inherited_scripts())
         ));
     }
 

@@ -192,7 +192,7 @@ impl ScriptSummary {
         if !is_publisher && request.is_clone {
             additions.push(format!(
                 "a function in {CLONE_SCHEMA}, with which setup --from-clone removes the \
-                 inherited capture and publication"
+                 inherited capture and publication, and what init added for other streams"
             ));
         }
         if !is_publisher {

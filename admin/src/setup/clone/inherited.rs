@@ -1,7 +1,7 @@
 //! Examines what a clone has inherited from the publisher, and removes walbraid's part of it.
 //!
-//! Setup removes only the capture, which holds the publisher's signing key, and the publication
-//! that `init` created. Anything else may belong to another program, so it is refused together with
+//! Setup removes only the capture, which holds the publisher's signing key, and what `init` has
+//! added for streams. Anything else may belong to another program, so it is refused together with
 //! the SQL that repairs it. The examinations write nothing, and so use no transaction ID.
 //!
 //! A closed write gate stays closed. walbraid's sessions override it, and a cutover opens it.
@@ -22,7 +22,11 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::pending_clone::DatabaseIdentity;
 use crate::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
-use crate::publisher::inheritance::{CALLABLE_REMOVAL, REMOVAL_FUNCTION};
+use crate::publisher::inheritance::{
+    CALLABLE_REMOVAL, OWN_SLOTS, REMOVAL_FUNCTION, drop_publications,
+};
+use crate::publisher::whole_rows::WholeRowRule;
+use crate::script::do_block;
 use crate::session::Session;
 use crate::startup::same_database;
 use crate::subscriber::fan_out::COPY_HINT;
@@ -240,17 +244,29 @@ impl CaptureAccess {
     }
 }
 
-/// Removes the capture and init's publication, and returns whether there was a capture. Call it in
+/// Removes the capture and init's publications, and returns whether there was a capture. Call it in
 /// the transaction that stores the baseline, which needs the publication.
 pub(super) async fn remove_capture(clone: &Session) -> Result<bool, Stop> {
     let capture = CaptureAccess::read(clone).await?;
     if capture.has_function {
         clone.run(&format!("SELECT {REMOVAL_FUNCTION}")).await?;
-    } else if capture.is_installed {
-        let quiet = "SET LOCAL client_min_messages = warning;";
-        clone.run(&format!("{quiet}\n{REMOVE_CAPTURE}")).await?;
+    } else {
+        if capture.is_installed {
+            let quiet = "SET LOCAL client_min_messages = warning;";
+            clone.run(&format!("{quiet}\n{REMOVE_CAPTURE}")).await?;
+        }
+        clone.run(&do_block(&drop_publications())).await?;
     }
     Ok(capture.is_installed)
+}
+
+/// Restores the replica identities that the publisher's exports have replaced, in one transaction
+/// for each table. A table that keeps FULL only writes more WAL, because nothing publishes it.
+pub(super) async fn end_whole_rows(clone: &Session) -> Result<(), Stop> {
+    if clone.fetch_all(OWN_SLOTS, &[]).await?.is_empty() {
+        WholeRowRule::withdraw_all(clone).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -113,7 +113,7 @@ impl CloneLeftover {
                 identifier(name)
             ),
             Self::Schema => format!("{DROP_SCHEMA}\n{DROP_ORIGINS}"),
-            Self::Capture { role } => inheritance::create_removal(role, None),
+            Self::Capture { role } => inheritance::create_removal(role, None, ""),
             Self::Collation(collation) => collation.write_repair(),
         }
     }
