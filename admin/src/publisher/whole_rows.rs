@@ -112,6 +112,13 @@ impl WholeRowRule {
     pub(crate) fn is_among(&self, rules: Option<&str>) -> bool {
         let rules: Option<Value> = rules.and_then(|text| text.parse().ok());
         let installed = rules.as_ref().and_then(|all| all.get(&self.export_name));
+        if installed.is_none() && self.is_on() {
+            // The reverse stream's function prepares a moved export under that stream's topic.
+            let wanted = self.to_json();
+            let prefix = find_topic_prefix(&self.export_name);
+            let mut all = rules.iter().filter_map(Value::as_object).flatten();
+            return all.any(|(name, rule)| find_topic_prefix(name) == prefix && *rule == wanted);
+        }
         installed == self.is_on().then(|| self.to_json()).as_ref()
     }
 
@@ -245,6 +252,10 @@ END IF;
 END;"
         ))
     }
+}
+
+fn find_topic_prefix(export_name: &str) -> Option<&str> {
+    Some(export_name.split_once(".export.")?.1)
 }
 
 /// A statement for a publication that its transaction has created. From PostgreSQL 18, FULL needs

@@ -21,19 +21,19 @@ impl RemainingExport {
     pub(super) fn find(server: SqlServer, config: &Config) -> Option<Self> {
         config.export.as_ref()?;
         let settings = &config.producer.publisher;
-        Some(match server {
-            SqlServer::Publisher => Self {
-                slots: vec![name_moved(&settings.slot)],
-                publications: settings.publications.clone(),
-            },
+        let reverse = config.given.reverse();
+        let reverse_slot = reverse.get("publisher.slot")?;
+        let mut slots = vec![name_moved(&settings.slot), name_moved(&reverse_slot)];
+        let publications = match server {
+            SqlServer::Publisher => settings.publications.clone(),
             SqlServer::Subscriber => {
-                let reverse = config.given.reverse();
-                let slot = reverse.get("publisher.slot")?;
-                Self {
-                    slots: vec![name_moved(&slot), slot],
-                    publications: vec![reverse.get("publisher.publication")?],
-                }
+                slots.push(reverse_slot);
+                vec![reverse.get("publisher.publication")?]
             }
+        };
+        Some(Self {
+            slots,
+            publications,
         })
     }
 
