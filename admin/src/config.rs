@@ -105,6 +105,26 @@ pub fn load(
     arguments: &[String],
     needs: ServerSides,
 ) -> Result<Config, ConfigViolations> {
+    load_filtered(path, arguments, needs, |_, _| true)
+}
+
+/// Reads the file of another stream, for which this process's settings are not meant.
+pub(crate) fn load_other(path: &Path) -> Result<Config, ConfigViolations> {
+    load_filtered(
+        path,
+        &[],
+        ServerSides::PUBLISHER,
+        draft::completes_other_file,
+    )
+}
+
+/// `applies` gets the file's text and the name of an environment variable.
+fn load_filtered(
+    path: &Path,
+    arguments: &[String],
+    needs: ServerSides,
+    applies: fn(&str, &str) -> bool,
+) -> Result<Config, ConfigViolations> {
     let file = path.display().to_string();
     let unreadable = |error| ConfigViolation {
         source: None,
@@ -127,7 +147,8 @@ pub fn load(
     let text = syntax::decode(&bytes).map_err(invalid)?;
     // A variable whose name or value is no UTF-8 cannot be one of ours.
     let environment = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter(|(name, _)| applies(text, name));
     parse(
         &file,
         text,

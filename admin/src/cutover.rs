@@ -1,17 +1,20 @@
 //! `walbraid cutover`: drains the stream, prepares the subscriber, and lists all obstacles.
 //!
-//! Only `--reverse`, [`switch`] and `jobs` change the publisher. The command checks for writes
-//! again after the slow steps. If the stream cannot be drained, the remaining steps are only
+//! Only `--reverse`, [`switch`], `exports` and `jobs` change the publisher. The command checks for
+//! writes again after the slow steps. If the stream cannot be drained, the remaining steps are only
 //! rehearsed.
 
 mod database;
 mod drain;
+mod exports;
+mod exposure;
 pub(crate) mod gate;
 mod jobs;
 mod left_behind;
 pub(crate) mod materialized_views;
 pub mod obstacle;
 mod pending;
+mod readers;
 mod relations;
 mod reverse;
 mod roles;
@@ -20,6 +23,7 @@ mod schema_version;
 pub(crate) mod sequence_writer;
 mod sequences;
 pub(crate) mod stale;
+mod successor_file;
 pub mod switch;
 pub(crate) mod unfinished;
 mod unproven;
@@ -32,7 +36,9 @@ use tokio_postgres::error::SqlState;
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
 use walbraid_subscriber::inspect::Published;
+use walbraid_subscriber::store::streams::{self, StreamEnd};
 
+use self::exports::ExportMove;
 use self::materialized_views::ViewList;
 use self::obstacle::{CutoverObstacle, describe_refusal};
 use self::relations::CutoverScope;
@@ -86,6 +92,7 @@ struct CutoverProcedure<'a> {
     /// The end of the publisher's WAL when the tables were read.
     start: Lsn,
     reverse: Option<ReverseStream>,
+    moves: Vec<ExportMove>,
     has_handed_over: Cell<bool>,
 }
 
@@ -153,7 +160,17 @@ impl<'a> CutoverProcedure<'a> {
         let command = StreamCommand::Cutover {
             reverse: reverse.is_some(),
         };
-        lifecycle::require_stream(config, &subscriber, command).await?;
+        if let Err(refusal) = lifecycle::require_stream(config, &subscriber, command).await {
+            // A reversal may have been killed between its fence and the export's hand-over.
+            if let Some(reverse) = reverse.as_ref().filter(|_| !options.check)
+                && let Ok(Some(StreamEnd::Reversed)) =
+                    streams::read_end(&subscriber, &config.stream).await
+            {
+                Box::pin(reverse.continue_export(config)).await?;
+            }
+            return Err(refusal);
+        }
+        let moves = ExportMove::plan_all(config, options)?;
         let publisher = session::primary(config, APPLICATION).await?;
         // For a switch, this is an obstacle.
         if !options.switch
@@ -171,6 +188,7 @@ impl<'a> CutoverProcedure<'a> {
             tables: Vec::new(),
             start: Lsn::INVALID,
             reverse,
+            moves,
             has_handed_over: Cell::new(false),
         })
     }
@@ -213,6 +231,8 @@ impl<'a> CutoverProcedure<'a> {
         self.recheck_unreplicated(&unreplicated, found).await?;
         if let Some(reverse) = self.reverse.as_ref().filter(|_| self.is_clear(found)) {
             Box::pin(self.switch_direction(reverse, &unreplicated, found)).await?;
+        } else if self.is_clear(found) {
+            Box::pin(self.move_exports(&unreplicated, found)).await?;
         }
         if self.is_clear(found) {
             self.hand_over(found).await?;
@@ -344,6 +364,10 @@ impl<'a> CutoverProcedure<'a> {
             let text = describe_refusal(stop);
             let kind = ObstacleKind::Schema;
             found.push(CutoverObstacle::new(kind, "publication", text));
+        }
+        found.extend(Box::pin(self.examine_readers()).await?);
+        if mode != PreparationMode::Switch && !awaits_schema {
+            self.rehearse_moves(found).await;
         }
         match &self.reverse {
             Some(_) if mode == PreparationMode::Switch => {}

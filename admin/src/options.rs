@@ -30,7 +30,7 @@ pub struct SetupArgs {
     /// Only prints the SQL with which an administrator installs or updates the DDL capture
     #[arg(long, conflicts_with_all = ["copy", "create_schema"])]
     pub print_capture: bool,
-    /// Set by `cutover --reverse`, which removes the stream in the other direction afterwards.
+    /// Set by a cutover, which gives the reverse stream or a moved export its start later.
     #[arg(skip)]
     pub(crate) is_reversal: bool,
 }

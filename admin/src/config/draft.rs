@@ -1,4 +1,4 @@
-//! The keys of a configuration that walbraid writes: for `init`, and for the reverse stream.
+//! The keys of a configuration that walbraid writes: for `init`, and for the streams of a cutover.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -11,6 +11,16 @@ use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
 use super::{Config, ServerSides, TARGET_VARIABLES, validated, value};
 
 const REVERSE_SUFFIX: &str = "_reverse";
+const MOVED_SUFFIX: &str = "_moved";
+
+/// The starts of the keys that a moved export, which has no subscriber, leaves out.
+const SUBSCRIBER_KEYS: [&str; 5] = [
+    "subscriber.",
+    "cutover.",
+    "sequences.",
+    "consumer.delay",
+    "publisher.on_switch",
+];
 
 /// Each stream needs its own value of these keys.
 const NAMES: [&str; 4] = [
@@ -104,9 +114,42 @@ impl ConfigDraft {
         })
     }
 
+    /// The keys that also hold for a stream with other names and another publisher.
+    fn leave_publisher(&self) -> Self {
+        let mut keys = self.clone();
+        (keys.0).retain(|key, _| !DERIVED_NAMES.contains(&key.as_str()));
+        (keys.0).retain(|key, _| !STANDBY_KEYS.contains(&key.as_str()));
+        keys.0.remove("export.start_lsn");
+        // The first publisher may have been too old for a failover slot.
+        if self.get("publisher.failover").is_none() {
+            keys.set("publisher.failover", "auto");
+        }
+        keys
+    }
+
+    /// The keys with which the export continues on the server at `url`. The export of the stream
+    /// that is cut over, its `owner`, uses what `init` has prepared for the reverse stream.
+    pub(crate) fn move_export(&self, url: String, owner: Option<&Self>) -> Self {
+        let mut moved = self.leave_publisher();
+        (moved.0).retain(|key, _| !SUBSCRIBER_KEYS.iter().any(|start| key.starts_with(start)));
+        moved.set("publisher.url", url);
+        // Another subscriber keeps its names, so a move back must not arrive at them.
+        let is_shared = owner.is_none() && self.get("subscriber.url").is_some();
+        for key in ["publisher.slot", "kafka.topic"] {
+            let name = self.get(key).unwrap_or_default() + if is_shared { "_events" } else { "" };
+            moved.set(key, toggle_suffix(&name, MOVED_SUFFIX));
+        }
+        if let Some(reverse) = owner.map(Self::reverse) {
+            for key in ["stream", "publisher.publication"] {
+                moved.set(key, reverse.get(key).unwrap_or_default());
+            }
+        }
+        moved
+    }
+
     /// The keys of the stream in the other direction, which starts on equal tables.
     pub(crate) fn reverse(&self) -> Self {
-        let mut reverse = self.clone();
+        let mut reverse = self.leave_publisher();
         let read = |key: &str| self.get(key).unwrap_or_default();
         reverse.set("publisher.url", read("subscriber.url"));
         reverse.set("subscriber.url", read("publisher.url"));
@@ -115,18 +158,8 @@ impl ConfigDraft {
             let first = names.split(',').next().unwrap_or_default();
             reverse.set(key, reverse_name(first.trim()));
         }
-        (reverse.0).retain(|key, _| !DERIVED_NAMES.contains(&key.as_str()));
-        (reverse.0).retain(|key, _| !STANDBY_KEYS.contains(&key.as_str()));
         if read("snapshot.mode") == "initial" {
             reverse.set("snapshot.mode", "as_needed");
-        }
-        // The first publisher may have been too old for a failover slot.
-        if self.get("publisher.failover").is_none() {
-            reverse.set("publisher.failover", "auto");
-        }
-        if self.get("export.topic_prefix").is_some() {
-            reverse.set("export.snapshot", "never");
-            reverse.0.remove("export.start_lsn");
         }
         // Any other command would leave the clients on the server that the way back closes.
         let switch_command = read("cutover.switch_command");
@@ -136,10 +169,9 @@ impl ConfigDraft {
         reverse
     }
 
-    /// The variables that would override what [`Self::reverse`] changes.
-    pub(crate) fn list_direction_variables(&self) -> Vec<&str> {
-        let reverse = self.reverse();
-        let changed = (self.0.iter()).filter(|(key, one)| reverse.0.get(*key) != Some(one));
+    /// The variables that would override what differs in `derived`.
+    pub(crate) fn list_overriding_variables(&self, derived: &Self) -> Vec<&str> {
+        let changed = (self.0.iter()).filter(|(key, one)| derived.0.get(*key) != Some(one));
         let variables = changed.filter_map(|(_, setting)| match &setting.source {
             SettingSource::Environment { variable } => Some(variable.as_str()),
             _ => None,
@@ -182,10 +214,26 @@ impl ConfigDraft {
 
 /// The name in the other direction. Reversing twice gives the first name again.
 pub(crate) fn reverse_name(name: &str) -> String {
-    match name.strip_suffix(REVERSE_SUFFIX) {
+    toggle_suffix(name, REVERSE_SUFFIX)
+}
+
+fn toggle_suffix(name: &str, suffix: &str) -> String {
+    match name.strip_suffix(suffix) {
         Some(first) if !first.is_empty() => first.to_owned(),
-        _ => format!("{name}{REVERSE_SUFFIX}"),
+        _ => format!("{name}{suffix}"),
     }
+}
+
+/// Whether a variable adds to another stream's file what files often lack: the salt, or the access
+/// to Kafka and the registry.
+pub(super) fn completes_other_file(text: &str, variable: &str) -> bool {
+    let given = super::raw::read("", [(variable.to_owned(), String::new())], []);
+    given.entries.keys().any(|name| {
+        let is_property = name.starts_with("kafka.") && key::find(name).is_none();
+        (is_property || name.starts_with("registry.") || name == "export.hash_salt")
+            && !DERIVED_NAMES.contains(&name.as_str())
+            && !super::raw::read(text, [], []).entries.contains_key(name)
+    })
 }
 
 #[cfg(test)]
@@ -212,6 +260,41 @@ mod tests {
     }
 
     #[test]
+    fn the_environment_cannot_turn_another_file_into_this_stream() {
+        for (variable, applies) in [
+            ("WALBRAID_KAFKA_SASL_PASSWORD", true),
+            ("WALBRAID_REGISTRY_TOKEN", true),
+            ("WALBRAID_REGISTRY_URL", false),
+            ("WALBRAID_KAFKA_GROUP_ID", false),
+            ("WALBRAID_KAFKA_PARTITIONS", false),
+            ("WALBRAID_SUBSCRIBER_URL", false),
+            ("WALBRAID_EXPORT_TOPIC_PREFIX", false),
+        ] {
+            let text = "[registry]\nurl = 'x'";
+            assert_eq!(completes_other_file(text, variable), applies, "{variable}");
+        }
+    }
+
+    #[test]
+    fn a_moved_export_has_no_subscriber_and_takes_no_name_that_stays() {
+        let draft = ConfigDraft::of(&raw::read(SMALLEST, [], ["export.topic_prefix=e"]).entries);
+        for (owner, stream, slot) in [
+            (Some(&draft), "shop_reverse", "walbraid_shop"),
+            (None, "shop", "walbraid_shop_events"),
+        ] {
+            let moved = draft.move_export("host=new".to_owned(), owner);
+            assert_eq!(
+                moved.get("subscriber.url").or(moved.get("export.snapshot")),
+                None
+            );
+            assert_eq!(moved.get("stream").unwrap(), stream);
+            assert_eq!(moved.get("publisher.slot"), Some(format!("{slot}_moved")));
+            let back = moved.move_export("host=old".to_owned(), None);
+            assert_eq!(back.get("publisher.slot").unwrap(), slot);
+        }
+    }
+
+    #[test]
     fn the_way_back_keeps_only_a_switch_command_that_uses_the_target() {
         for (text, is_kept) in [("./point db2", false), ("./point ${TARGET_PORT}", true)] {
             let mut draft = ConfigDraft::of(&raw::read(SMALLEST, [], []).entries);
@@ -226,7 +309,10 @@ mod tests {
         let url = ("WALBRAID_PUBLISHER_URL".to_owned(), "host=old".to_owned());
         let settings = ["snapshot.mode=initial", "kafka.group.id=readers"];
         let draft = ConfigDraft::of(&raw::read(SMALLEST, [url], settings).entries);
-        assert_eq!(draft.list_direction_variables(), ["WALBRAID_PUBLISHER_URL"]);
+        assert_eq!(
+            draft.list_overriding_variables(&draft.reverse()),
+            ["WALBRAID_PUBLISHER_URL"]
+        );
         let reverse = draft.reverse();
         assert!(
             reverse

@@ -14,19 +14,12 @@ pub struct CutoverObstacle {
     pub name: String,
     /// What is wrong, and the remedy.
     pub text: String,
-    /// Whether it concerns the export, and not the subscriber.
-    pub(crate) concerns_export: bool,
 }
 
 impl CutoverObstacle {
     pub fn new(kind: ObstacleKind, name: impl Into<String>, text: impl Into<String>) -> Self {
         let (name, text) = (name.into(), text.into());
-        Self {
-            kind,
-            name,
-            text,
-            concerns_export: false,
-        }
+        Self { kind, name, text }
     }
 
     pub(crate) fn is_waived(&self, accepted: &[ObstacleWaiver]) -> bool {
@@ -73,6 +66,13 @@ pub(super) fn add_new(found: &mut Vec<CutoverObstacle>, latest: Vec<CutoverObsta
 /// An error's message and hint, as the text of an obstacle.
 pub(super) fn describe_refusal(refusal: Stop) -> String {
     format!("{}. {}", refusal.message, refusal.hint.unwrap_or_default())
+}
+
+/// An error's message, detail and hint, on one line.
+pub(super) fn describe_whole(stop: &Stop) -> String {
+    let parts = [&stop.detail, &stop.hint].into_iter().flatten();
+    let rest = String::from_iter(parts.map(|part| format!(" {}", part.replace('\n', " "))));
+    format!("{}.{rest}", stop.message)
 }
 
 #[cfg(test)]

@@ -6,13 +6,13 @@
 //! 2. The publisher is checked for writes again. One that was applied after step 1 would be in the
 //!    new slot. If this or an earlier step fails, the reverse stream is removed.
 //! 3. The stream's lanes are fenced, as in a promotion, and its progress is checked once more.
-//! 4. The stream is torn down, once its processes have noticed the fence and exited.
+//! 4. Its export is handed over, and it is torn down once its processes have exited.
 //!
 //! Step 1 has two halves, which follow each other here. A switch prepares the reverse stream under
 //! load, and finishes it after its pause.
 
-mod file;
-mod removal;
+pub(super) mod publication;
+pub(super) mod removal;
 mod stream;
 
 use walbraid_consumer::pipeline::sole::SoleConsumer;
@@ -21,8 +21,8 @@ use walbraid_schemas::Stop;
 use walbraid_subscriber::store::promotions;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 
-pub(super) use self::removal::await_export;
 pub(super) use self::stream::ReverseStream;
+use super::exports::handover::{await_export, end_left_export};
 use super::obstacle::CutoverObstacle;
 use super::unreplicated::UnreplicatedData;
 use super::{CutoverProcedure, is_clear, writes};
@@ -30,14 +30,15 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
 use crate::options::diagnosis::ObstacleKind;
+use crate::text::append_sentence;
 
 /// Removes the stream after a switch, and leaves its publisher closed. Returns whether it is gone.
 pub(super) async fn remove_stream(
     forward: &Config,
     reverse: Option<&ReverseStream>,
     operator: &dyn Operator,
-    found: &mut Vec<CutoverObstacle>,
 ) -> Result<bool, Stop> {
+    end_left_export(forward, operator).await?;
     let options = match reverse {
         Some(_) => TeardownArgs::of_reversal(),
         None => TeardownArgs::of_switch(),
@@ -47,13 +48,7 @@ pub(super) async fn remove_stream(
         removal::report_readers(forward, reverse.is_some(), operator).await;
     }
     if let Some(reverse) = reverse {
-        if is_gone {
-            found.extend(removal::find_former_export(forward).await?);
-        }
-        // Until the former export is gone, the reverse stream's must not start.
-        if is_gone || forward.export.is_none() {
-            reverse.report_start(forward, operator);
-        }
+        reverse.report_start(forward, operator);
     }
     Ok(is_gone)
 }
@@ -66,11 +61,11 @@ impl CutoverProcedure<'_> {
     ) -> Result<Vec<CutoverObstacle>, Stop> {
         promotions::require_rights(&self.subscriber).await?;
         let (config, publisher) = (self.config, &self.publisher);
-        let mut found = reverse.rehearse(config, publisher).await;
+        let found = reverse.rehearse(config, publisher).await;
         if found.is_empty() {
             self.operator.report("checked   the reverse stream");
         }
-        found.extend(await_export(config, publisher, self.start, self.options.timeout).await?);
+        await_export(config, publisher, self.start, self.options.timeout).await?;
         Ok(found)
     }
 
@@ -89,11 +84,16 @@ impl CutoverProcedure<'_> {
         // The record of the paused jobs ends with the stream.
         let handover = self.hand_over(found).await;
         let (config, operator) = (self.config, self.operator);
+        if let Err(mut stop) = Box::pin(reverse.continue_export(config)).await {
+            let advice = "The stream is reversed. Repeat the command to hand its export over.";
+            append_sentence(&mut stop.hint, advice);
+            return Err(stop);
+        }
+        self.remove_former_exports().await;
         let (options, remedy) = (TeardownArgs::of_reversal(), "run `walbraid teardown --yes`");
         if removal::remove_ended(config, &options, remedy, operator).await {
             removal::report_readers(config, true, operator).await;
         }
-        found.extend(removal::find_former_export(config).await?);
         reverse.report_start(config, operator);
         handover
     }
@@ -111,8 +111,10 @@ impl CutoverProcedure<'_> {
             let start = reverse.require_slot(&self.subscriber).await?;
             found.extend(Box::pin(reverse.finish(start, operator)).await?);
         }
-        self.drain(found).await?;
-        self.recheck_unreplicated(unreplicated, found).await?;
+        // A moved export does not depend on the fence, after which this cannot be repeated.
+        if self.is_clear(found) {
+            Box::pin(self.drain_and_move(unreplicated, found)).await?;
+        }
         if !is_clear(found, &self.options.accepted, &Ok(())) {
             return Ok(());
         }

@@ -4,7 +4,8 @@
 //! 2. [`pause`] holds the clients, closes the publisher, drains the stream, and decides. Until the
 //!    decision is stored, every failure resumes the clients on the publisher. Afterwards, they are
 //!    resumed only on the subscriber.
-//! 3. [`completion`] finishes the reverse stream, looks for late writes, and removes the stream.
+//! 3. [`completion`] looks for late writes, hands the exports over, finishes the reverse stream,
+//!    and removes the stream.
 //!
 //! The phase is stored on the subscriber before the step that it announces, and every step can be
 //! repeated. A new command therefore continues wherever an earlier one was killed.
@@ -30,6 +31,7 @@ use self::pause::SubscriberOpening;
 use self::preparation::DistinctReporter;
 use self::progress::{ClientLocation, SwitchProgress};
 use self::record::RecordSession;
+use super::exports::ExportMove;
 use super::obstacle::CutoverObstacle;
 use super::reverse::ReverseStream;
 use super::{CutoverProcedure, ShowRows, is_clear};
@@ -178,11 +180,13 @@ impl SwitchProcedure<'_> {
     /// Stores the record of a new attempt.
     async fn begin(&mut self, procedure: &CutoverProcedure<'_>) -> Result<SwitchAttempt, Stop> {
         let reverse_file = procedure.reverse.as_ref().map(ReverseStream::record_path);
+        let export_files = procedure.moves.iter().map(ExportMove::record_path);
         let choices = SwitchChoices {
             verify: self.options.verify,
             reverse_file: reverse_file.transpose()?,
             config_file: (procedure.reverse.as_ref()).and_then(ReverseStream::forward_path),
             accepted: Vec::from_iter(self.options.accepted.iter().map(spell_waiver)),
+            export_files: export_files.collect::<Result<_, _>>()?,
         };
         let stream = &self.config.stream;
         self.record.lock().await?;

@@ -70,6 +70,9 @@ impl UnfinishedSwitch {
         if let Some(file) = &self.choices.reverse_file {
             command += &format!(" --reverse={}", shell_word(file));
         }
+        for file in &self.choices.export_files {
+            command += &format!(" --move-export {}", shell_word(file));
+        }
         for waiver in &self.choices.accepted {
             command += &format!(" --accept {}", shell_word(waiver));
         }
@@ -197,11 +200,13 @@ pub(super) mod tests {
             verify: true,
             reverse_file: Some("/a b/back.toml".to_owned()),
             config_file: None,
+            export_files: vec!["/e f.toml".to_owned()],
             accepted: vec!["rows:$(t)".to_owned()],
         };
         assert_eq!(
             switch.to_json(str::to_owned)["command"],
-            "walbraid cutover --switch --verify --reverse='/a b/back.toml' --accept 'rows:$(t)'"
+            "walbraid cutover --switch --verify --reverse='/a b/back.toml' \
+             --move-export '/e f.toml' --accept 'rows:$(t)'"
         );
         switch.phase = SwitchPhase::Resumed;
         assert_eq!(

@@ -93,6 +93,10 @@ pub struct CutoverArgs {
     /// the configuration's cutover section
     #[arg(long)]
     pub switch: bool,
+    /// Continues the export that FILE configures on the new server, and writes its configuration
+    /// beside FILE; may be repeated
+    #[arg(long = "move-export", value_name = "FILE")]
+    pub moved_exports: Vec<PathBuf>,
     /// The configuration file of the stream.
     #[arg(skip)]
     pub config_file: PathBuf,
@@ -132,6 +136,7 @@ pub enum ObstacleKind {
     Failover,
     Stale,
     Job,
+    Reader,
     /// Cannot be waived.
     #[value(skip)]
     Writes,
@@ -144,6 +149,9 @@ pub enum ObstacleKind {
     /// Cannot be waived.
     #[value(skip)]
     Pending,
+    /// Cannot be waived.
+    #[value(skip)]
+    Export,
 }
 
 impl ObstacleKind {
@@ -159,6 +167,7 @@ impl ObstacleKind {
             Self::Prepared => "prepared".to_owned(),
             Self::Reverse => "reverse".to_owned(),
             Self::Pending => "pending".to_owned(),
+            Self::Export => "export".to_owned(),
             _ => self.name().unwrap_or_default(),
         }
     }

@@ -77,7 +77,14 @@ impl SourceSetup<'_> {
         let mut made = SetupProgress::new(operator);
         let mut entry = self.describe_founder(roster_id(export));
         entry.group = Some(export.group());
-        if let Some(existing) = self.create_missing_stream(entry.clone(), &mut made).await? {
+        if options.is_reversal {
+            self.prepare_publisher(&mut made).await?;
+            self.prepare_stream(entry, None, &mut made).await?;
+            // The registry must not refuse the first record, when the cutover cannot go back.
+            let config = self.config;
+            walbraid_producer::register_envelope(&config.producer, &config.producer_options)
+                .await?;
+        } else if let Some(existing) = self.create_missing_stream(entry.clone(), &mut made).await? {
             self.prepare_publisher(&mut made).await?;
             self.join_stream(entry, existing, &mut made).await?;
         }

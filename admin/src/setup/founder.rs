@@ -9,7 +9,7 @@ use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::join;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot::Slot;
-use walbraid_schemas::{Incarnation, Stop, StopKind};
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
 use super::source::SourceSetup;
 use super::{SetupProgress, before};
@@ -78,10 +78,24 @@ impl SourceSetup<'_> {
 
     async fn create_stream(
         &self,
-        mut founder: Subscriber,
+        founder: Subscriber,
         earlier: Option<Subscriber>,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
+        let start = self.prepare_stream(founder, earlier, made).await?;
+        let incarnation = Incarnation(Uuid::new_v4().into_bytes());
+        self.first_heartbeat(incarnation, start, made)
+            .await
+            .map(drop)
+    }
+
+    /// Creates everything but the topic's first record, and returns the slot's position.
+    pub(super) async fn prepare_stream(
+        &self,
+        mut founder: Subscriber,
+        earlier: Option<Subscriber>,
+        made: &mut SetupProgress,
+    ) -> Result<Lsn, Stop> {
         let (config, settings) = (self.config, &self.config.producer.publisher);
         let has_created = self.create_topic(async { Ok(()) }, made).await?;
         founder.created_topic = has_created || earlier.is_some_and(|entry| entry.created_topic);
@@ -92,10 +106,7 @@ impl SourceSetup<'_> {
             None => self.create_slot(adopts).await?,
         };
         made.note_slot(found.is_none(), adopts, &settings.slot, start);
-        let incarnation = Incarnation(Uuid::new_v4().into_bytes());
-        self.first_heartbeat(incarnation, start, made)
-            .await
-            .map(drop)
+        Ok(start)
     }
 
     async fn identify_stream(&self, slot: &Slot, is_listed: bool) -> Result<ExistingStream, Stop> {

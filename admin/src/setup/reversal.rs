@@ -7,21 +7,25 @@
 //! The second half writes the first record at the start, and makes the stream ready there. These
 //! two decide where the stream begins. The slot is advanced only to save decoding: after a crash
 //! or a failover it may stand earlier again, and readers then drop what precedes the start.
+//!
+//! The stream of a moved export has the same halves. Its state takes the place of the subscriber.
 
 use std::time::Duration;
 
 use tokio::sync::OnceCell;
+use uuid::Uuid;
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::{self, Stream};
 
+use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun, set_up_stream};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::session::{self, OrStop};
+use crate::session::{self, OrStop, Session};
 use crate::startup::resume;
 use crate::subscriber::out_of_sync;
 
@@ -66,6 +70,20 @@ pub(crate) async fn renew_baseline(config: &Config) -> Result<(), Stop> {
     Ok(walbraid_subscriber::out_of_sync::set_baseline(&subscriber, stream, inventory).await?)
 }
 
+/// The position of the slot of `owner`, a prepared stream. Fails if the slot has been lost.
+pub(crate) async fn require_slot(config: &Config, new: &Session, owner: &str) -> Result<Lsn, Stop> {
+    let settings = &config.producer.publisher;
+    let (name, database) = (&settings.slot, settings.connect.database());
+    let found = slot::inspect(new, name).await.or_stop("subscriber")?;
+    let is_fit = slot::unfit(found.as_ref(), name, database).is_none();
+    let position = found.and_then(|slot| slot.confirmed_flush_lsn);
+    position.filter(|_| is_fit).ok_or_else(|| {
+        let message = format!("the subscriber has lost slot \"{name}\" of {owner}");
+        Stop::new(StopKind::SlotMissing, message)
+            .hint("Repeat the command. Under Patroni, first declare the slot on that cluster.")
+    })
+}
+
 /// The second half, which can be repeated. Returns the reason why the stream cannot run, if there
 /// is one. A lost slot is not replaced, so the stream is then like any other that has lost its
 /// slot.
@@ -99,6 +117,55 @@ pub(crate) async fn finish(
     Box::pin(slot_position::look_with_options(&config.producer, &options)).await
 }
 
+/// Like [`finish`], for a moved export whose state has been handed over.
+pub(crate) async fn finish_export(
+    config: &Config,
+    start: Lsn,
+    operator: &'static dyn Operator,
+) -> Result<Option<Stop>, Stop> {
+    let publisher = session::primary(config, APPLICATION).await?;
+    let identity = session::identify(config).await?;
+    let source = SourceSetup {
+        config,
+        publisher: &publisher,
+        identity: &identity,
+    };
+    let mut made = SetupProgress::new(operator);
+    if topic::inspect(&config.producer.kafka).await?.is_none() {
+        source.create_topic(async { Ok(()) }, &mut made).await?;
+    }
+    if reader::inspect(&config.producer.kafka)
+        .await?
+        .newest
+        .is_none()
+    {
+        source.advance_slot(start).await?;
+        let incarnation = Incarnation(Uuid::new_v4().into_bytes());
+        source
+            .first_heartbeat(incarnation, start, &mut made)
+            .await?;
+    }
+    Box::pin(slot_position::look_with_options(
+        &config.producer,
+        &config.producer_options,
+    ))
+    .await
+}
+
+impl SourceSetup<'_> {
+    async fn advance_slot(&self, start: Lsn) -> Result<(), Stop> {
+        let settings = &self.config.producer.publisher;
+        let found = slot::inspect(self.publisher, &settings.slot).await;
+        let found = found.or_stop("publisher")?;
+        if self.usable(found.as_ref(), &settings.slot).is_ok() {
+            // The session of a killed run may still be advancing it.
+            self.settled_slot(&settings.slot).await?;
+            slot::advance(settings, start).await.or_stop("publisher")?;
+        }
+        Ok(())
+    }
+}
+
 impl SetupRun<'_> {
     async fn start_at(
         &self,
@@ -116,14 +183,7 @@ impl SetupRun<'_> {
         }
         // Once the topic has its first record, a producer may hold the slot.
         if reader::inspect(&producer.kafka).await?.newest.is_none() {
-            let found = slot::inspect(self.publisher, &stream.slot).await;
-            let found = found.or_stop("publisher")?;
-            if source.usable(found.as_ref(), &stream.slot).is_ok() {
-                // The session of a killed run may still be advancing it.
-                source.settled_slot(&stream.slot).await?;
-                let advanced = slot::advance(&producer.publisher, start).await;
-                advanced.or_stop("publisher")?;
-            }
+            source.advance_slot(start).await?;
         }
         stream.start_lsn = source
             .first_heartbeat(stream.incarnation, start, made)

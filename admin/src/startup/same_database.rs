@@ -8,8 +8,8 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::session::Session;
 
-/// Fails if they are.
-pub(crate) async fn refuse(publisher: &Session, subscriber: &Session) -> Result<(), Stop> {
+/// Whether both sessions are in one database.
+pub(crate) async fn is_same(publisher: &Session, subscriber: &Session) -> Result<bool, Stop> {
     let key: i32 = rand::random();
     // The first half of the key has no meaning but to tell this lock from others.
     let take = "SELECT pg_catalog.pg_advisory_lock(pg_catalog.hashtext('walbraid'), $1)";
@@ -23,7 +23,12 @@ pub(crate) async fn refuse(publisher: &Session, subscriber: &Session) -> Result<
     let found = subscriber.fetch_one(look, &[&key]).await;
     let free = "SELECT pg_catalog.pg_advisory_unlock(pg_catalog.hashtext('walbraid'), $1)";
     publisher.fetch_all(free, &[&key]).await?;
-    if !found?.get::<_, bool>(0) {
+    Ok(found?.get(0))
+}
+
+/// Fails if they are.
+pub(crate) async fn refuse(publisher: &Session, subscriber: &Session) -> Result<(), Stop> {
+    if !is_same(publisher, subscriber).await? {
         return Ok(());
     }
     let message = "publisher and subscriber are the same database";

@@ -45,6 +45,25 @@ impl ConnectOptions {
         (pairs.len() < self.written.len()).then(|| join_pairs(pairs))
     }
 
+    /// The connection string for this database, with the role of `login` and the credentials that
+    /// its own string has.
+    #[doc(hidden)]
+    pub fn spell_with_login(&self, login: &Self) -> String {
+        const CREDENTIALS: [&str; 5] = ["password", "passfile", "sslcert", "sslkey", "sslpassword"];
+        let mut pairs = vec![("user", login.user()), ("dbname", self.database())];
+        for (source, gives_credentials) in [(self, false), (login, true)] {
+            for (name, value) in &source.written {
+                let name = name.as_str();
+                if CREDENTIALS.contains(&name) == gives_credentials
+                    && !matches!(name, "user" | "dbname")
+                {
+                    pairs.push((name, value.as_str()));
+                }
+            }
+        }
+        join_pairs(pairs)
+    }
+
     /// The parameters that put the last host first, because libpq waits for a silent one.
     fn reorder_host_lists(&self) -> Vec<(&'static str, String)> {
         if self.hosts.len() < 2 || self.preferred_host().is_none() {
@@ -79,6 +98,17 @@ fn join_pairs(pairs: Vec<(&str, &str)>) -> String {
 mod tests {
     use super::*;
     use crate::options::environment::Environment;
+
+    #[test]
+    fn another_login_gets_none_of_the_first_credentials() {
+        let parse = |text: &str| ConnectOptions::parse(text, &Environment::empty()).expect("valid");
+        let server = parse("host=new user=me password=mine");
+        for (given, added) in [("", ""), ("password=yours", " password='yours'")] {
+            let login = parse(&format!("host=old user=you {given}"));
+            let expected = format!("user='you' dbname='me' host='new'{added}");
+            assert_eq!(server.spell_with_login(&login), expected);
+        }
+    }
 
     #[test]
     fn the_password_goes_into_the_environment() {

@@ -6,29 +6,27 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use walbraid_producer::source::{facts, publication as published, slot};
+use walbraid_producer::source::{facts, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams;
 
-use super::file::ReverseFile;
+use super::publication::{ASK_ADMINISTRATOR, ReversePublication};
 use super::removal::tear_down_when_idle;
 use crate::check::ddl::MissingDdlPrivileges;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, list};
-use crate::cutover::obstacle::CutoverObstacle;
-use crate::extensions::access::CALLABLE_DEFINER;
-use crate::init::request::SqlRequest;
-use crate::init::{publication, reverse};
+use crate::cutover::exports::handover;
+use crate::cutover::obstacle::{CutoverObstacle, describe_whole};
+use crate::cutover::successor_file::{SuccessorFile, spell_absolute};
+use crate::cutover::writes::LateWrites;
+use crate::export::read_status;
+use crate::init::reverse;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind};
-use crate::publisher::capture::CaptureDefect;
-use crate::publisher::identity_changes::SCHEMA_CHANGES;
-use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
-use crate::publisher::{capture, keyless};
-use crate::script::locks;
+use crate::publisher::scope::PublishedScope;
 use crate::session::{self, OrStop, Session};
 use crate::setup::reversal;
 use crate::subscriber::tables;
@@ -38,9 +36,6 @@ use crate::{check, stream_slot, write_watch, writers};
 
 const APPLICATION: &str = "walbraid cutover";
 
-const ASK_ADMINISTRATOR: &str = "Have each server's administrator run the output of `walbraid \
-    init --goal migration --print-sql SERVER`, for the publisher and the subscriber.";
-
 const CHANGE_OWNER: &str = "It could not repeat schema changes on the publisher. There, run ALTER \
     TABLE ... OWNER TO with a role that init got as --owner and that is no superuser, or grant \
     an ordinary owner to walbraid's role. Otherwise omit --reverse.";
@@ -48,7 +43,7 @@ const CHANGE_OWNER: &str = "It could not repeat schema changes on the publisher.
 /// The stream from the subscriber back to the publisher.
 pub(in crate::cutover) struct ReverseStream {
     config: Config,
-    file: ReverseFile,
+    file: SuccessorFile,
 }
 
 impl ReverseStream {
@@ -70,7 +65,7 @@ impl ReverseStream {
         let config_file = &options.config_file;
         let file = file
             .clone()
-            .or_else(|| ReverseFile::choose_path(config_file));
+            .or_else(|| SuccessorFile::choose_path(config_file));
         let no_file = || refuse("the configuration is not a file", "Use --reverse=FILE.");
         Self::recorded(forward, config_file, file.ok_or_else(no_file)?).map(Some)
     }
@@ -82,19 +77,13 @@ impl ReverseStream {
         file: PathBuf,
     ) -> Result<Self, Stop> {
         let config = reverse::configure(forward)?;
-        let file = ReverseFile::new(file, config_file, (forward, &config));
+        let file = SuccessorFile::of_reverse(file, config_file, (forward, &config));
         Ok(Self { config, file })
     }
 
     /// The absolute path of the file, with which another process finds it.
     pub(in crate::cutover) fn record_path(&self) -> Result<String, Stop> {
-        let absolute = std::path::absolute(&self.file.path).ok();
-        let text = absolute.and_then(|path| path.into_os_string().into_string().ok());
-        text.ok_or_else(|| {
-            let message = format!("cannot store the path \"{}\"", self.file.path.display());
-            Stop::new(StopKind::Usage, message)
-                .hint("Give --reverse=FILE an absolute path that is valid UTF-8.")
-        })
+        spell_absolute(&self.file.path)
     }
 
     /// The absolute path of the forward stream's file.
@@ -106,14 +95,9 @@ impl ReverseStream {
         &self.config.stream
     }
 
-    /// A command line for this stream.
-    fn name_command(&self, command: &str) -> String {
-        format!("walbraid --config {} {command}", self.file.quote_path())
-    }
-
     /// Tells the operator how to start the stream.
     pub(super) fn report_start(&self, forward: &Config, operator: &dyn Operator) {
-        for variable in forward.given.list_direction_variables() {
+        for variable in forward.given.list_overriding_variables(&self.config.given) {
             operator.report(&format!(
                 "note      unset {variable} for the reverse stream, whose file it would override"
             ));
@@ -121,7 +105,7 @@ impl ReverseStream {
         for note in &self.file.notes {
             operator.report(&format!("note      {note}"));
         }
-        let run = self.name_command("run");
+        let run = self.file.name_command("run");
         operator.report(&format!("reversed  start the reverse stream with `{run}`"));
     }
 
@@ -140,6 +124,10 @@ impl ReverseStream {
     ) -> Result<(), Stop> {
         let config = &self.config;
         let new = session::primary(config, APPLICATION).await?;
+        if handover::read_seal(forward).await?.is_some() {
+            let stop = Stop::new(StopKind::Usage, "the stream's export has moved already");
+            return Err(stop.hint("Remove the [export] section from this stream's file."));
+        }
         writers::require_whole_tables(forward, old, &new).await?;
         let set_up = subscriber::look(config, old, findings).await?;
         let slot = slot::inspect(&new, &config.producer.publisher.slot).await;
@@ -149,7 +137,9 @@ impl ReverseStream {
         let facts = facts::facts(&new).await.or_stop("subscriber")?;
         facts::require_usable(&facts, &config.producer.publisher)?;
         session::identify(config).await?;
-        self.publish(forward, old, &new).await?;
+        ReversePublication::of(config)
+            .publish(forward, old, &new)
+            .await?;
         findings.extend(tables::look(config, &new).await?);
         if config.consumer_options.replicates_ddl {
             let missing = MissingDdlPrivileges::read(config, Some(&new), old).await?;
@@ -171,7 +161,7 @@ impl ReverseStream {
                 "Remove it, or name another with --reverse=FILE.".to_owned(),
             ),
             (true, true) => {
-                let teardown = self.name_command("teardown --yes");
+                let teardown = self.file.name_command("teardown --yes");
                 let command = format!("{teardown} && rm {file}");
                 (
                     exists,
@@ -185,101 +175,6 @@ impl ReverseStream {
             }
         };
         Err(Stop::new(StopKind::Usage, message).hint(hint))
-    }
-
-    /// Gives the new publisher a publication and a capture, in a transaction that stays open.
-    async fn publish(&self, forward: &Config, old: &Session, new: &Session) -> Result<(), Stop> {
-        let (config, scope) = (&self.config, PublishedScope::read(forward, old).await?);
-        let statements = self.choose_statements(&scope, new).await?;
-        let statements = locks::run_giving_way(&statements, SCHEMA_CHANGES);
-        let begun = new
-            .batch_execute(&format!("BEGIN READ WRITE;\n{statements}"))
-            .await;
-        begun.or_stop("subscriber")?;
-        // An earlier release's function installs that release's capture, which works. So does
-        // one with the export's earlier filters, which `check` reports.
-        let harmless = [CaptureDefect::Outdated, CaptureDefect::OtherWholeRowRule];
-        let defect = capture::find_defect(config, new).await?;
-        if let Some(defect) = defect.filter(|one| !harmless.contains(one)) {
-            let message = format!("its DDL capture {}", defect.describe());
-            return Err(Stop::new(StopKind::MissingRight, message));
-        }
-        self.require_same_tables(&scope, new).await
-    }
-
-    async fn require_same_tables(&self, scope: &PublishedScope, new: &Session) -> Result<(), Stop> {
-        let config = &self.config;
-        let tables = copy_targets::replicated(config, new).await?;
-        let only_in = |one: &[TableName], other: &[TableName]| {
-            let only = one
-                .iter()
-                .filter(|table| other.binary_search(*table).is_err());
-            Vec::from_iter(only.map(ToString::to_string))
-        };
-        let differing = [
-            only_in(&scope.tables, &tables),
-            only_in(&tables, &scope.tables),
-        ]
-        .concat();
-        if differing.is_empty() {
-            return Ok(());
-        }
-        let name = config.producer.publisher.publications.concat();
-        let message = format!("only one direction would publish {}", list(&differing));
-        Err(Stop::new(StopKind::Publication, message).hint(format!(
-            "Give publication \"{name}\" on the subscriber the same tables as the publisher's."
-        )))
-    }
-
-    /// Gives the tables that `publish` will publish the identities they need, one at a time.
-    async fn set_identities(
-        &self,
-        forward: &Config,
-        old: &Session,
-        new: &Session,
-    ) -> Result<(), Stop> {
-        if !keyless::changes_identities(&self.config) {
-            return Ok(());
-        }
-        let scope = PublishedScope::read(forward, old).await?;
-        let statements = self.choose_statements(&scope, new).await?;
-        match keyless::prepare_publishing(new, &self.config, &statements).await? {
-            Some(refusal) => {
-                Err(Stop::new(StopKind::MissingRight, refusal).hint(ASK_ADMINISTRATOR))
-            }
-            None => Ok(()),
-        }
-    }
-
-    /// The administrator's function, or else the same statements as walbraid's role.
-    async fn choose_statements(
-        &self,
-        scope: &PublishedScope,
-        new: &Session,
-    ) -> Result<String, Stop> {
-        let config = &self.config;
-        let found = new
-            .query(CALLABLE_DEFINER, &[&REVERSE_SCHEMA, &config.stream, &""])
-            .await;
-        if !found.or_stop("subscriber")?.is_empty() {
-            return Ok(format!("SELECT {}", reverse::name_function(config)));
-        }
-        let (settings, mut statements) = (&config.producer.publisher, String::new());
-        let facts = facts::facts(new).await.or_stop("subscriber")?;
-        let existing = published::existing(new, &facts, &settings.publications).await;
-        if existing.or_stop("subscriber")?.is_empty() {
-            let mut request = SqlRequest::default();
-            request.schemas.clone_from(&scope.schemas);
-            (request.schemas).extend(scope.tables.iter().map(|table| table.schema.clone()));
-            request.schemas.sort();
-            request.schemas.dedup();
-            request.is_whole = scope.has_all_tables;
-            statements += &publication::statements(config, &request, settings.publications.first());
-        }
-        if capture::find_defect(config, new).await?.is_some() {
-            statements += &capture::build_script(config, settings.connect.user());
-        }
-        Ok(statements)
     }
 
     /// Comes first, so that `teardown` can remove whatever an interrupted cutover leaves.
@@ -310,9 +205,10 @@ impl ReverseStream {
     ) -> Result<Vec<CutoverObstacle>, Stop> {
         let config = &self.config;
         let new = session::primary(config, APPLICATION).await?;
-        self.set_identities(forward, old, &new).await?;
-        self.publish(forward, old, &new).await?;
-        new.batch_execute("COMMIT").await.or_stop("subscriber")?;
+        ReversePublication::of(config)
+            .create(forward, old, &new)
+            .await?;
+        handover::record_baseline(config).await?;
         operator.report(&format!(
             "creating  stream \"{}\", for which the servers change places",
             config.stream
@@ -335,28 +231,45 @@ impl ReverseStream {
     ) -> Result<Vec<CutoverObstacle>, Stop> {
         let scope = PublishedScope::read(forward, old).await?;
         let new = session::primary(&self.config, APPLICATION).await?;
-        match self.require_same_tables(&scope, &new).await {
+        let publication = ReversePublication::of(&self.config);
+        match publication.require_same_tables(&scope, &new).await {
             Err(stop) if stop.kind == StopKind::Publication => {
                 return Ok(vec![describe_problem(&stop)]);
             }
             compared => compared?,
         }
         reversal::renew_baseline(&self.config).await?;
+        handover::record_baseline(&self.config).await?;
         Ok(Vec::new())
     }
 
     /// The position of the prepared stream's slot. Fails if the slot has been lost.
     pub(in crate::cutover) async fn require_slot(&self, new: &Session) -> Result<Lsn, Stop> {
-        let settings = &self.config.producer.publisher;
-        let (name, database) = (&settings.slot, settings.connect.database());
-        let found = slot::inspect(new, name).await.or_stop("subscriber")?;
-        let is_fit = slot::unfit(found.as_ref(), name, database).is_none();
-        let position = found.and_then(|slot| slot.confirmed_flush_lsn);
-        position.filter(|_| is_fit).ok_or_else(|| {
-            let message = format!("the subscriber has lost slot \"{name}\" of the reverse stream");
-            Stop::new(StopKind::SlotMissing, message)
-                .hint("Repeat the command. Under Patroni, first declare the slot on that cluster.")
-        })
+        reversal::require_slot(&self.config, new, "the reverse stream").await
+    }
+
+    /// Seals the export of the `forward` stream, if it has one, and continues it after `start`.
+    pub(in crate::cutover) async fn take_over_export(
+        &self,
+        forward: &Config,
+        start: Lsn,
+        late: Option<&LateWrites>,
+    ) -> Result<(), Stop> {
+        Box::pin(handover::hand_over((forward, &self.config), start, late)).await
+    }
+
+    /// The same for a reversal without a switch, whose stream is ready before the fence.
+    pub(in crate::cutover) async fn continue_export(&self, forward: &Config) -> Result<(), Stop> {
+        if let Some(export) = &forward.export
+            && read_status(export).await?.is_some()
+        {
+            let old = session::subscriber(&self.config, APPLICATION).await?;
+            if let Some((stream, true)) = streams::find_if_installed(&old, self.name()).await? {
+                self.take_over_export(forward, stream.start_lsn, None)
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes the prepared stream ready. It gets the commits after `start`, and no others. Can be
@@ -367,14 +280,14 @@ impl ReverseStream {
         operator: &'static dyn Operator,
     ) -> Result<Vec<CutoverObstacle>, Stop> {
         let config = &self.config;
-        self.file.complete(config.export.as_ref().map(|_| start))?;
+        self.file.complete()?;
         let Some(mut stop) = Box::pin(reversal::finish(config, start, operator)).await? else {
             return Ok(Vec::new());
         };
-        let resync = self.name_command("resync --all");
+        let resync = self.file.name_command("resync --all");
         match stop.kind {
             StopKind::NotSetUp => {
-                let setup = self.name_command("setup");
+                let setup = self.file.name_command("setup");
                 stop = stop.hint(format!("For a way back, run `{setup}` and `{resync}`."));
             }
             StopKind::SlotMissing | StopKind::SlotInvalidated | StopKind::SlotAheadOfLog => {
@@ -387,7 +300,8 @@ impl ReverseStream {
 
     /// The sentences to append to the description of late writes.
     pub(in crate::cutover) fn advise_repair(&self) -> String {
-        let [resync, verify] = ["resync SCHEMA.TABLE", "verify"].map(|one| self.name_command(one));
+        let [resync, verify] =
+            ["resync SCHEMA.TABLE", "verify"].map(|one| self.file.name_command(one));
         format!(
             " The reverse stream marks the tables that may differ as out of sync. After the \
              switch is complete, run `{resync}` for them, which discards the old server's late \
@@ -445,7 +359,7 @@ impl ReverseStream {
     pub(super) async fn remove(&self, operator: &dyn Operator) -> Result<(), Stop> {
         let (options, mut report) = (TeardownArgs::of_reversal(), TeardownReport::default());
         if let Err(stop) = tear_down_when_idle(&self.config, &options, &mut report).await {
-            let teardown = self.name_command("teardown --yes");
+            let teardown = self.file.name_command("teardown --yes");
             operator.report(&format!(
                 "kept      the reverse stream; remove it with `{teardown}`"
             ));
@@ -459,9 +373,7 @@ impl ReverseStream {
 }
 
 fn describe_problem(stop: &Stop) -> CutoverObstacle {
-    let parts = [&stop.detail, &stop.hint].into_iter().flatten();
-    let rest = String::from_iter(parts.map(|part| format!(" {}", part.replace('\n', " "))));
-    let text = format!("the reverse stream cannot start: {}.{rest}", stop.message);
+    let text = format!("the reverse stream cannot start: {}", describe_whole(stop));
     CutoverObstacle::new(ObstacleKind::Reverse, "", text)
 }
 

@@ -1,5 +1,7 @@
 //! The work after the clients have resumed, on either server.
 
+use std::path::Path;
+
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
 use walbraid_subscriber::store::switches::{SwitchAttempt, SwitchPhase, SwitchRecord};
@@ -7,6 +9,8 @@ use walbraid_subscriber::store::write_watches;
 
 use super::record::describe_lost_record;
 use super::{RECORD_PATIENCE, SwitchProcedure};
+use crate::cutover::exports::ExportMove;
+use crate::cutover::exports::handover::await_export;
 use crate::cutover::jobs::JobMover;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::reverse::{self, ReverseStream};
@@ -25,6 +29,14 @@ impl SwitchProcedure<'_> {
         reverse.transpose()
     }
 
+    /// The exports that the attempt moves.
+    fn find_moves(&self, record: &SwitchRecord) -> Result<Vec<ExportMove>, Stop> {
+        let plan = |file: &String| {
+            ExportMove::plan(self.config, &self.options.config_file, Path::new(file))
+        };
+        record.choices.export_files.iter().map(plan).collect()
+    }
+
     /// Removes an attempt that was given up. The clients must be on the publisher.
     pub(super) async fn clean_up(&mut self, attempt: &SwitchAttempt) -> Result<(), Stop> {
         let Some(record) = self.record.lock_and_read(attempt).await? else {
@@ -39,6 +51,9 @@ impl SwitchProcedure<'_> {
         if let Some(reverse) = self.find_reverse(&record)? {
             Box::pin(reverse.remove_prepared(self.operator)).await?;
         }
+        for one in &self.find_moves(&record)? {
+            Box::pin(one.remove_prepared(self.operator)).await?;
+        }
         (self.record)
             .run(async |session| Ok(attempt.clear(session).await?))
             .await
@@ -50,16 +65,19 @@ impl SwitchProcedure<'_> {
         let record = self.record.lock_and_read(attempt).await?;
         let record = record.ok_or_else(describe_lost_record)?;
         let reverse = self.find_reverse(&record)?;
+        let moves = self.find_moves(&record)?;
         let end = (self.record)
             .run(async |session| Ok(streams::read_end(session, &config.stream).await?));
         // After that end, the slot and the topic may be gone.
         if end.await? != Some(StreamEnd::Switched)
-            && !Box::pin(self.end_stream(&record, reverse.as_ref())).await?
+            && !Box::pin(self.end_stream(&record, reverse.as_ref(), &moves)).await?
         {
             return Ok(());
         }
-        let found = &mut self.progress.obstacles;
-        let removal = reverse::remove_stream(config, reverse.as_ref(), self.operator, found);
+        for one in &moves {
+            Box::pin(one.remove_former(self.operator)).await;
+        }
+        let removal = reverse::remove_stream(config, reverse.as_ref(), self.operator);
         self.progress.is_complete = Box::pin(removal).await?;
         Ok(())
     }
@@ -70,6 +88,7 @@ impl SwitchProcedure<'_> {
         &mut self,
         record: &SwitchRecord,
         reverse: Option<&ReverseStream>,
+        moves: &[ExportMove],
     ) -> Result<bool, Stop> {
         let (config, limit, operator) = (self.config, self.options.timeout, self.operator);
         let positions = record.drained_lsn.zip(record.reverse_start);
@@ -105,7 +124,20 @@ impl SwitchProcedure<'_> {
             found.push(CutoverObstacle::new(ObstacleKind::LateWrites, "", text));
         }
         let keeps_stream = !is_clear(found, &self.options.accepted, &Ok(()));
+        // An export that is not sealed would repeat the changes of the reverse stream.
+        for one in moves {
+            let late = late.as_ref().map_err(Stop::clone)?;
+            Box::pin(await_export(&one.former, &publisher, drained, limit)).await?;
+            found.extend(Box::pin(one.finish(reverse_start, Some(late), operator)).await?);
+        }
         if let Some(reverse) = reverse {
+            if config.export.is_some() {
+                let late = late.as_ref().map_err(Stop::clone)?;
+                Box::pin(await_export(config, &publisher, drained, limit)).await?;
+                reverse
+                    .take_over_export(config, reverse_start, Some(late))
+                    .await?;
+            }
             found.extend(Box::pin(reverse.finish(reverse_start, operator)).await?);
         }
         let late = late?;
@@ -117,7 +149,7 @@ impl SwitchProcedure<'_> {
                 return Ok(false);
             }
         }
-        found.extend(Box::pin(reverse::await_export(config, &publisher, drained, limit)).await?);
+        Box::pin(await_export(config, &publisher, drained, limit)).await?;
         streams::record_end(&subscriber, &config.stream, StreamEnd::Switched).await?;
         Ok(true)
     }

@@ -174,6 +174,9 @@ async fn hold_clients(
         }
     };
     let require_slot = async {
+        for one in &procedure.moves {
+            one.require_slot(sessions.1).await?;
+        }
         match &procedure.reverse {
             Some(reverse) => reverse.require_slot(sessions.1).await.map(drop),
             None => Ok(()),

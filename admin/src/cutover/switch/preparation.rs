@@ -13,6 +13,7 @@ use super::clients::ClientList;
 use super::pause::SubscriberOpening;
 use super::type_oids;
 use crate::cutover::drain::SwitchDrain;
+use crate::cutover::exports::handover::await_export;
 use crate::cutover::obstacle::{CutoverObstacle, add_new};
 use crate::cutover::schema_version::{SchemaVersion, WatchedSchemas};
 use crate::cutover::sequences::SequencePlan;
@@ -134,9 +135,8 @@ impl<'a> CutoverProcedure<'a> {
         Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
         Box::pin(self.examine_clients(found)).await?;
         // The comparison clears the marks of equal tables. The others are found again later.
-        let may_clear = |one: &CutoverObstacle| {
-            self.options.verify && one.kind == ObstacleKind::Mark && !one.concerns_export
-        };
+        let may_clear =
+            |one: &CutoverObstacle| self.options.verify && one.kind == ObstacleKind::Mark;
         let accepted = &self.options.accepted;
         if (found.iter()).all(|one| may_clear(one) || one.is_waived(accepted)) {
             found.retain(|one| !may_clear(one));
@@ -155,6 +155,9 @@ impl<'a> CutoverProcedure<'a> {
             let preparing =
                 reverse.prepare(config, &self.publisher, self.options.timeout, operator);
             add_new(found, Box::pin(preparing).await?);
+        }
+        if self.is_clear(found) {
+            self.prepare_moves().await?;
         }
         // Any later migration changes a version, and any earlier one is compared below.
         let scope = PublishedScope::read(config, &self.publisher).await?;
@@ -181,7 +184,15 @@ impl<'a> CutoverProcedure<'a> {
         if let Some(reverse) = &self.reverse {
             let renewal = Box::pin(reverse.renew_baseline(config, &self.publisher));
             add_new(found, renewal.await?);
+            Box::pin(await_export(
+                config,
+                &self.publisher,
+                self.start,
+                self.options.timeout,
+            ))
+            .await?;
         }
+        self.renew_moves(found).await;
         let closes_publisher = self.check_switch(found).await?;
         add_new(found, drain.find_prepared(&self.publisher).await?);
         let Some(mut sequences) = sequences.filter(|_| self.is_clear(found)) else {

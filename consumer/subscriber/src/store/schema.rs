@@ -108,6 +108,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_6/start.sql"),
         include_str!("schema/version_7/ended_streams.sql"),
         include_str!("schema/version_7/locations.sql"),
+        include_str!("schema/version_7/moved_exports.sql"),
         include_str!("schema/version_7/paused_jobs.sql"),
         include_str!("schema/version_7/write_watches.sql"),
         include_str!("schema/version_6/owners.sql"),

@@ -37,7 +37,8 @@ SELECT r.*, EXISTS (
 FROM walbraid.streams s, jsonb_to_record(to_jsonb(s)) AS r (
     switch_attempt uuid, switch_phase text, switch_since timestamptz, switch_verifies boolean,
     switch_reverse_file text, switch_accepted text[], switch_drained_lsn pg_lsn,
-    switch_reverse_start pg_lsn, switch_timeline int8, switch_config_file text)
+    switch_reverse_start pg_lsn, switch_timeline int8, switch_config_file text,
+    switch_export_files text[])
 WHERE s.stream = $1 AND r.switch_phase IS NOT NULL";
 
 /// How far a switch has come.
@@ -105,6 +106,8 @@ pub struct SwitchChoices {
     pub config_file: Option<String>,
     /// The values of `--accept`.
     pub accepted: Vec<String>,
+    /// The absolute paths that `--move-export` named.
+    pub export_files: Vec<String>,
 }
 
 /// One attempt to switch. A process that has lost its lock cannot change a later attempt's record.
@@ -162,6 +165,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SwitchRecord>,
         let lsn = row.try_get::<_, Option<PgLsn>>(name);
         lsn.map(|lsn| lsn.map(|lsn| Lsn(lsn.into())))
     };
+    let export_files: Option<Vec<String>> = row.try_get("switch_export_files")?;
     Ok(Some(SwitchRecord {
         attempt: SwitchAttempt {
             stream: stream.to_owned(),
@@ -174,6 +178,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SwitchRecord>,
             reverse_file: row.try_get("switch_reverse_file")?,
             config_file: row.try_get("switch_config_file")?,
             accepted: row.try_get("switch_accepted")?,
+            export_files: export_files.unwrap_or_default(),
         },
         drained_lsn: read_lsn("switch_drained_lsn")?,
         reverse_start: read_lsn("switch_reverse_start")?,
@@ -198,18 +203,19 @@ pub async fn begin(
     let update = format!(
         "UPDATE walbraid.streams
          SET (switch_attempt, switch_phase, switch_since, switch_verifies, switch_reverse_file,
-              switch_accepted, switch_config_file, switch_timeline)
-             = ($2, 'preparing', clock_timestamp(), $3, $4, $5, $6, {TIMELINE})
+              switch_accepted, switch_config_file, switch_export_files, switch_timeline)
+             = ($2, 'preparing', clock_timestamp(), $3, $4, $5, $6, $7, {TIMELINE})
          WHERE stream = $1 AND coalesce(switch_phase, 'preparing') = 'preparing'
          RETURNING {DURABLY}"
     );
-    let values: [&(dyn ToSql + Sync); 6] = [
+    let values: [&(dyn ToSql + Sync); 7] = [
         &stream,
         &attempt.id,
         &choices.verify,
         &choices.reverse_file,
         &choices.accepted,
         &choices.config_file,
+        &choices.export_files,
     ];
     if client.execute(&update, &values).await? == 0 {
         let message = format!("an earlier switch of stream \"{stream}\" is unfinished");

@@ -192,6 +192,41 @@ mod long {
     }
 
     #[tokio::test]
+    async fn the_own_export_moves_without_a_way_back() {
+        let mut reader = TutorialReader::open("migration.md", None).await;
+        reader.adapt("--goal migration", "--goal migration,export");
+        reader.follow_until("walbraid wait").await;
+        let refused = reader.type_command("walbraid cutover --check").await;
+        assert_has(&refused.expect(8).stdout, &["--accept reader:export"]);
+        let cutover = "walbraid cutover --quiet-period 0 --move-export walbraid.toml";
+        let reversed = reader.type_command(&format!("{cutover} --reverse")).await;
+        assert_has(&reversed.stops(2), &["continues in the reverse stream"]);
+        // The second run finds the export sealed.
+        for _ in 0..2 {
+            let report = reader.type_command(cutover).await.expect(0).stdout;
+            assert_has(&report, &["walbraid.moved.toml run"]);
+        }
+        reader.background.take().unwrap().terminate().await;
+        reader
+            .open_application(&reader.bed.subscriber_url)
+            .await
+            .run(WORK)
+            .await;
+        reader.start("walbraid --config walbraid.moved.toml run");
+        for command in ["wait --timeout 100", "status --strict"] {
+            let command = format!("walbraid --config walbraid.moved.toml {command}");
+            reader.type_command(&command).await.expect(0);
+        }
+        let new = reader.bed.subscriber().await;
+        let mut events = FoldingReader::new(&reader.bed);
+        events.read().await;
+        for table in ["orders", "visits"] {
+            assert_eq!(events.find_difference(&new, table).await, None);
+        }
+        reader.background.take().unwrap().terminate().await;
+    }
+
+    #[tokio::test]
     async fn missing_privileges_are_an_obstacle_whose_remedy_works() {
         let mut reader = TutorialReader::open("migration.md", None).await;
         reader.adapt("--goal migration", "--goal migration --no-reverse");

@@ -1,4 +1,4 @@
-//! The configuration file of the reverse stream.
+//! The configuration file of the reverse stream, or of a moved export.
 //!
 //! Its first line shows that a cutover wrote it. No other file is ever changed or removed, and a
 //! file that someone has edited is never replaced.
@@ -9,37 +9,36 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
 use crate::init::request::SqlRequest;
 use crate::text::{printable, shell_word};
 
-const HEADER: &str = "# Written by walbraid cutover --reverse.\n";
+const REVERSE_HEADER: &str = "# Written by walbraid cutover --reverse.\n";
+const MOVED_HEADER: &str = "# Written by walbraid cutover --move-export.\n";
 
 const SWITCH_COMMAND: &str = "cutover.switch_command";
 const OMITTED_COMMAND: &str = "\
 # \"cutover.switch_command\" is left out: it would point the clients at this stream's publisher.
 # To switch back, set a command that uses TARGET_HOST, TARGET_PORT or TARGET_DBNAME.\n";
 
-const EXPORT_SECTION: &str = "\n[export]\n";
-const EXPORT_START: &str = "start_lsn = ";
-
 /// The file, which need not exist.
-pub(super) struct ReverseFile {
+pub(super) struct SuccessorFile {
     pub(super) path: PathBuf,
     /// The absolute path of the forward stream's file.
     pub(super) forward_path: Option<PathBuf>,
     text: String,
-    /// One note for each password that the file omits.
+    header: &'static str,
+    /// What the user must know before starting the stream, such as an omitted password.
     pub(super) notes: Vec<String>,
     /// Whether the file of an earlier round trip, with the same settings, was there at first.
     pub(super) replaces_earlier: bool,
 }
 
-impl ReverseFile {
+impl SuccessorFile {
     /// `config_file` is the file of the `forward` stream.
-    pub(super) fn new(
+    pub(super) fn of_reverse(
         path: PathBuf,
         config_file: &Path,
         (forward, reverse): (&Config, &Config),
@@ -48,31 +47,62 @@ impl ReverseFile {
             reverse_of: locate_config(config_file),
             ..SqlRequest::default()
         };
-        let mut text = format!("{HEADER}{}\n", request.to_comment());
+        let mut text = format!("{}\n", request.to_comment());
         let has_command = |config: &Config| config.given.get(SWITCH_COMMAND).is_some();
         if has_command(forward) && !has_command(reverse) {
             text += OMITTED_COMMAND;
         }
-        let mut keys = reverse.given.clone();
+        let secrets =
+            ["subscriber.url", "publisher.url"].map(|key| forward.given.is_from_environment(key));
+        let form = (REVERSE_HEADER, "reverse stream");
+        Self {
+            forward_path: request.reverse_of,
+            ..Self::compose(path, form, &text, reverse, secrets)
+        }
+    }
+
+    /// `is_secret` says whether the URL came from the environment.
+    pub(super) fn of_export(
+        path: PathBuf,
+        request: Option<SqlRequest>,
+        moved: &Config,
+        is_secret: bool,
+    ) -> Self {
+        let comment = request
+            .map(|one| one.to_comment() + "\n")
+            .unwrap_or_default();
+        Self::compose(
+            path,
+            (MOVED_HEADER, "moved export"),
+            &comment,
+            moved,
+            [is_secret, false],
+        )
+    }
+
+    /// `secrets` says whether the publisher's and the subscriber's URL came from the environment.
+    fn compose(
+        path: PathBuf,
+        (header, subject): (&'static str, &str),
+        comments: &str,
+        config: &Config,
+        secrets: [bool; 2],
+    ) -> Self {
+        let mut text = format!("{header}{comments}");
+        let mut keys = config.given.clone();
         let mut notes = Vec::new();
-        for (source, side, connect) in [
+        for (is_secret, side, connect) in [
+            (secrets[0], "publisher", &config.producer.publisher.connect),
             (
-                "subscriber.url",
-                "publisher",
-                &reverse.producer.publisher.connect,
-            ),
-            (
-                "publisher.url",
+                secrets[1],
                 "subscriber",
-                &reverse.consumer.subscriber.connect,
+                &config.consumer.subscriber.connect,
             ),
         ] {
-            if forward.given.is_from_environment(source)
-                && let Some(url) = connect.omit_password()
-            {
+            if is_secret && let Some(url) = connect.omit_password() {
                 keys.set(&format!("{side}.url"), url);
                 let note = format!(
-                    "the reverse stream's file lacks the password for {}, which came from the \
+                    "the {subject}'s file lacks the password for {}, which came from the \
                      environment. Put it into ~/.pgpass, or set WALBRAID_{}_URL to that server's \
                      whole URL.",
                     printable(&connect.name_database()),
@@ -84,11 +114,12 @@ impl ReverseFile {
         }
         text += &keys.to_toml();
         let found = read_regular(&path);
-        let replaces_earlier = found.is_some_and(|found| is_unedited(&found, &text));
+        let replaces_earlier = found.is_some_and(|found| found.lines().eq(text.lines()));
         Self {
             path,
-            forward_path: request.reverse_of,
+            forward_path: None,
             text,
+            header,
             notes,
             replaces_earlier,
         }
@@ -104,6 +135,11 @@ impl ReverseFile {
         shell_word(&self.path.to_string_lossy())
     }
 
+    /// A command line for the file's stream.
+    pub(super) fn name_command(&self, command: &str) -> String {
+        format!("walbraid --config {} {command}", self.quote_path())
+    }
+
     pub(super) fn exists(&self) -> bool {
         self.path.symlink_metadata().is_ok()
     }
@@ -113,26 +149,25 @@ impl ReverseFile {
             self.remove();
         }
         write_new(&self.path, &self.text).map_err(|error| {
-            self.describe_error(&error)
-                .hint("Name another file with --reverse=FILE.")
+            self.describe_error(&error).hint(match self.header {
+                REVERSE_HEADER => "Name another file with --reverse=FILE.",
+                _ => "Give --move-export a copy of the export's file in a writable directory.",
+            })
         })
     }
 
-    /// Writes the file again if it is gone, and gives it the export's start, with which an export
-    /// continues topics that have events.
-    pub(super) fn complete(&self, export_start: Option<Lsn>) -> Result<(), Stop> {
-        let found = read_regular(&self.path).filter(|text| text.starts_with(HEADER));
-        if found.is_none() && self.exists() {
+    /// Writes the file again if it is gone.
+    pub(super) fn complete(&self) -> Result<(), Stop> {
+        if read_regular(&self.path).is_some_and(|text| text.starts_with(self.header)) {
+            return Ok(());
+        }
+        if self.exists() {
             let message = format!("file \"{}\" has been replaced", self.path.display());
             return Err(Stop::new(StopKind::Usage, message)
                 .hint("Move it away, and repeat the command, which writes the file again."));
         }
-        let text = add_export_start(found.as_ref().unwrap_or(&self.text), export_start);
-        if found.as_ref() == Some(&text) {
-            return Ok(());
-        }
         let draft = self.path.with_extension(Uuid::new_v4().to_string());
-        let written = write_new(&draft, &text).and_then(|()| fs::rename(&draft, &self.path));
+        let written = write_new(&draft, &self.text).and_then(|()| fs::rename(&draft, &self.path));
         written.map_err(|error| {
             let _ = fs::remove_file(&draft);
             self.describe_error(&error)
@@ -141,7 +176,7 @@ impl ReverseFile {
 
     /// Returns whether it removed the file. An empty one is from a run that was killed.
     pub(super) fn remove(&self) -> bool {
-        let is_ours = |text: String| text.is_empty() || text.starts_with(HEADER);
+        let is_ours = |text: String| text.is_empty() || text.starts_with(self.header);
         read_regular(&self.path).is_some_and(is_ours) && fs::remove_file(&self.path).is_ok()
     }
 
@@ -152,25 +187,19 @@ impl ReverseFile {
 }
 
 /// The absolute path of a configuration, if it is a file that a comment can name.
-fn locate_config(config_file: &Path) -> Option<PathBuf> {
+pub(super) fn locate_config(config_file: &Path) -> Option<PathBuf> {
     let path = fs::canonicalize(config_file).ok();
     path.filter(|path| path.is_file() && path.to_str().is_some())
 }
 
-fn is_unedited(found: &str, written: &str) -> bool {
-    let lines = found.lines().filter(|line| !line.starts_with(EXPORT_START));
-    lines.eq(written.lines())
-}
-
-/// Keeps whatever a user has added to the text.
-fn add_export_start(text: &str, start: Option<Lsn>) -> String {
-    match start {
-        Some(start) if !text.lines().any(|line| line.starts_with(EXPORT_START)) => {
-            let section = format!("{EXPORT_SECTION}{EXPORT_START}\"{start}\"\n");
-            text.replacen(EXPORT_SECTION, &section, 1)
-        }
-        _ => text.to_owned(),
-    }
+/// The absolute path, as a switch stores it.
+pub(super) fn spell_absolute(path: &Path) -> Result<String, Stop> {
+    let absolute = std::path::absolute(path).ok();
+    let text = absolute.and_then(|path| path.into_os_string().into_string().ok());
+    text.ok_or_else(|| {
+        let message = format!("cannot store the path \"{}\"", path.display());
+        Stop::new(StopKind::Usage, message).hint("Give an absolute path that is valid UTF-8.")
+    })
 }
 
 /// Does not follow a link, and does not open a device or a pipe.
@@ -192,32 +221,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_export_gets_its_start_once_and_that_is_no_edit() {
-        let written = "stream = \"a\"\n\n[export]\nsnapshot = \"never\"\n";
-        let completed = add_export_start(written, Some(Lsn(0x10)));
-        let keys: toml::Table = completed.parse().unwrap();
-        assert_eq!(keys["export"]["start_lsn"].as_str(), Some("0/10"));
-        assert_eq!(add_export_start(&completed, Some(Lsn(0x20))), completed);
-        assert_eq!(add_export_start(written, None), written);
-        assert!(is_unedited(&completed, written));
-        assert!(!is_unedited(&format!("{completed}# mine\n"), written));
-    }
-
-    #[test]
     fn only_a_file_that_a_cutover_wrote_is_changed_or_removed() {
-        let file = ReverseFile {
+        let file = SuccessorFile {
             forward_path: None,
             notes: Vec::new(),
             path: std::env::temp_dir().join(format!("{}.toml", Uuid::new_v4())),
-            text: format!("{HEADER}{EXPORT_SECTION}"),
+            text: format!("{MOVED_HEADER}[export]\n"),
+            header: MOVED_HEADER,
             replaces_earlier: false,
         };
         fs::write(&file.path, "mine").unwrap();
-        assert!(file.create().is_err() && file.complete(None).is_err() && !file.remove());
+        assert!(file.create().is_err() && file.complete().is_err() && !file.remove());
         assert_eq!(fs::read_to_string(&file.path).unwrap(), "mine");
         fs::remove_file(&file.path).unwrap();
-        file.complete(Some(Lsn(1))).unwrap();
-        assert!(read_regular(&file.path).unwrap().contains(EXPORT_START));
+        file.complete().unwrap();
+        assert_eq!(read_regular(&file.path).unwrap(), file.text);
         assert!(file.remove() && !file.exists() && !file.remove());
     }
 }
