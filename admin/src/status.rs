@@ -107,6 +107,13 @@ pub struct SubscriberStatus {
 /// Queries the servers. Fails only if the stream is not set up.
 pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
     let mut report = StreamReport::ask_servers(config).await?;
+    // The cutover has removed the topic, so the advice for a lost one would be wrong.
+    if (report.ends.as_ref()).is_err_and(|stop| stop.kind == StopKind::TopicMissing)
+        && report.subscriber.is_none()
+        && let Some(stop) = report.export.as_ref().and_then(ExportReport::describe_end)
+    {
+        return Err(stop);
+    }
     Box::pin(report.read_producer_lag()).await;
     for number in 0..report.lane_count() {
         let lane = report.read_lane(number).await;

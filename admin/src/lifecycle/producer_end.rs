@@ -18,6 +18,7 @@ use crate::config::draft::reverse_name;
 use crate::session::{self, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::subscriber::fan_out;
+use crate::write_gate::departure::DepartureMark;
 use crate::write_gate::read_closure;
 
 /// How long a cutover gets from dropping the slot to deleting the list of subscribers.
@@ -62,7 +63,10 @@ async fn has_ended(config: &Config, publisher: &Session) -> Result<bool, Stop> {
         }
     }
     let closure = read_closure(publisher).await?;
-    if closure.is_some_and(|closure| closure.stream == config.stream) {
+    let mark = DepartureMark::read(publisher).await?;
+    if closure.is_some_and(|closure| closure.stream == config.stream)
+        || mark.is_some_and(|mark| mark.stream == config.stream)
+    {
         return Ok(true);
     }
     let reverse = reverse_name(&config.stream);

@@ -9,7 +9,7 @@ use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::copies::copy_targets::count;
-use crate::export::{describe_marks, describe_stop};
+use crate::export::{describe_end, describe_marks, describe_stop};
 use crate::text::time::rfc3339;
 
 /// The number of marked tables in the text form.
@@ -105,6 +105,10 @@ impl ExportReport {
     /// The WAL between the export and the last transaction in the topic.
     pub(super) fn measure_lag(&self, link_lsn: Option<Lsn>) -> Option<u64> {
         Some(link_lsn?.0.saturating_sub(self.status.exported_lsn?.0))
+    }
+
+    pub(super) fn describe_end(&self) -> Option<Stop> {
+        describe_end(&self.status)
     }
 
     pub fn to_json(&self, link_lsn: Option<Lsn>) -> Value {

@@ -19,7 +19,11 @@ WITH member AS MATERIALIZED (
 ), rel AS MATERIALIZED (
     SELECT c.oid, s.schema, s.qualifier, c.oid::regclass::text AS name, c.relname::text, c.relkind,
         quote_ident(c.relname) AS local, quote_ident(pg_get_userbyid(c.relowner)) AS owner,
-        c.relpersistence, c.relreplident, c.relrowsecurity, c.relforcerowsecurity, c.reltype,
+        c.relpersistence, c.relrowsecurity, c.relforcerowsecurity, c.reltype,
+        CASE WHEN w.former_key IS NULL THEN c.relreplident::text
+            WHEN w.former_identity = 'DEFAULT' THEN 'd' ELSE 'i' END AS relreplident,
+        CASE WHEN w.former_identity <> 'DEFAULT' THEN w.former_key END AS former_index,
+        w.former_identity IS NOT NULL AS has_whole_rows,
         c.relispartition, c.relfilenode, c.reloftype,
         (SELECT quote_ident(amname) FROM pg_am
          WHERE oid = c.relam AND amname <> 'heap' AND (c.relkind <> 'p' OR $1 >= 17)) AS method,
@@ -32,6 +36,23 @@ WITH member AS MATERIALIZED (
             SELECT 'toast.' || unnest(reloptions) FROM pg_class WHERE oid = c.reltoastrelid) o (o)
         ) AS options
     FROM pg_class c JOIN space s ON s.oid = c.relnamespace
+    -- FULL for an export is no part of the schema. Such a table is described with the identity that
+    -- it has after the export ends: the former one, or FULL if that has no key.
+    LEFT JOIN LATERAL (
+        SELECT m.fields[1] AS former_identity, (
+            SELECT x.indexrelid FROM pg_index x
+            WHERE x.indrelid = c.oid AND x.indisunique AND x.indisvalid AND x.indimmediate
+                AND CASE m.fields[1] WHEN 'DEFAULT' THEN x.indisprimary
+                ELSE array_to_string(x.indkey[0:x.indnkeyatts - 1], ',') = m.fields[3]
+                    AND x.indpred IS NULL AND x.indexprs IS NULL AND NOT EXISTS (
+                        SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attnotnull
+                            AND a.attnum = ANY (x.indkey[0:x.indnkeyatts - 1])) END
+            ORDER BY x.indexrelid::text = m.fields[2] DESC, x.indexrelid LIMIT 1) AS former_key
+        FROM pg_description d, regexp_match(d.description, 'walbraid set REPLICA IDENTITY FULL '
+            || 'instead of ([A-Z]+)(?: ([0-9]+) ON ([0-9,]+))? for exports ') m (fields)
+        WHERE c.relreplident = 'f' AND m.fields IS NOT NULL
+            AND d.objoid = c.reltype AND d.classoid = 'pg_type'::regclass
+        LIMIT 1) w ON true
     WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S')
         AND (c.tableoid, c.oid) NOT IN (SELECT * FROM member)
         /*+ AND c.oid = ANY ($2 || ARRAY(

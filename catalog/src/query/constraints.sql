@@ -7,7 +7,8 @@ SELECT CASE WHEN k.contypid <> 0 THEN 'domain constraint'
     greatest(k.conrelid, k.contypid), 0,
     ARRAY['definition', CASE WHEN right(e, 10) = ' NOT VALID' THEN left(e, -10) ELSE e END,
         'not valid', CASE WHEN right(e, 10) = ' NOT VALID' THEN 'true' END,
-        'replica identity', CASE WHEN i.indisreplident THEN 'true' END,
+        'replica identity',
+            CASE WHEN i.indisreplident OR i.indexrelid = r.former_index THEN 'true' END,
         'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END,
         'options', (SELECT to_json(ARRAY(SELECT unnest(reloptions) ORDER BY 1))::text FROM pg_class
                     WHERE oid = i.indexrelid AND relkind = 'i' AND reloptions IS NOT NULL
@@ -19,7 +20,8 @@ SELECT CASE WHEN k.contypid <> 0 THEN 'domain constraint'
         'qualifier', r.qualifier,
         'table', coalesce(r.name, t.name), 'local', quote_ident(k.conname), 'position', r.depth,
         'references', nullif(k.confrelid, 0)::regclass::text,
-        'index', CASE WHEN i.indisprimary OR i.indisreplident THEN 'key'
+        'index', CASE WHEN i.indisprimary OR i.indisreplident OR i.indexrelid = r.former_index
+                      THEN 'key'
                       WHEN i.indexrelid IS NOT NULL THEN 'secondary' END,
         'inherited', CASE WHEN k.conparentid <> 0 THEN pg_partition_root(k.conindid)::text
                           WHEN NOT k.conislocal THEN 'true' END,

@@ -4,11 +4,13 @@ SELECT 'index', c.tableoid, c.oid, 0, r.schema, c.oid::regclass::text, c.tableoi
         'definition', substr(pg_get_indexdef(c.oid), 1 + length(concat(
             'CREATE ', CASE WHEN i.indisunique THEN 'UNIQUE ' END, 'INDEX ', quote_ident(c.relname),
             ' ON ', CASE c.relkind WHEN 'I' THEN 'ONLY ' END, r.name, ' '))),
-        'replica identity', CASE WHEN i.indisreplident THEN 'true' END,
+        'replica identity',
+            CASE WHEN i.indisreplident OR i.indexrelid = r.former_index THEN 'true' END,
         'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END],
     (SELECT notes FROM index_notes WHERE oid = c.oid) || ARRAY['revision', '2',
         'table', r.name, 'local', quote_ident(c.relname), 'position', r.depth, 'from', r.name,
-        'index', CASE WHEN i.indisreplident THEN 'key' ELSE 'secondary' END,
+        'index', CASE WHEN i.indisreplident OR i.indexrelid = r.former_index
+                      THEN 'key' ELSE 'secondary' END,
         'inherited', CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::text END,
         'expressions', CASE WHEN i.indexprs IS NOT NULL OR i.indpred IS NOT NULL THEN to_json(ARRAY(
             SELECT pg_get_indexdef(c.oid, n, false) FROM generate_series(1, i.indnatts) n

@@ -112,6 +112,7 @@ SELECT 'table', 'pg_class'::regclass, r.oid, 0, r.schema, r.name, NULL, NULL, 0,
             JOIN pg_proc f ON f.oid = g.tgfoid, concat_ws(' ', g.tgenabled, f.proname,
                 CASE k.conparentid WHEN 0 THEN k.conname ELSE '' END) one
             WHERE g.tgrelid = r.oid AND g.tgisinternal AND g.tgenabled <> 'O' AND r.relkind = 'r'),
+        'whole rows', CASE WHEN r.has_whole_rows THEN 'true' END,
         'rewritten', CASE WHEN r.relfilenode NOT IN (0, r.oid) THEN 'true' END,
         'expressions', CASE r.relkind WHEN 'p' THEN (
             SELECT json_build_array(pg_get_expr(partexprs, partrelid))::text

@@ -1,56 +1,24 @@
-//! Removes the stream that a reversal or a switch has ended, once its export has caught up.
+//! Removes the stream that a reversal or a switch has ended.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::copies::copy_targets::count;
-use crate::cutover::obstacle::CutoverObstacle;
 use crate::export::roster_id;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
-use crate::options::diagnosis::ObstacleKind;
-use crate::session::Session;
 use crate::subscriber::fan_out;
-use crate::subscriber::progress::request_heartbeat;
 use crate::teardown::report::TeardownReport;
 use crate::teardown::{self, OnLoss};
-use crate::wait::export::ExportWait;
 
 /// How long the stream's consumers and exporters get to exit. Kafka lists a killed one for 10 s.
 const EXIT_PATIENCE: Duration = Duration::from_secs(20);
 const EXIT_POLL: Duration = Duration::from_millis(250);
 
-/// Waits until the export, if there is one, has passed `lsn`. Its marks are an obstacle.
-pub(in crate::cutover) async fn await_export(
-    config: &Config,
-    publisher: &Session,
-    lsn: Lsn,
-    timeout: Duration,
-) -> Result<Vec<CutoverObstacle>, Stop> {
-    let Some(export) = &config.export else {
-        return Ok(Vec::new());
-    };
-    let deadline = Instant::now() + timeout;
-    request_heartbeat(config, publisher).await;
-    let wait = ExportWait::new(config, export, lsn, true);
-    let marked = Box::pin(wait.run(Some(deadline))).await?;
-    let text = format!(
-        "the export has marked {}, and a later export would not know. `walbraid status` shows the \
-         remedy.",
-        count(marked)
-    );
-    let obstacle = CutoverObstacle {
-        concerns_export: true,
-        ..CutoverObstacle::new(ObstacleKind::Mark, "export", text)
-    };
-    Ok(Vec::from_iter((marked > 0).then_some(obstacle)))
-}
-
 /// Tears a stream down, as soon as its processes and their sessions have ended.
-pub(super) async fn tear_down_when_idle(
+pub(in crate::cutover) async fn tear_down_when_idle(
     config: &Config,
     options: &TeardownArgs,
     report: &mut TeardownReport,
@@ -68,7 +36,7 @@ pub(super) async fn tear_down_when_idle(
 }
 
 /// Returns whether the stream is gone. `remedy` says what to do after stopping its processes.
-pub(super) async fn remove_ended(
+pub(in crate::cutover) async fn remove_ended(
     config: &Config,
     options: &TeardownArgs,
     remedy: &str,
@@ -92,9 +60,6 @@ pub(super) async fn remove_ended(
 
 /// Says what becomes of the other readers of a stream that this subscriber has left.
 pub(super) async fn report_readers(config: &Config, is_reversed: bool, operator: &dyn Operator) {
-    if config.export.is_some() && !is_reversed {
-        operator.report("note      the export ends here, because no stream reads the new server");
-    }
     let export = config.export.as_ref().map(roster_id);
     // The teardown has read the same list, and has reported whom it keeps the slot for.
     let roster = fan_out::subscribers(config).await.unwrap_or_default();

@@ -202,7 +202,7 @@ pub async fn origins(session: &Sql, workers: usize) -> Result<Finding, Error> {
     let sql = "SELECT pg_catalog.current_setting($1)::int8,
                       (SELECT pg_catalog.count(*)
                        FROM pg_catalog.pg_replication_origin
-                       WHERE roname NOT LIKE 'walbraid\\_%\\_anchor'
+                       WHERE roname !~ '^walbraid_(.*_anchor$|[0-9]+_left:)'
                          AND NOT pg_catalog.starts_with(roname, (
                              SELECT 'walbraid_' || oid || '_' FROM pg_catalog.pg_database
                              WHERE datname = pg_catalog.current_database())))";

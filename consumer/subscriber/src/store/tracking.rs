@@ -26,6 +26,16 @@ pub async fn peer_streams(sql: &Sql, stream: &str) -> Result<Vec<String>, Failur
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
+/// The slots through which this database's changes reach its two-way peers.
+pub async fn list_feedback_slots(sql: &Sql) -> Result<Vec<String>, Failure> {
+    if !schema::supports(sql, SchemaFeature::Conflicts).await? {
+        return Ok(Vec::new());
+    }
+    let select = "SELECT unnest(feedback_slots) AS slot FROM walbraid.tracking_writer";
+    let rows = sql.query(select, &[]).await?;
+    rows.iter().map(|row| Ok(row.try_get("slot")?)).collect()
+}
+
 /// The streams that leave and enter this database at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamTopology {

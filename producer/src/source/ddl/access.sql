@@ -116,10 +116,13 @@ BEGIN
             SELECT jsonb_agg(jsonb_build_object(
                 'role', CASE WHEN role <> 0 THEN pg_get_userbyid(role) END,
                 'privilege', one -> 1, 'is_grantable', nullif(one -> 2, 'false'),
-                'is_for_producer', CASE WHEN one ->> 1 IN ('SELECT', 'USAGE') AND EXISTS (
+                'is_for_producer', CASE WHEN one ->> 1 IN ('SELECT', 'USAGE') AND (EXISTS (
                     SELECT FROM pg_proc, aclexplode(proacl)
                     WHERE (proname, pronamespace) = ('read_state', 'walbraid_ddl'::regnamespace::oid)
-                        AND grantee = role AND grantee <> proowner) THEN true END))
+                        AND grantee = role AND grantee <> proowner)
+                    -- The script of a further stream grants on the tables before that function.
+                    OR shobj_description(r.role, 'pg_authid') ~ '(?n)^walbraid init: .* publisher ')
+                    THEN true END))
             FROM jsonb_array_elements(facts -> 'grants') one, LATERAL (
                 SELECT (one ->> 0)::oid) r (role)));
 END

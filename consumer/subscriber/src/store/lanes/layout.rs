@@ -21,7 +21,7 @@ SELECT l.id, l.updated_at, pg_catalog.to_jsonb(l) ->> 'lane_order',
        coalesce(pg_catalog.current_setting('max_active_replication_origins', true),
                 pg_catalog.current_setting('max_replication_slots'))::int4
        - (SELECT count(*)::int4 FROM pg_catalog.pg_replication_origin
-          WHERE roname !~ '^walbraid_.*_anchor$'
+          WHERE roname !~ '^walbraid_(.*_anchor$|[0-9]+_left:)'
             AND NOT pg_catalog.starts_with(roname, 'walbraid_' || d.oid || '_' || $1 || '_')),
        pg_catalog.current_setting('max_connections')::int4
 FROM walbraid.lanes l, pg_catalog.pg_database d
