@@ -46,6 +46,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Guides", "guides", "extensions"),
     page!("Guides", "guides", "verify-and-cutover"),
     page!("Guides", "guides", "switch"),
+    page!("Guides", "guides", "other-readers"),
     page!("Guides", "guides", "promotion"),
     page!("Guides", "guides", "partitions"),
     page!("Guides", "guides", "fan-out"),

@@ -25,6 +25,9 @@ const SINKS: &str = "docs/guides/sinks.md";
 /// `crate::tutorials` runs every block of this page while clients write through a pooler.
 const SWITCH: &str = "docs/guides/switch.md";
 
+/// `crate::tutorials` follows this page through a site's life, with separate processes for `run`.
+const OTHER_READERS: &str = "docs/guides/other-readers.md";
+
 /// `crate::schema_map` runs every block of this page. They are the tutorials' commands.
 const SEVERAL_DATABASES: &str = "docs/guides/several-databases.md";
 
@@ -168,7 +171,8 @@ fn every_recipe_that_writes_is_run_or_has_a_reason() {
         for recipe in read_recipes(&page) {
             let is_tutorial = TUTORIALS.contains(&page.as_str()) && !recipe.is_sql;
             let is_known = known.iter().any(|one| one.0 == page && one.1 == recipe);
-            let is_page_run = [SINKS, SWITCH, SEVERAL_DATABASES].contains(&page.as_str());
+            let is_page_run =
+                [SINKS, SWITCH, OTHER_READERS, SEVERAL_DATABASES].contains(&page.as_str());
             if recipe.may_write() && !is_tutorial && !is_known && !is_page_run {
                 overlooked.push(format!("{page}: {}", recipe.text));
             }

@@ -21,7 +21,7 @@ use crate::ddl_commands::as_role;
 const TYPE: &str = r#"unset "${!WALBRAID_@}"; cd "$DIRECTORY"; PATH=$BINARIES:$PATH
     setsid --wait bash -e -o pipefail -c "$COMMAND" <<<$'secret\nsecret'"#;
 
-const CREATE_ADMIN: &str = "CREATE USER admin SUPERUSER PASSWORD 'secret'";
+pub(super) const CREATE_ADMIN: &str = "CREATE USER admin SUPERUSER PASSWORD 'secret'";
 
 /// The definitions, owners and privileges of the application's objects, and its rows.
 const CONTENT: &str = "
@@ -92,6 +92,15 @@ impl TutorialReader {
         }
         let bed = TutorialBed::Separate(Box::new(bed));
         Self::install_application(page, bed, programs, libraries).await
+    }
+
+    /// Like [`Self::open`], on plain servers of these versions.
+    pub(super) async fn open_between(page: &str, publisher: u32, subscriber: u32) -> Self {
+        let programs = Client::find("pg_dump").await;
+        let bed = Bed::on(Stack::own(publisher, subscriber).await).await;
+        bed.both(CREATE_ADMIN).await;
+        let bed = TutorialBed::Separate(Box::new(bed));
+        Self::install_application(page, bed, programs, Vec::new()).await
     }
 
     /// The publisher has this version and the application. There is no subscriber yet.
@@ -200,7 +209,7 @@ impl TutorialReader {
             let command = line.split("  # ").next().unwrap().trim_end();
             if let Some(command) = command.strip_suffix(" &") {
                 self.start(command);
-            } else if command == "kill $! && wait" {
+            } else if command == "kill $! && wait $!" {
                 self.background.take().unwrap().terminate().await;
             } else {
                 let outcome = self.type_command(command).await.expect(0);
