@@ -276,6 +276,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "guides/copy-and-resync": "recipes/by_hand",
         "guides/fan-out": "recipes/by_hand",
         "guides/manual-migrations": "recipes/by_hand schema_changes/census",
+        "guides/other-readers": "tutorials/life",
         "guides/outbox": "recipes/by_hand",
         "guides/promotion": "recipes/restore delay",
         "guides/schema-changes": "recipes/by_hand",

@@ -4,6 +4,7 @@
 
 mod bystanders;
 mod extensions;
+mod life;
 mod major_upgrade;
 mod reader;
 mod remedies;
