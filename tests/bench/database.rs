@@ -30,13 +30,20 @@ pub(crate) async fn execute(command: &mut Command) {
 
 /// The name, row count and sum of 64-bit row hashes of every table.
 pub(crate) async fn checksums(session: &Session) -> Vec<String> {
+    sum_hashes(session, "hash_record_extended(t, 0)").await
+}
+
+/// Slower than [`checksums`], but also valid for enums, and for types without a hash function.
+pub(crate) async fn checksum_as_text(session: &Session) -> Vec<String> {
+    sum_hashes(session, "hashtextextended(t::text, 0)").await
+}
+
+async fn sum_hashes(session: &Session, row_hash: &str) -> Vec<String> {
     let tables = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema() ORDER BY 1";
     let mut checksums = Vec::new();
     for table in session.rows(tables).await.into_iter().flatten().flatten() {
-        let query = format!(
-            "SELECT concat_ws(' ', '{table}', count(*), sum(hash_record_extended(t, 0)))
-             FROM {table} t"
-        );
+        let query =
+            format!("SELECT concat_ws(' ', '{table}', count(*), sum({row_hash})) FROM {table} t");
         checksums.push(session.value(&query).await);
     }
     checksums

@@ -37,6 +37,7 @@ mod restarts;
 mod row;
 mod scale;
 mod schema;
+mod shapes;
 mod shares;
 mod small;
 mod snapshot;
@@ -124,6 +125,16 @@ async fn main() -> ExitCode {
         Some("switch") => {
             let tables = number(1).unwrap_or(1_000).max(1);
             switch::run(tables, number(2).unwrap_or(500_000)).await
+        }
+        Some("shapes") => {
+            let names = arguments.get(1).filter(|_| number(1).is_none());
+            let names = names.map_or("all", String::as_str);
+            let rounds = number(1).or(number(2)).unwrap_or(3).max(1);
+            let Some(passed) = shapes::run(names, rounds).await else {
+                eprintln!("unknown shape in \"{names}\"; bin/bench without arguments lists them");
+                return ExitCode::from(2);
+            };
+            passed
         }
         Some("shares") => shares::run().await,
         Some("snapshot") => {

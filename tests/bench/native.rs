@@ -7,6 +7,11 @@ use walbraid_tests::wait::until;
 
 /// A subscription that is off: its slot gathers a backlog on the publisher.
 pub(crate) async fn subscribe(bed: &Bed) {
+    subscribe_to(bed, PUBLICATION).await;
+}
+
+/// Like [`subscribe`], with another publication than the bed's.
+pub(crate) async fn subscribe_to(bed: &Bed, publication: &str) {
     let publisher = bed.publisher().await;
     let subscriber = bed.subscriber().await;
     let slot = slot(bed);
@@ -17,7 +22,7 @@ pub(crate) async fn subscribe(bed: &Bed) {
         .await;
     subscriber
         .run(&format!(
-            "CREATE SUBSCRIPTION {slot} CONNECTION '{}' PUBLICATION {PUBLICATION} WITH (
+            "CREATE SUBSCRIPTION {slot} CONNECTION '{}' PUBLICATION {publication} WITH (
                  create_slot = false, slot_name = '{slot}', copy_data = false, enabled = false,
                  streaming = parallel)",
             bed.publisher_url

@@ -19,7 +19,7 @@ pub(crate) struct ScaleDeployment {
     /// Declared before `bed`, so that they end before their databases are dropped.
     processes: Vec<(&'static str, Child)>,
     /// A session on the publisher, as the owner of the tables.
-    pub(super) application: Session,
+    pub(crate) application: Session,
     pub(crate) bed: Bed,
     folder: TempDir,
     /// Has `psql` and `pg_dump`.
@@ -29,7 +29,10 @@ pub(crate) struct ScaleDeployment {
 impl ScaleDeployment {
     /// Creates the application's schema on the publisher.
     pub(crate) async fn create(schema: &[String]) -> Self {
-        let bed = Bed::new().await;
+        Self::create_on(Bed::new().await, schema).await
+    }
+
+    pub(crate) async fn create_on(bed: Bed, schema: &[String]) -> Self {
         let (name, owner) = (&bed.name, format!("{}_app", bed.name));
         bed.both(&format!(
             "CREATE ROLE {owner} LOGIN PASSWORD 'secret'; ALTER DATABASE {name} OWNER TO {owner}"
@@ -57,10 +60,14 @@ impl ScaleDeployment {
 
     /// Runs `init` and its scripts, which install the capture.
     pub(crate) async fn initialize(&self, options: &[&str]) {
+        self.initialize_for("migration", options).await;
+    }
+
+    pub(crate) async fn initialize_for(&self, goal: &str, options: &[&str]) {
         let (bed, name) = (&self.bed, &self.bed.name);
         let init: &[&str] = &[
             "init",
-            "--goal=migration",
+            &format!("--goal={goal}"),
             &format!("--stream={name}"),
             &format!("--owner={name}_app"),
             &format!("--publisher={}", with_login(&bed.publisher_url, name)),
@@ -74,9 +81,14 @@ impl ScaleDeployment {
             (&bed.publisher_url, "walbraid.publisher.sql"),
             (&bed.subscriber_url, "walbraid.subscriber.sql"),
         ] {
-            let mut psql = self.prepare(Command::new("psql"));
-            run_to_success(psql.args(["-qX", "-v", "ON_ERROR_STOP=1", url, "-f", script])).await;
+            self.run_client("psql", &["-qX", "-v", "ON_ERROR_STOP=1", url, "-f", script])
+                .await;
         }
+    }
+
+    /// Runs one of PostgreSQL's programs in the deployment's folder.
+    pub(crate) async fn run_client(&self, program: &str, arguments: &[&str]) {
+        run_to_success(self.prepare(Command::new(program)).args(arguments)).await;
     }
 
     fn prepare(&self, mut command: Command) -> Command {
@@ -115,7 +127,7 @@ impl ScaleDeployment {
         self.catch_up().await;
     }
 
-    pub(super) fn start_processes(&mut self, options: &[&str]) {
+    pub(crate) fn start_processes(&mut self, options: &[&str]) {
         for (name, verb) in [("producer", "produce"), ("consumer", "consume")] {
             self.start_process(name, &[&[verb], options].concat());
         }
@@ -128,6 +140,12 @@ impl ScaleDeployment {
         self.processes.push((name, child.unwrap()));
     }
 
+    pub(crate) fn assert_running(&mut self) {
+        for (name, child) in &mut self.processes {
+            assert!(child.try_wait().unwrap().is_none(), "the {name} exited");
+        }
+    }
+
     /// Waits until the processes have exited by themselves, without an error.
     pub(crate) async fn await_processes(&mut self) {
         for (name, child) in &mut self.processes {
@@ -137,7 +155,7 @@ impl ScaleDeployment {
     }
 
     /// Returns the peak memory of each process, in megabytes.
-    pub(super) async fn stop_processes(&mut self) -> Vec<(&'static str, f64)> {
+    pub(crate) async fn stop_processes(&mut self) -> Vec<(&'static str, f64)> {
         let mut peaks = Vec::new();
         for (name, child) in &mut self.processes {
             let pid = child.id().unwrap();

@@ -1,0 +1,86 @@
+//! The measurements of one shape over all rounds, and its row in the output.
+
+use super::workload::{CostMeasure, ShapeWorkload};
+use crate::summary::Samples;
+
+const MEMORY_LIMIT_MB: f64 = 200.0;
+
+/// The seconds that one contender took in each round.
+#[derive(Default)]
+pub(super) struct ContenderCosts {
+    pub(super) wall: Samples,
+    pub(super) subscriber_cpu: Samples,
+}
+
+#[derive(Default)]
+pub(super) struct ShapeReport {
+    pub(super) native: ContenderCosts,
+    pub(super) walbraid: ContenderCosts,
+    /// The highest peak of any producer or consumer.
+    pub(super) peak_megabytes: f64,
+}
+
+pub(super) fn print_header(rounds: u32) {
+    println!("Median (range) of {rounds} rounds. Above 1, walbraid is faster.");
+    println!(
+        "{:<14} {:<19} {:<19} {:>8} {:>8} {:>7}  floor (target)",
+        "shape", "wall", "subscriber's CPU", "native", "walbraid", "memory"
+    );
+}
+
+impl ShapeReport {
+    fn compute_ratios(&self, measure: CostMeasure) -> Samples {
+        let Self {
+            native, walbraid, ..
+        } = self;
+        match measure {
+            CostMeasure::Wall => native.wall.over(&walbraid.wall),
+            CostMeasure::SubscriberCpu => native.subscriber_cpu.over(&walbraid.subscriber_cpu),
+        }
+    }
+
+    fn format_ratios(&self, measure: CostMeasure) -> String {
+        let ratios = self.compute_ratios(measure);
+        format!(
+            "{:.2}x ({:.2}–{:.2})",
+            ratios.median(),
+            ratios.quantile(0.0),
+            ratios.quantile(1.0)
+        )
+    }
+
+    pub(super) fn list_misses(&self, workload: &ShapeWorkload) -> Vec<String> {
+        let mut misses = Vec::new();
+        let threshold = workload.threshold;
+        if threshold.is_some_and(|limit| self.compute_ratios(limit.measure).median() < limit.floor)
+        {
+            misses.push("BELOW THE FLOOR".to_owned());
+        }
+        if self.peak_megabytes > MEMORY_LIMIT_MB {
+            misses.push(format!("ABOVE {MEMORY_LIMIT_MB} MB"));
+        }
+        misses
+    }
+
+    pub(super) fn print_row(&self, workload: &ShapeWorkload) {
+        let threshold = workload.threshold.map(|limit| {
+            let measure = match limit.measure {
+                CostMeasure::Wall => "wall",
+                CostMeasure::SubscriberCpu => "CPU",
+            };
+            format!("{measure} {:.1}x ({:.1}x)", limit.floor, limit.target)
+        });
+        let mut remarks = vec![threshold.unwrap_or_else(|| "none".to_owned())];
+        remarks.extend(self.list_misses(workload));
+        println!(
+            "{:<14} {:<19} {:<19} {:>6.2} s {:>6.2} s {:>4.0} MB  {}",
+            workload.name,
+            self.format_ratios(CostMeasure::Wall),
+            self.format_ratios(CostMeasure::SubscriberCpu),
+            self.native.wall.median(),
+            self.walbraid.wall.median(),
+            self.peak_megabytes,
+            remarks.join(", ")
+        );
+    }
+}

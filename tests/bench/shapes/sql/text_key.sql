@@ -1,0 +1,16 @@
+-- The changes of plain, with a key of type text.
+CREATE FUNCTION make_key(n int) RETURNS text LANGUAGE sql IMMUTABLE RETURN 'customer/' ||
+    md5(n::text);
+CREATE TABLE t (id text PRIMARY KEY, owner int, state text, amount numeric(12,2), note text, changed
+    timestamptz);
+INSERT INTO t SELECT make_key(g), g % 1000, 'new', g % 500, md5(g::text), '2026-01-01' FROM
+    generate_series(1, 50000) g;
+
+-- Transaction i:
+FOR k IN 1..6 LOOP
+    a := pick(50000);
+    UPDATE t SET amount = amount + 1, changed = now() WHERE id = make_key(a);
+END LOOP;
+INSERT INTO t SELECT make_key(1000000 + 3 * i + k), 1, 'new', 1, md5(i || ' ' || k), now() FROM
+    generate_series(0, 2) k;
+DELETE FROM t WHERE id = make_key(1000002 + i);

@@ -1,0 +1,176 @@
+//! The shapes: their SQL, their sizes and their thresholds.
+//!
+//! A file in `sql/` creates tables, with the same rows each time. After [`STEP_HEADING`], it has
+//! the PL/pgSQL of transaction `i`, which runs from `first` to `last`. That may use the integers
+//! `a`, `b` and `c`, and `pick(n)`, which draws from 1 to n.
+
+const STEP_HEADING: &str = "-- Transaction i:";
+const SHARED_SCHEMA: &str = "
+    CREATE TABLE marker (n int PRIMARY KEY);
+    CREATE FUNCTION pick(n int) RETURNS int LANGUAGE sql RETURN 1 + floor(random() * n)::int;";
+
+/// What a shape needs besides its SQL.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ShapeKind {
+    Ordinary,
+    /// Published with `publish_via_partition_root`.
+    ViaRoot,
+    /// The registry knows every table before the first round.
+    ManyTables,
+    /// The subscriber's statistics are those of a nearly empty table.
+    StaleQueue,
+    /// A round uses up the table's rows.
+    Shrinking,
+    /// The backlog begins with the WAL of a VACUUM in another database.
+    BehindVacuum,
+    /// Runs on servers that have the extension.
+    Pgvector,
+    /// Has no backlog, and is compared with pg_dump and pg_restore.
+    FirstCopy,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum CostMeasure {
+    Wall,
+    SubscriberCpu,
+}
+
+/// Limits for the median of native's cost over walbraid's.
+#[derive(Clone, Copy)]
+pub(super) struct RatioThreshold {
+    pub(super) measure: CostMeasure,
+    pub(super) floor: f64,
+    pub(super) target: f64,
+}
+
+pub(super) struct ShapeWorkload {
+    pub(super) name: &'static str,
+    pub(super) kind: ShapeKind,
+    pub(super) threshold: Option<RatioThreshold>,
+    transactions: u32,
+    scripts: Vec<&'static str>,
+}
+
+macro_rules! sql {
+    ($($file:literal),+) => {
+        vec![$(include_str!(concat!("sql/", $file, ".sql"))),+]
+    };
+}
+
+pub(super) fn list_workloads() -> Vec<ShapeWorkload> {
+    use CostMeasure::{SubscriberCpu, Wall};
+    let shape = ShapeWorkload::new;
+    vec![
+        shape("plain", 20_000, sql!("plain")).with_threshold(Wall, 1.5, 2.0),
+        shape("tpcc", 10_000, sql!("tpcc")).with_threshold(Wall, 1.4, 2.0),
+        shape("tables", 10_000, sql!("tables"))
+            .with_kind(ShapeKind::ManyTables)
+            .with_threshold(Wall, 0.8, 1.3),
+        shape("unique", 20_000, sql!("plain", "unique")),
+        shape(
+            "leaves",
+            20_000,
+            sql!("plain", "partitions", "partition_insert"),
+        ),
+        shape(
+            "root",
+            20_000,
+            sql!("plain", "partitions", "partition_insert"),
+        )
+        .with_kind(ShapeKind::ViaRoot),
+        shape(
+            "root_updates",
+            6_000,
+            sql!("partitions", "partition_updates"),
+        )
+        .with_kind(ShapeKind::ViaRoot)
+        .with_threshold(Wall, 0.9, 1.3),
+        shape("check", 20_000, sql!("plain", "check")).with_threshold(Wall, 0.9, 1.3),
+        shape("wide", 5_000, sql!("wide")).with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("jsonb", 2_000, sql!("jsonb")).with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("vectors", 2_000, sql!("vectors")).with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("pgvector", 2_000, sql!("pgvector"))
+            .with_kind(ShapeKind::Pgvector)
+            .with_threshold(SubscriberCpu, 1.0, 1.3),
+        shape("uuid_key", 20_000, sql!("uuid_key")),
+        shape("text_key", 20_000, sql!("text_key")),
+        shape("full", 20_000, sql!("plain", "full")),
+        shape("links", 10_000, sql!("links")).with_threshold(Wall, 0.9, 1.3),
+        shape("keyless", 1_500, sql!("keyless"))
+            .with_kind(ShapeKind::Shrinking)
+            .with_threshold(SubscriberCpu, 0.7, 1.2),
+        shape("queue", 1_000, sql!("queue"))
+            .with_kind(ShapeKind::StaleQueue)
+            .with_threshold(SubscriberCpu, 0.7, 1.2),
+        shape("queue_long", 10_000, sql!("queue"))
+            .with_kind(ShapeKind::StaleQueue)
+            .with_threshold(SubscriberCpu, 0.7, 1.2),
+        shape("backfill", 1, sql!("backfill")),
+        shape("behind_vacuum", 1, sql!("large_insert"))
+            .with_kind(ShapeKind::BehindVacuum)
+            .with_threshold(Wall, 1.2, 1.5),
+        shape("copy", 0, sql!("copy"))
+            .with_kind(ShapeKind::FirstCopy)
+            .with_threshold(Wall, 0.9, 1.2),
+    ]
+}
+
+impl ShapeWorkload {
+    fn new(name: &'static str, transactions: u32, scripts: Vec<&'static str>) -> Self {
+        Self {
+            name,
+            kind: ShapeKind::Ordinary,
+            threshold: None,
+            transactions,
+            scripts,
+        }
+    }
+
+    fn with_kind(self, kind: ShapeKind) -> Self {
+        Self { kind, ..self }
+    }
+
+    fn with_threshold(mut self, measure: CostMeasure, floor: f64, target: f64) -> Self {
+        self.threshold = Some(RatioThreshold {
+            measure,
+            floor,
+            target,
+        });
+        self
+    }
+
+    /// Whether all rounds can use the same databases.
+    pub(super) fn is_repeatable(&self) -> bool {
+        !matches!(
+            self.kind,
+            ShapeKind::Shrinking | ShapeKind::BehindVacuum | ShapeKind::FirstCopy
+        )
+    }
+
+    pub(super) fn build_schema(&self) -> String {
+        let tables = String::from_iter(self.scripts.iter().map(|script| split_script(script).0));
+        format!("{SHARED_SCHEMA}\n{tables}")
+    }
+
+    /// One statement that commits all transactions of a round.
+    pub(super) fn build_backlog(&self, round: u32) -> String {
+        let earlier_rounds = if self.is_repeatable() { round } else { 0 };
+        let first = earlier_rounds * self.transactions + 1;
+        let last = (earlier_rounds + 1) * self.transactions;
+        let step = String::from_iter(self.scripts.iter().map(|script| split_script(script).1));
+        format!(
+            "DO $$ #variable_conflict use_variable
+             DECLARE a int; b int; c int; first int := {first}; last int := {last};
+             BEGIN
+                 SET synchronous_commit = off;
+                 PERFORM setseed(1.0 / first);
+                 FOR i IN first..last LOOP {step} COMMIT; END LOOP;
+             END $$"
+        )
+    }
+}
+
+/// The schema and the transaction of a file.
+fn split_script(script: &str) -> (&str, &str) {
+    script.split_once(STEP_HEADING).unwrap_or((script, ""))
+}
