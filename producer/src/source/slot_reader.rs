@@ -92,6 +92,8 @@ struct CatchUpRun {
     opener: JoinSet<Result<BatchSession, CatchUpError>>,
     estimate: BacklogEstimate,
     may_add_streaming: bool,
+    /// A run continues after unpublished WAL only once, because a busy server always has more.
+    has_covered_rest: bool,
     batch_started: Instant,
 }
 

@@ -260,4 +260,42 @@ mod long {
     async fn random_histories_are_the_same_from_the_oldest_publisher() {
         compare_sources(Bed::on(Stack::own(14, 18).await).await, 1, false, 3).await;
     }
+
+    #[tokio::test]
+    async fn a_backlog_that_begins_with_unpublished_wal_is_read_through_sql() {
+        let bed = Bed::on(Stack::own(18, 18).await).await;
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
+            .await;
+        let mut config = bed.config();
+        config.set("producer", "catch_up_bytes", 1_000_000);
+        let mut pipeline = bed.set_up(&config).await;
+        let publisher = bed.publisher().await;
+        // The second late transaction starts the batches, however fast the walsender is.
+        for statement in [
+            "INSERT INTO t DEFAULT VALUES",
+            "INSERT INTO t DEFAULT VALUES",
+            "CREATE MATERIALIZED VIEW other AS
+             SELECT repeat('x', 1000) FROM generate_series(1, 8000)",
+            "DROP MATERIALIZED VIEW other",
+            "INSERT INTO t (v) SELECT repeat('x', 5000000) FROM generate_series(1, 2)",
+            "INSERT INTO t SELECT FROM generate_series(1, 30000)",
+        ] {
+            publisher.run(statement).await;
+        }
+        let end = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
+        publisher.run("SELECT pg_sleep(1)").await;
+        pipeline.start_producer();
+        let producer = pipeline.producer();
+        producer.wait_for_log(event("catch_up_ended")).await;
+        let log = producer.log().join("\n");
+        let (_, position) = log.split_once("walsender again at ").unwrap();
+        let is_in_lsn = |one: &char| one.is_ascii_hexdigit() || *one == '/';
+        let position = String::from_iter(position.chars().take_while(is_in_lsn));
+        let is_covered = format!("SELECT '{position}'::pg_lsn >= '{end}'");
+        assert!(publisher.holds(&is_covered).await, "{log}");
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
 }

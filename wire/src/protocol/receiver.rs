@@ -75,6 +75,11 @@ impl Receiver {
         message::take(&mut self.buffer)
     }
 
+    /// The tag and the body's length of the next message, once its header is buffered.
+    pub(crate) fn peek_header(&self) -> Result<Option<(u8, usize)>, Error> {
+        message::header(&self.buffer)
+    }
+
     /// Appends the bodies of buffered CopyData messages to `batch` and counts them in `rows`.
     /// Returns true if the next one does not fit in `bytes_max`.
     pub(crate) fn take_copy_data(

@@ -70,6 +70,26 @@ impl CopyOut<'_> {
         Ok(rows)
     }
 
+    /// The next row without a copy of it, if it is longer than `bytes_min`.
+    #[doc(hidden)]
+    pub async fn read_large_row(
+        &mut self,
+        bytes_min: usize,
+    ) -> Result<Option<bytes::Bytes>, Error> {
+        while !self.is_done {
+            let receiver = &mut self.connection.receiver;
+            let header = receiver.peek_header()?;
+            if header.is_some_and(|(tag, length)| tag != b'd' || length <= bytes_min) {
+                break;
+            }
+            if let Some(BackendMessage::CopyData(row)) = receiver.try_next()? {
+                return Ok(Some(row));
+            }
+            self.fill().await?;
+        }
+        Ok(None)
+    }
+
     /// Whether the last row has been read.
     #[doc(hidden)]
     pub fn is_done(&self) -> bool {

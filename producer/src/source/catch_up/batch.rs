@@ -15,6 +15,7 @@ use walbraid_wire::replication::{ReplicationOptions, XLogData};
 use walbraid_wire::{Connection, Error, Startup};
 
 use super::file_limit;
+use super::plan::BatchGaps;
 use super::reservation::{CatchUpError, SlotReservation, finish_within};
 use super::rows::take_message;
 use crate::config::Config;
@@ -25,6 +26,8 @@ use crate::source::facts::PINNED_SETTINGS;
 /// The longest time for which a batch holds its snapshot and its temporary file.
 const TIME_LIMIT: Duration = Duration::from_secs(180);
 const CHUNK_BYTES: usize = 256 << 10;
+/// A longer row is passed on alone, without a copy.
+const LARGE_ROW_BYTES: usize = 4 << 20;
 
 /// Small blocks stay in the processor's cache.
 const BLOCK_MB: u32 = 4;
@@ -87,6 +90,7 @@ pub(crate) struct SqlBatch {
     pub pid: i32,
     pub end_lsn: Lsn,
     pub messages: u64,
+    pub gaps: BatchGaps,
     pub outcome: Option<BatchOutcome>,
     adds_streaming: bool,
     is_in_block: bool,
@@ -106,6 +110,7 @@ impl SqlBatch {
             pid: session.connection.backend_pid(),
             end_lsn: request.end_lsn,
             messages: 0,
+            gaps: BatchGaps::new(request.options.start_lsn),
             outcome: None,
             adds_streaming: request.adds_streaming,
             is_in_block: false,
@@ -134,6 +139,7 @@ impl SqlBatch {
             _ => {}
         }
         self.messages += 1;
+        self.gaps.note_message(message.start, message.data.len());
         Ok(Some(message))
     }
 
@@ -192,6 +198,12 @@ async fn read_chunks(
     let started = Instant::now();
     let (mut copy, mut is_checked) = (session.connection.copy_out(&statement).await?, false);
     while let Ok(permit) = output.reserve().await {
+        if is_checked && let Some(row) = copy.read_large_row(LARGE_ROW_BYTES).await? {
+            permit.send(row);
+            // This fills the channel until the row is written, so only one such row is in memory.
+            let _ = output.send(Bytes::new()).await;
+            continue;
+        }
         let mut rows = Vec::with_capacity(CHUNK_BYTES);
         if copy.read(&mut rows, CHUNK_BYTES).await? == 0 {
             break;

@@ -12,6 +12,11 @@ const GROWTH: u64 = 4;
 /// Reading this much WAL again costs about as much as the walsender's sending of one message.
 pub(super) const WAL_PER_MESSAGE_MAX: u64 = 2048;
 
+/// So much WAL without a message is taken for other work, such as a VACUUM.
+const GAP_BYTES_MIN: u64 = 256 << 10;
+/// Large values leave gaps too, but their messages are about as large as their WAL.
+const WAL_PER_SENT_BYTE_MIN: u64 = 8;
+
 /// A batch saves at least this many times its decoding time, compared with the walsender.
 const SAVING_PER_DECODING_TIME: u32 = 2;
 
@@ -32,6 +37,42 @@ pub(super) fn size_small_batch(bytes_min: u64) -> u64 {
 pub(crate) struct SlotWindow {
     pub restart_lsn: Lsn,
     pub end_lsn: Lsn,
+}
+
+/// Measures the long stretches of a batch's WAL that have no message.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchGaps {
+    start_lsn: Lsn,
+    highest_lsn: Lsn,
+    gap_bytes: u64,
+    sent_bytes: u64,
+}
+
+impl BatchGaps {
+    pub(super) fn new(start_lsn: Lsn) -> Self {
+        Self {
+            start_lsn,
+            highest_lsn: start_lsn,
+            gap_bytes: 0,
+            sent_bytes: 0,
+        }
+    }
+
+    pub(super) fn note_message(&mut self, lsn: Lsn, bytes: usize) {
+        let distance = lsn.bytes_since(self.highest_lsn);
+        if distance >= GAP_BYTES_MIN {
+            self.gap_bytes += distance;
+        }
+        self.highest_lsn = self.highest_lsn.max(lsn);
+        self.sent_bytes += bytes as u64;
+    }
+
+    /// Whether the batch consisted mostly of other work, and so says nothing of the WAL after it.
+    pub(crate) fn is_mostly_unpublished(mut self, end_lsn: Lsn) -> bool {
+        self.note_message(end_lsn, 0);
+        let size = end_lsn.bytes_since(self.start_lsn);
+        self.gap_bytes > size / 2 && self.sent_bytes * WAL_PER_SENT_BYTE_MIN <= size
+    }
 }
 
 /// An estimate of the unsent WAL, from which the next batch is planned.
@@ -81,6 +122,16 @@ impl BacklogEstimate {
         match self.batch_bytes {
             0 => self.plan_batch(window, bytes_min),
             _ => self.plan_batch(window, size_small_batch(bytes_min)),
+        }
+    }
+
+    /// The estimate for reading the rest of the backlog in one batch, whatever its density. Several
+    /// batches would each read the unpublished WAL again, and could end in a large transaction.
+    pub(crate) fn cover_rest(self) -> Self {
+        Self {
+            wal_per_message: 0,
+            batch_bytes: WINDOW_BYTES_MAX,
+            ..self
         }
     }
 
@@ -190,5 +241,27 @@ mod tests {
         assert_eq!(plan(after(MB, 0), 0, 400), Some(400));
         let again = after(MB, 0).follow_batch(Lsn(400 * MB), 8 * MB, Lsn(0));
         assert_eq!(plan(again, 0, 700), None);
+    }
+
+    #[test]
+    fn unpublished_wal_is_followed_by_one_batch_for_the_rest() {
+        // The messages, the WAL for each, and their size.
+        for (messages, step, bytes, expected) in [
+            (0, 0, 0, true),
+            (2000, 200, 100, true),
+            (8, MB, 100, true),
+            (8, MB, 1 << 20, false),
+            (1024, 8192, 100, false),
+        ] {
+            let mut gaps = BatchGaps::new(Lsn(0));
+            for number in 1..=messages {
+                gaps.note_message(Lsn(number * step), bytes);
+            }
+            let found = gaps.is_mostly_unpublished(Lsn(8 * MB));
+            assert_eq!(found, expected, "{gaps:?}");
+        }
+        let after = BacklogEstimate::default().follow_batch(Lsn(8 * MB), 0, Lsn(8 * MB));
+        let ends = [9, 400, 5000].map(|end| plan(after.cover_rest(), 0, end));
+        assert_eq!(ends, [None, Some(400), None]);
     }
 }

@@ -88,6 +88,7 @@ impl SlotReader {
         opener.spawn(self.context.open_batch_session(may_add_streaming));
         self.run = Some(CatchUpRun {
             may_add_streaming,
+            has_covered_rest: false,
             reservation,
             keeper,
             opener,
@@ -186,6 +187,7 @@ impl SlotReader {
             return Ok(None);
         };
         let (mut session, mut was_small) = (None, false);
+        let mut was_unpublished = false;
         if let MessageSource::Batch(batch) = &mut self.source {
             match batch.outcome.take() {
                 Some(BatchOutcome::Refused(error)) => return Err(error),
@@ -200,6 +202,8 @@ impl SlotReader {
                     }
                     if run.batch_started.elapsed() >= SLOW_BATCH_TIME {
                         run.estimate.batch_bytes = run.estimate.batch_bytes.min(size);
+                    } else {
+                        was_unpublished = batch.gaps.is_mostly_unpublished(batch.end_lsn);
                     }
                     self.context.metrics.catch_up.batches.inc();
                     session = Some(*used);
@@ -216,6 +220,7 @@ impl SlotReader {
         // The round trips of a small batch say nothing about those of a full one.
         if let Some(used) = &session
             && !was_small
+            && !was_unpublished
             && is_limited_by_kafka(kafka_delay, used.decoding_time)
         {
             tracing::debug!(?kafka_delay, "the link to Kafka limits the rate");
@@ -226,7 +231,14 @@ impl SlotReader {
         if run.estimate.needed_lsn < position {
             run.estimate.start_lsn = position;
         }
-        let Some(end_lsn) = run.estimate.plan_next_batch(window, self.policy.bytes_min) else {
+        let mut planned = run.estimate.plan_next_batch(window, self.policy.bytes_min);
+        // Without blocks, a large transaction looks like unpublished WAL, and would spill again.
+        if planned.is_none() && was_unpublished && run.may_add_streaming && !run.has_covered_rest {
+            run.has_covered_rest = true;
+            run.estimate = run.estimate.cover_rest();
+            planned = run.estimate.plan_next_batch(window, self.policy.bytes_min);
+        }
+        let Some(end_lsn) = planned else {
             return Ok(None);
         };
         // The batch's end is confirmed even if no message lies there.
