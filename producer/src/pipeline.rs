@@ -10,6 +10,7 @@
 
 mod session_log;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,7 @@ use crate::claim::steps::{AcknowledgedClaim, ClaimPreflight, ClaimSteps, PlacedC
 use crate::claim::{lanes, recheck};
 use crate::config::{Config, Options};
 use crate::error::{self, ProducerFailure};
+use crate::log::earlier_ids::EarlierIdReader;
 use crate::log::growth;
 use crate::log::topic::Topic;
 use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
@@ -98,6 +100,7 @@ pub fn run_with_readiness(
         omits_messages: false,
         forbids_streaming: false,
         has_slow_link: false,
+        has_stale_ids: false,
         told_of_two_phase: false,
         told_of_commits: false,
         failover_request: Arc::default(),
@@ -157,6 +160,8 @@ struct Producer {
     forbids_streaming: bool,
     /// A large batch has timed out, so all later claims write small ones.
     has_slow_link: bool,
+    /// The topic has schema ids that the registry has lost, so no later claim reuses any.
+    has_stale_ids: bool,
     told_of_two_phase: bool,
     told_of_commits: bool,
     /// Has the protection against a failover assessed at once.
@@ -227,6 +232,7 @@ impl Producer {
         self.has_logged_in = true;
         let mut claimed = None;
         let ended = self.hold_slot(&preflight, &mut claimed).await;
+        self.has_stale_ids |= preflight.registry.has_stale_ids();
         let mut ended = self.second_look(Some(&preflight.topic), ended).await;
         if self.options.needs_messages {
             ended = ended.map_err(message::forbid_omission);
@@ -348,6 +354,7 @@ impl Producer {
     ) -> Result<ClaimEnd, ProducerFailure> {
         let is_draining = plan.as_ref().is_some_and(|plan| plan.is_draining);
         let routing = RoutingState::plan(&self.steps(), plan.as_ref());
+        let earlier_ids = self.locate_earlier_ids(preflight, plan.as_ref());
         let ddl = self.steps().until_shutdown(self.start_ddl()).await?;
         let log = self.log(preflight, is_draining);
         let opening = session::open(config, &self.metrics, &self.shutdown, log);
@@ -392,6 +399,7 @@ impl Producer {
                     &session,
                     (lane, routing, ddl),
                     &mut names,
+                    earlier_ids,
                 );
                 let ended = replication_loop.run(&mut session.reader, drain).await;
                 self.names = names;
@@ -422,6 +430,23 @@ impl Producer {
             }
         }
         ended
+    }
+
+    /// `None` if the claim reuses no schema ids. Records do not show which facts an id stands for.
+    fn locate_earlier_ids(
+        &self,
+        ClaimPreflight { before, reader, .. }: &ClaimPreflight,
+        plan: Option<&ClaimPlan>,
+    ) -> Option<EarlierIdReader> {
+        let lanes = match plan {
+            Some(plan) => {
+                let offsets = plan.survey.windows.iter().map(|one| one.offsets.clone());
+                BTreeMap::from_iter((0..).zip(offsets))
+            }
+            None => BTreeMap::from([(self.config.kafka.lane, before.offsets.clone())]),
+        };
+        (!self.has_stale_ids && !self.options.serves_export)
+            .then(|| EarlierIdReader::new(Arc::clone(reader), before.incarnation, lanes))
     }
 
     /// Reads the key with which the claim verifies schema changes.
@@ -497,6 +522,7 @@ impl Producer {
         session: &WalsenderSession,
         (lane, routing, ddl): (ClaimedLanes, Option<RoutingState>, DdlState),
         names: &'a mut SeenTableNames,
+        earlier_ids: Option<EarlierIdReader>,
     ) -> ReplicationLoop<'a> {
         let Config {
             publisher,
@@ -539,6 +565,7 @@ impl Producer {
             ddl,
             spools: SpoolSet::new(limits),
             registry: Arc::clone(&preflight.registry),
+            earlier_ids,
             names,
             lane,
             feedback: session.reader.context.feedback.clone(),

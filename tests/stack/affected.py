@@ -206,6 +206,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "claim": "producer:restart producer:stops producer:lanes fault:restored",
         "config": "first_steps fault:settings",
         "log": "producer:restart producer:foreign fault:topic",
+        "log/registry": "schemas fault:registry fault:hosted_registry",
         "metrics": "status_page compatibility:interface.rs",
         "pipeline": "producer:carry producer:faults producer:stops pipeline",
         "snapshot": "copier first_copy table_sync.rs standby_reads",

@@ -31,12 +31,13 @@ pub(crate) mod event;
 #[doc(hidden)]
 pub mod kept;
 mod message;
+mod preview;
 mod sealed;
 mod streamed;
 pub(crate) mod streams;
 mod two_phase;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use walbraid_schemas::{LinkKind, Lsn, Origin};
@@ -78,6 +79,8 @@ pub struct Assembler {
     prepared: HashMap<u32, Lsn>,
     /// By number of shape: the first change that uses it came already.
     announced: Vec<bool>,
+    /// The hashes of the Relation messages that a preview has seen.
+    previewed: HashSet<u64>,
 }
 
 impl Assembler {
@@ -90,6 +93,7 @@ impl Assembler {
             streams: StreamedTransactions::default(),
             prepared: HashMap::new(),
             announced: Vec::new(),
+            previewed: HashSet::new(),
         }
     }
 

@@ -113,6 +113,10 @@ impl Decoder {
         &self.relations
     }
 
+    pub(crate) fn types(&self) -> &TypeNames {
+        &self.types
+    }
+
     /// A shape by its number.
     pub(crate) fn shape(&self, number: u32) -> Option<&Arc<Relation>> {
         self.shapes.get(number)

@@ -20,6 +20,8 @@ use crate::metrics::RetryCause;
 /// What the lane says.
 #[derive(Debug, Clone)]
 pub(crate) struct PreviousClaim {
+    /// The offsets that the lane holds.
+    pub offsets: Range<i64>,
     /// The life of the stream that the lane is in.
     pub incarnation: Incarnation,
     /// The schema's id under which the newest record was written.
@@ -47,6 +49,7 @@ pub(crate) async fn read(
     let Some(newest) = end.newest else {
         let source = expired.ok_or_else(|| without_record(config, &end.offsets))?;
         return Ok(PreviousClaim {
+            offsets: end.offsets,
             incarnation: resume_point(source.as_ref(), config).await?.incarnation,
             envelope_schema_id: 0,
             timeline: 0,
@@ -69,6 +72,7 @@ pub(crate) async fn read(
         ),
     };
     Ok(PreviousClaim {
+        offsets: end.offsets,
         incarnation: envelope.incarnation,
         envelope_schema_id,
         timeline: envelope.timeline,

@@ -381,7 +381,7 @@ fn written_at(message: &BorrowedMessage<'_>) -> Option<SystemTime> {
     Some(SystemTime::UNIX_EPOCH + Duration::from_millis(since_epoch_ms))
 }
 
-fn decode(message: &BorrowedMessage<'_>) -> Option<(Found, Option<LaneInfo>)> {
+pub(super) fn decode(message: &BorrowedMessage<'_>) -> Option<(Found, Option<LaneInfo>)> {
     let (schema_id, datum) = frame::split(message.payload()?).ok()?;
     let (envelope, info) = envelope::decode_with_lanes(&Bytes::copy_from_slice(datum)).ok()?;
     let found = Found {

@@ -3,10 +3,14 @@
 //! A table's schema is read back after registration: a registry that merges schemas which differ
 //! only in a property (a key flag, a PostgreSQL type) would give readers the wrong one.
 
-use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+mod reuse;
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, TableRef, envelope, fingerprint, names};
@@ -23,11 +27,31 @@ const UNKNOWN_POLL: Duration = Duration::from_millis(200);
 const WATCH_INTERVAL: Duration = Duration::from_secs(10);
 const WATCH_RECHECK: Duration = Duration::from_secs(1);
 
+const CONCURRENT_REGISTRATIONS: usize = 8;
+
 /// The registry, as one claim uses it.
 pub(crate) struct SchemaRegistry {
     client: RegistryClient,
-    /// The newest schema registered under each table subject.
-    registered: Mutex<HashMap<String, String>>,
+    state: Mutex<RegistryState>,
+}
+
+#[derive(Default)]
+struct RegistryState {
+    /// The newest schema in use under each table subject.
+    registered: HashMap<String, Arc<str>>,
+    /// By the fingerprint of the whole schema, including its facts.
+    ids: HashMap<i64, i32>,
+    /// The entries of `ids` that come from an earlier claim, until their first use.
+    adopted: HashSet<i64>,
+    /// The same from their first use until they are registered.
+    reused: VecDeque<ReusedSchema>,
+    has_stale_ids: bool,
+}
+
+struct ReusedSchema {
+    subject: String,
+    text: Arc<str>,
+    id: i32,
 }
 
 impl SchemaRegistry {
@@ -35,7 +59,7 @@ impl SchemaRegistry {
     pub(crate) fn new(config: &Config, options: &RegistryOptions) -> Result<Self, Stop> {
         Ok(Self {
             client: RegistryClient::new(&config.registry, options, &config.kafka.topic)?,
-            registered: Mutex::default(),
+            state: Mutex::default(),
         })
     }
 
@@ -62,53 +86,111 @@ impl SchemaRegistry {
         Ok(self.client.register(&subject, version.schema()).await?)
     }
 
-    /// Registers a table's schema, with its facts if there are any.
+    /// Whether [`Self::table`] needs no request.
+    pub(crate) fn has_id(&self, table: &Table, facts: Option<&TableFacts>) -> bool {
+        let key = fingerprint::of(&write_schema(table, facts));
+        self.state().ids.contains_key(&key)
+    }
+
+    /// Registers tables of different names concurrently. It starts no more after an error, which
+    /// [`Self::table`] meets again when the stream reaches that table.
+    pub(crate) async fn register_ahead(&self, tables: &[(Table, Option<TableFacts>)]) {
+        let mut running = FuturesUnordered::new();
+        for (table, facts) in tables {
+            running.push(self.table(table, facts.as_ref()));
+            if running.len() >= CONCURRENT_REGISTRATIONS
+                && matches!(running.next().await, Some(Err(_)))
+            {
+                break;
+            }
+        }
+        while running.next().await.is_some() {}
+    }
+
+    /// Registers a table's schema, with its facts if there are any, unless its id is known.
     pub(crate) async fn table(
         &self,
         table: &Table,
         facts: Option<&TableFacts>,
     ) -> Result<TableRef, ProducerFailure> {
         let subject = names::table_subject(self.client.topic(), &table.schema, &table.name);
-        let plain = table.to_avro_with_defaults();
-        let fingerprint = fingerprint::of(&plain);
-        let schema = facts.map_or(plain, |facts| table.to_avro_with_facts(facts));
+        let schema: Arc<str> = write_schema(table, facts).into();
+        let key = fingerprint::of(&schema);
+        let known = self.state().ids.get(&key).copied();
+        let schema_id = match known {
+            Some(id) => id,
+            None => self.request_id(&subject, &schema, table, facts).await?,
+        };
+        let mut state = self.state();
+        state.ids.insert(key, schema_id);
+        if state.adopted.remove(&key) {
+            state.reused.push_back(ReusedSchema {
+                subject: subject.clone(),
+                text: Arc::clone(&schema),
+                id: schema_id,
+            });
+        }
+        state.registered.insert(subject, schema);
+        Ok(TableRef {
+            schema_id,
+            fingerprint: facts.map_or(key, |_| fingerprint::of(&table.to_avro_with_defaults())),
+        })
+    }
+
+    async fn request_id(
+        &self,
+        subject: &str,
+        schema: &str,
+        table: &Table,
+        facts: Option<&TableFacts>,
+    ) -> Result<i32, ProducerFailure> {
         let is_same = |text: &str| match facts {
             Some(facts) => table.find_facts(text).as_ref() == Some(facts),
             None => Table::from_avro(text).as_ref() == Ok(table),
         };
-        let mut schema_id = self.client.register_table(&subject, &schema).await?;
-        let mut stored = self.read_back(&subject, schema_id).await?;
+        let mut schema_id = self.client.register_table(subject, schema).await?;
+        let mut stored = self.read_back(subject, schema_id).await?;
         // Apicurio 3 merges the versions of a subject that differ only in `doc`, which holds the
         // facts. Released readers accept no other difference, so these facts get their own subject.
         if !is_same(&stored) && Table::from_avro(&stored).as_ref() == Ok(table) {
-            let name = format!("{}_{:016X}", table.name, fingerprint::of(&schema));
+            let name = format!("{}_{:016X}", table.name, fingerprint::of(schema));
             let variant = names::table_subject(self.client.topic(), &table.schema, &name);
-            schema_id = self.client.register_table(&variant, &schema).await?;
+            schema_id = self.client.register_table(&variant, schema).await?;
             stored = self.read_back(&variant, schema_id).await?;
         }
         if !is_same(&stored) {
             let hint = "The registry must distinguish schemas that differ only in a property.";
-            return Err(refuse_response("another schema", &subject, schema_id, hint));
+            return Err(refuse_response("another schema", subject, schema_id, hint));
         }
-        self.registered().insert(subject, schema);
-        Ok(TableRef {
-            schema_id,
-            fingerprint,
-        })
+        Ok(schema_id)
+    }
+
+    /// Returns when the claim must end, because its schema ids are stale. An unreachable registry
+    /// is ignored: replication does not need it between schema changes.
+    pub(crate) async fn watch(&self) -> ProducerFailure {
+        tokio::select! {
+            () = self.restore_after_wipe() => {}
+            () = Box::pin(self.find_stale_id()) => {}
+        }
+        self.state().has_stale_ids = true;
+        let message = "schema registry has lost the stream's schemas";
+        let stop = Stop::new(StopKind::RegistryIncompatible, message);
+        ProducerFailure::Transient(RetryCause::Registry, stop)
+    }
+
+    /// Whether [`Self::watch`] has returned.
+    pub(crate) fn has_stale_ids(&self) -> bool {
+        self.state().has_stale_ids
     }
 
     /// Returns after the registry has lost its data and the claim's tables are registered again.
-    /// The claim must then end, because its schema ids are stale. An unreachable registry is
-    /// ignored: replication does not need it between schema changes.
-    pub(crate) async fn watch(&self) -> ProducerFailure {
+    async fn restore_after_wipe(&self) {
         loop {
             if self.is_wiped_after(WATCH_INTERVAL).await
                 && self.is_wiped_after(WATCH_RECHECK).await
                 && self.restore().await.is_ok_and(|is_restored| is_restored)
             {
-                let message = "schema registry has lost the stream's schemas";
-                let stop = Stop::new(StopKind::RegistryIncompatible, message);
-                return ProducerFailure::Transient(RetryCause::Registry, stop);
+                return;
             }
         }
     }
@@ -120,7 +202,7 @@ impl SchemaRegistry {
 
     /// Returns false if the envelope still looks missing, as behind a proxy that hides subjects.
     async fn restore(&self) -> Result<bool, ProducerFailure> {
-        let registered = self.registered().clone();
+        let registered = self.state().registered.clone();
         for (subject, schema) in &registered {
             self.client.register_table(subject, schema).await?;
         }
@@ -128,10 +210,8 @@ impl SchemaRegistry {
         Ok(!self.is_wiped_after(WATCH_RECHECK).await)
     }
 
-    fn registered(&self) -> MutexGuard<'_, HashMap<String, String>> {
-        self.registered
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, RegistryState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn read_back(&self, subject: &str, id: i32) -> Result<String, ProducerFailure> {
@@ -145,6 +225,13 @@ impl SchemaRegistry {
         }
         let hint = "Check that all addresses in \"registry.url\" belong to the same registry.";
         Err(refuse_response("no schema", subject, id, hint))
+    }
+}
+
+fn write_schema(table: &Table, facts: Option<&TableFacts>) -> String {
+    match facts {
+        Some(facts) => table.to_avro_with_facts(facts),
+        None => table.to_avro_with_defaults(),
     }
 }
 

@@ -199,6 +199,18 @@ impl SlotReader {
         Ok(self.admit(message))
     }
 
+    /// The pgoutput messages that have been read already. None is taken.
+    pub(crate) fn peek_messages(&self) -> Box<dyn Iterator<Item = &[u8]> + '_> {
+        match &self.source {
+            MessageSource::Walsender(walsender) => {
+                let held = self.detector.peek_messages();
+                Box::new(held.chain(walsender.receiver.peek_data()))
+            }
+            MessageSource::Batch(batch) => Box::new(batch.peek_messages()),
+            MessageSource::None => Box::new(std::iter::empty()),
+        }
+    }
+
     fn try_read(&mut self) -> Result<Option<ReplicationMessage>, ProducerFailure> {
         let walsender = match &mut self.source {
             MessageSource::Walsender(walsender) => walsender,

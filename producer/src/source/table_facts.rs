@@ -15,30 +15,92 @@ use crate::source::connect;
 const VISIBILITY_WAIT: Duration = Duration::from_secs(1);
 const VISIBILITY_POLL: Duration = Duration::from_millis(2);
 
-/// A prepared transaction has no process, and stays invisible until its commit.
-const IS_RUNNING: &str = "select exists (select from pg_locks where locktype = 'transactionid' \
-    and transactionid::text = $1 and mode = 'ExclusiveLock' and pid is not null)";
+/// How many tables are read together, and how many results are kept.
+const READ_TABLES_MAX: usize = 128;
+const RECENT_TABLES_MAX: usize = 4_096;
+/// How long a result is used. Transaction ids cannot wrap around in that time.
+const RECENT_TIME: Duration = Duration::from_secs(60);
 
-/// Keeps one session, because each table's first change under a claim needs a query.
+/// A prepared transaction has no process, and stays invisible until its commit.
+const VISIBILITY: &str = "select exists (select from pg_locks where locktype = 'transactionid' \
+    and transactionid::text = $1 and mode = 'ExclusiveLock' and pid is not null) as is_running, \
+    pg_snapshot_xmin(pg_current_snapshot())::xid::text::oid as oldest_xid";
+
+/// Keeps one session, and its recent results, which serve all transactions that had ended by then.
 #[derive(Default)]
 pub(crate) struct TableFactsReader {
     session: Option<Sql>,
+    /// By OID.
+    recent: HashMap<u32, RecentFacts>,
+}
+
+struct RecentFacts {
+    facts: TableFacts,
+    /// Every older transaction had ended when the facts were read.
+    oldest_xid: u32,
+    read_at: Instant,
+}
+
+impl RecentFacts {
+    fn covers(&self, xid: u32) -> bool {
+        xid.wrapping_sub(self.oldest_xid).cast_signed() < 0 && self.read_at.elapsed() < RECENT_TIME
+    }
 }
 
 impl TableFactsReader {
-    /// The facts of a table, as of transaction `xid` or later.
+    /// The facts of a table, as of transaction `xid` or later. A query also reads those of the
+    /// `upcoming` tables.
     pub(crate) async fn read(
         &mut self,
         publisher: &Publisher,
         (oid, table): (u32, &Table),
         xid: u32,
+        upcoming: &[u32],
     ) -> Result<TableFacts, Error> {
+        if !self.recent.get(&oid).is_some_and(|one| one.covers(xid)) {
+            let oids = self.choose_tables(oid, upcoming);
+            let read = self.query(publisher, &oids, xid).await?;
+            self.recent.extend(read);
+        }
+        let found = self.recent.get(&oid).map(|one| &one.facts);
+        Ok(keep_published(found, oid, table))
+    }
+
+    /// Like [`Self::read`], if the table exists and no query is needed.
+    pub(crate) fn find_recent(&self, oid: u32, table: &Table, xid: u32) -> Option<TableFacts> {
+        let recent = self
+            .recent
+            .get(&oid)
+            .filter(|one| one.facts.is_known && one.covers(xid))?;
+        Some(keep_published(Some(&recent.facts), oid, table))
+    }
+
+    /// Drops old results, and lists `oid` with the next tables that have none.
+    fn choose_tables(&mut self, oid: u32, upcoming: &[u32]) -> Vec<u32> {
+        let has_room = self.recent.len() < RECENT_TABLES_MAX;
+        let now = Instant::now();
+        self.recent
+            .retain(|_, one| has_room && now < one.read_at + RECENT_TIME);
+        let others = upcoming.iter().copied();
+        let unread = others.filter(|other| *other != oid && !self.recent.contains_key(other));
+        std::iter::once(oid)
+            .chain(unread)
+            .take(READ_TABLES_MAX)
+            .collect()
+    }
+
+    async fn query(
+        &mut self,
+        publisher: &Publisher,
+        oids: &[u32],
+        xid: u32,
+    ) -> Result<HashMap<u32, RecentFacts>, Error> {
         loop {
             let (sql, is_new) = match self.session.take() {
                 Some(sql) => (sql, false),
                 None => (connect::sql(publisher).await?, true),
             };
-            match read_after(&sql, (oid, table), xid).await {
+            match read_after(&sql, oids, xid).await {
                 Ok(facts) => {
                     self.session = Some(sql);
                     return Ok(facts);
@@ -51,12 +113,27 @@ impl TableFactsReader {
     }
 }
 
-async fn read_after(sql: &Sql, table: (u32, &Table), xid: u32) -> Result<TableFacts, Error> {
-    let (deadline, xid) = (Instant::now() + VISIBILITY_WAIT, xid.to_string());
-    while sql.query_one(IS_RUNNING, &[&xid]).await?.try_get(0)? && Instant::now() < deadline {
+async fn read_after(sql: &Sql, oids: &[u32], xid: u32) -> Result<HashMap<u32, RecentFacts>, Error> {
+    let read_at = Instant::now();
+    let xid = xid.to_string();
+    let oldest_xid: u32 = loop {
+        let row = sql.query_one(VISIBILITY, &[&xid]).await?;
+        let is_running: bool = row.try_get("is_running")?;
+        if !is_running || read_at.elapsed() >= VISIBILITY_WAIT {
+            break row.try_get("oldest_xid")?;
+        }
         tokio::time::sleep(VISIBILITY_POLL).await;
+    };
+    let mut read = HashMap::new();
+    for (oid, facts) in query_facts(sql, oids).await? {
+        let recent = RecentFacts {
+            facts,
+            oldest_xid,
+            read_at,
+        };
+        read.insert(oid, recent);
     }
-    Ok(read_all(sql, &[table]).await?.pop().unwrap_or_default())
+    Ok(read)
 }
 
 /// The facts of each table, given by OID and definition, without its unpublished columns.
@@ -65,17 +142,40 @@ pub(crate) async fn read_all(
     tables: &[(u32, &Table)],
 ) -> Result<Vec<TableFacts>, Error> {
     let oids = Vec::from_iter(tables.iter().map(|(oid, _)| *oid));
+    let found = query_facts(sql, &oids).await?;
+    let published = |(oid, table): &(u32, &Table)| keep_published(found.get(oid), *oid, table);
+    Ok(tables.iter().map(published).collect())
+}
+
+async fn query_facts(sql: &Sql, oids: &[u32]) -> Result<HashMap<u32, TableFacts>, Error> {
     let mut found = HashMap::<u32, TableFacts>::new();
     for row in sql.query(QUERY, &[&oids]).await? {
         let facts = serde_json::from_str(row.try_get(1)?);
         found.insert(row.try_get(0)?, facts.unwrap_or_default());
     }
-    let published = |(oid, table): &(u32, &Table)| {
-        let mut facts = found.get(oid).cloned().unwrap_or_default();
-        facts.oid = *oid;
-        let is_published = |name: &str| table.columns.iter().any(|column| column.name == name);
-        facts.columns.retain(|column| is_published(&column.name));
-        facts
-    };
-    Ok(tables.iter().map(published).collect())
+    Ok(found)
+}
+
+fn keep_published(found: Option<&TableFacts>, oid: u32, table: &Table) -> TableFacts {
+    let mut facts = found.cloned().unwrap_or_default();
+    facts.oid = oid;
+    let is_published = |name: &str| table.columns.iter().any(|column| column.name == name);
+    facts.columns.retain(|column| is_published(&column.name));
+    facts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recent_facts_serve_only_transactions_that_had_ended() {
+        let recent = RecentFacts {
+            facts: TableFacts::default(),
+            oldest_xid: 10,
+            read_at: Instant::now(),
+        };
+        let covered = [u32::MAX, 9, 10, 11].map(|xid| recent.covers(xid));
+        assert_eq!(covered, [true, true, false, false]);
+    }
 }

@@ -23,6 +23,7 @@ mod kept;
 mod names;
 mod pace;
 mod routing;
+mod schemas;
 mod table_facts;
 
 use std::sync::Arc;
@@ -35,15 +36,14 @@ use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::sequences::SequenceBatch;
-use walbraid_schemas::table::facts::TableFacts;
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, XLogData};
 
 use crate::config::Publisher;
 use crate::error::ProducerFailure;
+use crate::log::earlier_ids::EarlierIdReader;
 use crate::log::registry::SchemaRegistry;
 use crate::metrics::ProducerMetrics;
-use crate::retry;
 use crate::source::connect::ServerInstance;
 use crate::source::feedback::FeedbackSender;
 use crate::source::heartbeat_request::PREFIX as HEARTBEAT_REQUEST_PREFIX;
@@ -58,6 +58,7 @@ use crate::writer::lane_writer::ClaimedLanes;
 pub(crate) use ddl::DdlState;
 pub(crate) use names::SeenTableNames;
 pub(crate) use routing::RoutingState;
+use schemas::SchemaState;
 use table_facts::TableFactsState;
 
 /// Messages taken in one go before reports and the clock are looked at again.
@@ -110,6 +111,7 @@ pub(crate) struct ReplicationLoopStart<'a> {
     pub encoder: Encoder,
     pub spools: SpoolSet,
     pub registry: Arc<SchemaRegistry>,
+    pub earlier_ids: Option<EarlierIdReader>,
     pub names: &'a mut SeenTableNames,
     pub lane: ClaimedLanes,
     pub routing: Option<RoutingState>,
@@ -128,6 +130,7 @@ pub(crate) struct ReplicationLoop<'a> {
     encoder: Encoder,
     spools: SpoolSet,
     registry: Arc<SchemaRegistry>,
+    schemas: SchemaState,
     lane: ClaimedLanes,
     /// `None` for a single lane.
     routing: Option<RoutingState>,
@@ -171,6 +174,7 @@ impl<'a> ReplicationLoop<'a> {
             encoder,
             spools,
             registry,
+            earlier_ids,
             names,
             lane,
             routing,
@@ -202,6 +206,7 @@ impl<'a> ReplicationLoop<'a> {
             spools,
             encoder,
             registry,
+            schemas: SchemaState::new(earlier_ids),
             lane,
             feedback,
             metrics,
@@ -359,6 +364,7 @@ impl<'a> ReplicationLoop<'a> {
     ) -> Result<(), ProducerFailure> {
         self.heard = Instant::now();
         if let Some(first) = first {
+            self.preview_tables(&first, reader);
             self.message(first).await?;
         }
         for _ in 1..MESSAGES_PER_TURN {
@@ -370,7 +376,10 @@ impl<'a> ReplicationLoop<'a> {
                 break;
             }
             match reader.try_next()? {
-                Some(message) => self.message(message).await?,
+                Some(message) => {
+                    self.preview_tables(&message, reader);
+                    self.message(message).await?;
+                }
                 None => break,
             }
         }
@@ -520,30 +529,6 @@ impl<'a> ReplicationLoop<'a> {
             return Ok(());
         }
         self.register_schema(relation, None).await
-    }
-
-    /// Registers a shape, for as long as it takes, taking reports meanwhile.
-    async fn register_schema(
-        &mut self,
-        relation: &Relation,
-        facts: Option<&TableFacts>,
-    ) -> Result<(), ProducerFailure> {
-        let (registry, metrics) = (Arc::clone(&self.registry), self.metrics.clone());
-        let shutdown = self.shutdown.clone();
-        let registered = retry::until_done(
-            &shutdown,
-            &metrics,
-            self.loop_config.retry_backoff_max_ms,
-            || registry.table(&relation.table, facts),
-        );
-        let table = self.taking_reports(registered).await?;
-        self.encoder.register(relation, table);
-        if let Some(routing) = &mut self.routing {
-            routing.register(relation, table);
-        }
-        self.lane.add_schema(table, &relation.table);
-        self.metrics.schemas.inc();
-        Ok(())
     }
 
     /// Waits for an answer, for as long as it takes, taking reports meanwhile.

@@ -260,4 +260,24 @@ mod long {
         bed.assert_equal().await;
         pipeline.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_restarted_producer_reuses_no_ids_of_a_wiped_registry() {
+        let (bed, registry, mut config) = hosted().await;
+        config.text("registry", "token_command", "echo first-token");
+        let create = |number| format!("CREATE TABLE t{number} (id serial PRIMARY KEY);");
+        bed.both(&String::from_iter((0..40).map(create))).await;
+        let insert = |number| format!("INSERT INTO t{number} DEFAULT VALUES;");
+        let inserts = String::from_iter((0..40).map(insert));
+        let mut pipeline = bed.set_up(&config).await;
+        // Without `reuse_ids` the mock counts from 1 again, so the envelope gets its old id.
+        for reuse_ids in [false, false, true] {
+            registry.call(json!(["wipe", reuse_ids])).await;
+            start_producer(&mut pipeline);
+            publish(&bed, &inserts).await;
+            pipeline.terminate().await;
+            let subjects = registry.call(json!(["subjects"])).await;
+            assert_eq!(subjects.as_array().unwrap().len(), 41);
+        }
+    }
 }

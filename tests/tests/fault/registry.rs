@@ -240,4 +240,46 @@ mod long {
         bed.assert_equal().await;
         pipeline.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_restarted_producer_reuses_ids_until_the_registry_gives_another() {
+        let bed = Bed::new()
+            .await
+            .unwatched("the consumer starts after the faults");
+        let for_all = |sql: &str| {
+            let names = (0..40).map(|number| format!("t{number}"));
+            String::from_iter(names.map(|name| sql.replace("NAME", &name)))
+        };
+        bed.both(&for_all("CREATE TABLE NAME (id serial PRIMARY KEY);"))
+            .await;
+        let registry = Front::of(&bed.stack.addresses.registry_url).await;
+        let mut config = bed.config();
+        config.text("registry", "url", &registry.url);
+        let mut pipeline = bed.set_up(&config).await;
+        let publisher = bed.publisher().await;
+        let publish = async || {
+            publisher
+                .run(&for_all("INSERT INTO NAME DEFAULT VALUES;"))
+                .await;
+            let written = publisher.value("SELECT pg_current_wal_lsn()").await;
+            bed.until_confirmed(&written).await;
+        };
+        pipeline.start_producer();
+        publish().await;
+        pipeline.terminate().await;
+
+        registry.refuse("POST", ".public.t39/", 403);
+        pipeline.start_producer();
+        pipeline.producer().expect(&[CARRYING]);
+        publish().await;
+        registry.answer("POST", ".public.t39/", 200, r#"{"id":0}"#.to_owned());
+        registry.refused(1).await;
+        registry.pass();
+        pipeline.producer().recovers(CARRYING, 1..=1).await;
+        publish().await;
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
 }

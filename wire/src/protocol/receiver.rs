@@ -80,6 +80,17 @@ impl Receiver {
         message::header(&self.buffer)
     }
 
+    /// The bodies of the next CopyData messages, as far as they are buffered. None is taken.
+    pub(crate) fn peek_copy_data(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.buffer[..];
+        std::iter::from_fn(move || {
+            let (tag, length) = message::header(rest).ok()??;
+            let (whole, after) = rest.split_at_checked(HEADER_BYTES + length)?;
+            rest = after;
+            (tag == b'd').then_some(&whole[HEADER_BYTES..])
+        })
+    }
+
     /// Appends the bodies of buffered CopyData messages to `batch` and counts them in `rows`.
     /// Returns true if the next one does not fit in `bytes_max`.
     pub(crate) fn take_copy_data(

@@ -218,6 +218,14 @@ impl ReplicationReceiver {
         }
     }
 
+    /// The plugin's messages that have been read already. None is taken.
+    #[doc(hidden)]
+    pub fn peek_data(&self) -> impl Iterator<Item = &[u8]> {
+        // Two LSNs and a time precede the data.
+        let bodies = self.receiver.peek_copy_data();
+        bodies.filter_map(|body| body.strip_prefix(b"w")?.get(3 * size_of::<u64>()..))
+    }
+
     /// Says what the server warns of, once.
     fn warn(&mut self, notice: ServerError) {
         if self.warned.as_ref() != Some(&notice.message) {

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use walbraid_schemas::quote;
 
 /// The types of one replication stream.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TypeNames {
     sent: HashMap<u32, String>,
 }

@@ -17,7 +17,7 @@ use walbraid_wire::{Connection, Error, Startup};
 use super::file_limit;
 use super::plan::BatchGaps;
 use super::reservation::{CatchUpError, SlotReservation, finish_within};
-use super::rows::take_message;
+use super::rows::{peek_messages, take_message};
 use crate::config::Config;
 use crate::source::connect::{self, ServerInstance};
 use crate::source::decoding_memory::write_block_size;
@@ -141,6 +141,10 @@ impl SqlBatch {
         self.messages += 1;
         self.gaps.note_message(message.start, message.data.len());
         Ok(Some(message))
+    }
+
+    pub(crate) fn peek_messages(&self) -> impl Iterator<Item = &[u8]> {
+        peek_messages(&self.rows)
     }
 
     /// Waits for more messages, or for the outcome. Cancel-safe.

@@ -59,6 +59,14 @@ impl BacklogDetector {
         self.held.pop_front()
     }
 
+    /// The pgoutput messages that are held back.
+    pub(crate) fn peek_messages(&self) -> impl Iterator<Item = &[u8]> {
+        self.held.iter().filter_map(|message| match message {
+            ReplicationMessage::XLogData(held) => Some(&held.data[..]),
+            _ => None,
+        })
+    }
+
     /// Returns the message, unless it is held back.
     pub(crate) fn examine_message(
         &mut self,

@@ -21,6 +21,17 @@ pub(super) fn take_message(rows: &mut Bytes) -> Result<Option<XLogData>, Error> 
     take_row(rows).map(Some).ok_or_else(malformed)
 }
 
+/// The messages that are left in `rows`, after at least one has been taken.
+pub(super) fn peek_messages(mut rows: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let mut rest = rows.strip_prefix(ROW_START)?.get(size_of::<u64>()..)?;
+        let length = rest.try_get_u32().ok()? as usize;
+        let (message, after) = rest.split_at_checked(length)?;
+        rows = after;
+        Some(message)
+    })
+}
+
 fn take_row(rows: &mut Bytes) -> Option<XLogData> {
     let mut rest = rows.strip_prefix(ROW_START)?;
     let lsn = Lsn(rest.try_get_u64().ok()?);
@@ -52,6 +63,8 @@ mod tests {
         let whole = [HEADER, &row, &row, TRAILER].concat();
         let expected = Some(vec![(7, Bytes::from("ab")); 2]);
         assert_eq!(parse(&whole), expected);
+        let peeked = Vec::from_iter(peek_messages(&whole[HEADER.len()..]));
+        assert_eq!(peeked, [&b"ab"[..]; 2]);
         for index in 0..whole.len() {
             let is_boundary = [0, 19, 39, 59].contains(&index);
             assert_eq!(parse(&whole[..index]).is_some(), is_boundary, "{index}");

@@ -16,7 +16,7 @@ use crate::source::table_facts::TableFactsReader;
 /// The facts that one claim has registered.
 #[derive(Default)]
 pub(super) struct TableFactsState {
-    reader: TableFactsReader,
+    pub(super) reader: TableFactsReader,
     /// By shape: the fingerprint of the schema with its facts.
     registered: HashMap<u32, i64>,
     /// The OIDs of the tables that were described after their facts were read.
@@ -54,7 +54,10 @@ impl ReplicationLoop<'_> {
             return Ok(());
         };
         let table = (relation.oid, &relation.table);
-        let reading = state.reader.read(self.publisher, table, state.xid);
+        let upcoming = Vec::from_iter(self.schemas.upcoming.iter().map(|(oid, _)| *oid));
+        let reading = state
+            .reader
+            .read(self.publisher, table, state.xid, &upcoming);
         let reading = tokio::time::timeout(self.loop_config.silence, reading);
         let read = self.shutdown.run_until_cancelled(reading).await;
         let lost = Err(walbraid_wire::Error::Closed { source: None });
