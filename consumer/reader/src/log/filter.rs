@@ -4,6 +4,8 @@
 //! loses nothing, because the chain detects any gap. A record with the stream's own key is never
 //! skipped: if it cannot be decoded, the consumer stops.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{BorrowedMessage, Message};
@@ -11,10 +13,15 @@ use walbraid_kafka::client::read_headers;
 use walbraid_kafka::topic::{UnreadableBatch, check_version};
 use walbraid_schemas::envelope::{self, Envelope};
 use walbraid_schemas::notice::{BatchPosition, LaneStop, Remedy};
-use walbraid_schemas::{Body, Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
+use walbraid_schemas::{
+    Body, Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers, schema_copy,
+};
 
 use crate::error::known_stops::KnownStops;
 use crate::log::record::FetchedRecord;
+
+/// With more tables, the filter forgets which it has seen.
+const SEEN_TABLES_MAX: usize = 20_000;
 
 /// The filter of one read of the topic.
 #[derive(Debug)]
@@ -29,6 +36,8 @@ pub(crate) struct StreamRecordFilter {
     next_offset: i64,
     unsupported: Option<Stop>,
     stops: KnownStops,
+    /// The claims and fingerprints of the tables that records have used.
+    seen_tables: HashSet<(i64, i64)>,
 }
 
 impl StreamRecordFilter {
@@ -45,6 +54,7 @@ impl StreamRecordFilter {
             next_offset: offset,
             unsupported: None,
             stops: stops.clone(),
+            seen_tables: HashSet::new(),
         }
     }
 
@@ -101,6 +111,40 @@ impl StreamRecordFilter {
             let header = read_headers(message).find(|(name, _)| *name == headers::REMEDY);
             let remedy = Remedy::of_notice(notice, header.map(|(_, value)| value));
             self.stops.note_notice(notice, remedy);
+        }
+    }
+
+    /// Gives a record its schema copies. A claim copies a schema at its first use, so the headers
+    /// of other records need not be parsed.
+    pub(crate) fn attach_schema_copies(
+        &mut self,
+        message: &BorrowedMessage<'_>,
+        record: &mut FetchedRecord,
+    ) {
+        let Ok(envelope) = &record.envelope else {
+            return;
+        };
+        let Body::Part(part) = &envelope.body else {
+            return;
+        };
+        if self.seen_tables.len() > SEEN_TABLES_MAX {
+            self.seen_tables.clear();
+        }
+        let mut has_new = false;
+        for table in &part.tables {
+            has_new |= self
+                .seen_tables
+                .insert((envelope.claim_offset, table.fingerprint));
+        }
+        if !has_new {
+            return;
+        }
+        for (name, value) in read_headers(message) {
+            if name.starts_with(schema_copy::HEADER_PREFIX) {
+                record
+                    .schema_headers
+                    .push((name.to_owned(), value.to_vec()));
+            }
         }
     }
 

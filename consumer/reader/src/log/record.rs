@@ -34,6 +34,8 @@ pub struct FetchedRecord {
     pub inventory_chunks: Vec<Vec<u8>>,
     /// Polled sequence values, which are attached in the same way.
     pub sequence_headers: Vec<Vec<u8>>,
+    /// The headers with schema copies, if the record is the first of its claim with some table.
+    pub schema_headers: Vec<(String, Vec<u8>)>,
 }
 
 impl FetchedRecord {
@@ -69,6 +71,7 @@ impl FetchedRecord {
             lane_info: None,
             inventory_chunks: Vec::new(),
             sequence_headers: Vec::new(),
+            schema_headers: Vec::new(),
         }
     }
 
@@ -91,13 +94,15 @@ impl FetchedRecord {
             lane_info,
             inventory_chunks: Vec::new(),
             sequence_headers: Vec::new(),
+            schema_headers: Vec::new(),
         }
     }
 
     /// The bytes that count towards the size of a batch.
     pub fn size_bytes(&self) -> usize {
         let headers = self.inventory_chunks.iter().chain(&self.sequence_headers);
-        self.payload.len() + headers.map(Vec::len).sum::<usize>()
+        let copies = self.schema_headers.iter().map(|(_, value)| value);
+        self.payload.len() + headers.chain(copies).map(Vec::len).sum::<usize>()
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
 use walbraid_kafka::topic::SchemaScan;
@@ -29,6 +30,10 @@ const UNKNOWN_WAIT: Duration = Duration::from_secs(15);
 
 /// During this time, a login that has never worked counts as a configuration error.
 const STARTUP: Duration = Duration::from_secs(60);
+
+/// How many schemas are requested at a time, ahead of their use, and how long that may take.
+const AHEAD_REQUESTS_MAX: usize = 16;
+const AHEAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LOST_HINT: &str = "Check that \"registry.url\" and \"registry.context\" are the producer's. \
                          If the registry lost its data, restore it from a backup. If the table's \
@@ -121,10 +126,54 @@ impl Tables {
                 load.await.ok_or(Failure::Shutdown)??
             }
         };
+        Ok(self.keep(*wanted, published))
+    }
+
+    /// Resolves the tables that are cached, that are in `copies`, or that the registry returns at
+    /// the first attempt. The others, and all errors, are left to [`Self::get`].
+    #[doc(hidden)]
+    pub async fn resolve_available(
+        &mut self,
+        wanted: &[TableRef],
+        mut copies: Collector,
+    ) -> Vec<(TableRef, Arc<Table>)> {
+        let mut missing = wanted.to_vec();
+        missing.retain(|one| {
+            self.tables.peek(one).is_none() && self.find_copy(one, &copies).is_none()
+        });
+        for group in missing.chunks(AHEAD_REQUESTS_MAX) {
+            let mut requests = Vec::new();
+            for table in group {
+                requests.push(self.request(self.registry.schema(table.schema_id)));
+            }
+            let replies = tokio::time::timeout(AHEAD_TIMEOUT, try_join_all(requests)).await;
+            let Ok(Ok(schemas)) = replies else { break };
+            // The collector finds a table by its fingerprint, so a reused id does no harm.
+            for schema in schemas.iter().flatten() {
+                copies.add(schema);
+            }
+        }
+        let mut found = Vec::new();
+        for reference in wanted {
+            if let Some(table) = self.tables.peek(reference) {
+                found.push((*reference, Arc::clone(table)));
+            } else if let Some(published) = self.find_copy(reference, &copies) {
+                found.push((*reference, self.keep(*reference, published)));
+            }
+        }
+        found
+    }
+
+    fn find_copy(&self, wanted: &TableRef, copies: &Collector) -> Option<Arc<Table>> {
+        let copy = copies.get(wanted.fingerprint);
+        copy.or(self.recovered.get(wanted.fingerprint)).cloned()
+    }
+
+    fn keep(&mut self, reference: TableRef, published: Arc<Table>) -> Arc<Table> {
         let table = OnPublisher::new(published).rename(&self.schema_map);
-        self.tables.insert(*wanted, Arc::clone(&table));
+        self.tables.insert(reference, Arc::clone(&table));
         self.tables.trim();
-        Ok(table)
+        table
     }
 
     /// Fails unless records framed with this id are envelopes that this version can read. A record

@@ -202,6 +202,7 @@ struct PartFields {
     payload: Bytes,
     schema_id: Option<i32>,
     lane_info: Option<LaneInfo>,
+    schema_headers: Vec<(String, Vec<u8>)>,
 }
 
 struct MergeSource {
@@ -339,6 +340,7 @@ impl MergeSource {
                     payload: record.payload,
                     schema_id: record.schema_id,
                     lane_info: record.lane_info,
+                    schema_headers: record.schema_headers,
                 } = source.tag;
             }
             if self.gate.pass_record(&mut record) {
@@ -411,6 +413,7 @@ impl MergeSource {
                 }
                 let mut record = FetchedRecord::from_message(&message);
                 filter.note_remedy(&message, &record);
+                filter.attach_schema_copies(&message, &mut record);
                 if !record.inventory_chunks.is_empty() || !record.sequence_headers.is_empty() {
                     let written_ms = message.timestamp().to_millis().unwrap_or_default();
                     self.gate
@@ -457,6 +460,7 @@ impl MergeSource {
             payload: record.payload,
             schema_id: record.schema_id,
             lane_info: info,
+            schema_headers: record.schema_headers,
         };
         self.merge
             .offer(number, offset, envelope, previous, fields)?;
