@@ -61,15 +61,17 @@ impl CatalogSession {
         Session::for_lookups(sql).await
     }
 
-    /// Opens the session before it is needed. After an error, its first user tries again.
+    /// Opens the session before it is needed, and has its queries planned while the lane seeks its
+    /// position in the topic. After an error, its first user tries again.
     pub(super) async fn open_early(&mut self) {
         let limit = self.answer_limit;
-        let open = async {
-            let session = self.take().await?;
-            catalog::prepare_queries(&session).await?;
-            Ok(session)
+        let Ok(session) = in_time(limit, Box::pin(self.take())).await else {
+            return;
         };
-        self.session = in_time(limit, Box::pin(open)).await.ok();
+        self.lend(async move {
+            let prepared = in_time(limit, Box::pin(catalog::prepare_queries(&session))).await;
+            prepared.is_ok().then_some(session)
+        });
     }
 
     /// Keeps the session for the next user.

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{TryFutureExt, join3, try_join};
+use futures_util::future::{TryFutureExt, join3, try_join, try_join_all};
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
@@ -25,6 +25,8 @@ use walbraid_subscriber::database::catalog::{
     self, ReaderState, RelationVersion, Session, TruncateScope,
 };
 use walbraid_subscriber::database::target;
+use walbraid_subscriber::sequences::rows::MappedDefinition;
+use walbraid_subscriber::store::table_sync::filled;
 
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::index_watch::IndexWatch;
@@ -185,6 +187,11 @@ impl CatalogWatcher {
         self.relations.get(table)
     }
 
+    /// Whether the table has a mapping, verified or not.
+    pub(super) fn has_mapping(&self, table: &TableRef) -> bool {
+        self.relations.contains(table)
+    }
+
     /// Increases whenever mappings that are still in use become outdated.
     pub(super) fn change_count(&self) -> u64 {
         self.relations.changes()
@@ -243,6 +250,65 @@ impl CatalogWatcher {
         Ok(target)
     }
 
+    /// Makes one attempt to map tables ahead of their records, and returns those that it has
+    /// cached. The others, and all errors of mapping, are left to [`Self::map_table`].
+    pub(super) async fn map_group(
+        &mut self,
+        group: &[(TableRef, Arc<Table>)],
+    ) -> Result<Vec<MappedDefinition>, Failure> {
+        let session = self.session.take().await?;
+        let ordinary = self.select_ordinary(&session, group).await?;
+        let tables = Vec::from_iter(ordinary.iter().map(|(_, table)| Arc::clone(table)));
+        if self.rules.conflict_config.is_some() {
+            for table in &tables {
+                conflicts::track_before_use(&session, &self.rules.options, table).await?;
+            }
+        }
+        let versions = catalog::find_versions(&session, &list_names(&tables)).await?;
+        let found = Box::pin(self.read_relations(&session, &tables, &versions, None)).await?;
+        self.session.put_back(session);
+        self.writers = None;
+        let mut cached = Vec::new();
+        for ((reference, table), read) in ordinary.into_iter().zip(found) {
+            if let Ok(mapped) = &read.target
+                && !mapped.is_excluded()
+            {
+                cached.push(((reference, mapped.id()), table));
+                self.relations
+                    .insert(reference, read.target.clone(), read.watch);
+            }
+        }
+        Ok(cached)
+    }
+
+    /// The tables that are in an admitted schema, and for which [`ParkedTables::map`] has no work.
+    async fn select_ordinary(
+        &mut self,
+        session: &Session,
+        group: &[(TableRef, Arc<Table>)],
+    ) -> Result<Vec<(TableRef, Arc<Table>)>, Failure> {
+        let options = &self.rules.options;
+        let mut tables = Vec::new();
+        let mut names = Vec::new();
+        for (reference, table) in group {
+            if self.parked.id(table).is_some() || options.excludes(&table.schema, &table.name) {
+                continue;
+            }
+            let name = TableName::new(&*table.schema, &*table.name);
+            let refusal = Box::pin(self.schemas.refuse_table(session, &name, options)).await?;
+            if refusal.is_none() && self.schemas.admits(&table.schema, options) {
+                tables.push((*reference, Arc::clone(table)));
+                names.push(name);
+            }
+        }
+        if options.snapshot.initial {
+            let found = filled::check_filled(session, &self.schemas.stream, &names).await?;
+            let mut is_filled = found.into_iter();
+            tables.retain(|_| is_filled.next() == Some(true));
+        }
+        Ok(tables)
+    }
+
     async fn read_table(
         &mut self,
         table: &Arc<Table>,
@@ -274,46 +340,75 @@ impl CatalogWatcher {
                 target: Ok(Arc::new(mapped)),
                 watch: None,
             },
-            (None, version) => self.read_relation(&session, table, version, scope).await?,
+            (None, version) => {
+                let versions = [version];
+                let tables = std::slice::from_ref(table);
+                Box::pin(self.read_relations(&session, tables, &versions, scope))
+                    .await?
+                    .remove(0)
+            }
         };
         self.session.put_back(session);
         Ok(read)
     }
 
-    /// Reads a relation in one snapshot. `version` is older, so the next check sees any change.
-    async fn read_relation(
+    /// Reads relations in one snapshot. `versions` are older, so the next check sees any change.
+    async fn read_relations(
         &self,
         session: &Session,
-        table: &Arc<Table>,
-        version: Option<RelationVersion>,
+        tables: &[Arc<Table>],
+        versions: &[Option<RelationVersion>],
         scope: Option<&TruncateScope>,
-    ) -> Result<WatchedTarget, Failure> {
+    ) -> Result<Vec<WatchedTarget>, Failure> {
         // Joined requests are sent in their order, and share a round trip.
         let run = |sql: &'static str| session.batch_execute(sql).err_into::<Failure>();
         let begin = run("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY");
-        let read = catalog::read_for_rows(session, &table.schema, &table.name);
-        let ((), mut found) = try_join(begin, read).await?;
+        let names = list_names(tables);
+        let ((), mut found) = try_join(begin, catalog::read_all_for_rows(session, &names)).await?;
+        let keys = async {
+            if !self.rules.with_keys {
+                return Ok(());
+            }
+            let mut relations = Vec::new();
+            for (relation, version) in found.iter_mut().zip(versions) {
+                let may_fire = version.as_ref().is_none_or(|one| one.has_firing_keys());
+                relations.extend(relation.as_mut().map(|relation| (relation, may_fire)));
+            }
+            catalog::add_row_keys(session, relations).await
+        };
+        let ((), confirmed) = try_join(keys, catalog::confirm_versions(session, versions)).await?;
+        let mut mappings = Vec::new();
+        for (table, relation) in tables.iter().zip(found) {
+            mappings.push(self.map_relation(session, table, relation, &confirmed, scope));
+        }
+        let targets = try_join_all(mappings).await?;
+        // This may read after the COMMIT. The versions are older, so no change goes unnoticed.
+        let handling = async {
+            let Some(config) = &self.rules.conflict_config else {
+                return Ok(());
+            };
+            let mut written =
+                Vec::from_iter(targets.iter().filter_map(|one| one.target.as_deref().ok()));
+            written.retain(|mapped| !mapped.is_parking() && !mapped.is_excluded());
+            conflicts::set_handling_of_all(session, config, &self.rules.options, &written).await
+        };
+        try_join(handling, run("COMMIT")).await?;
+        Ok(targets)
+    }
+
+    async fn map_relation(
+        &self,
+        session: &Session,
+        table: &Arc<Table>,
+        mut found: Option<Relation>,
+        confirmed: &HashMap<Oid, String>,
+        scope: Option<&TruncateScope>,
+    ) -> Result<WatchedTarget, Failure> {
         let mut watch = None;
         if let Some(relation) = &mut found {
-            let oid = relation.oid;
-            let keys = async {
-                if self.rules.with_keys {
-                    let may_fire = version.as_ref().is_none_or(|one| one.has_firing_keys());
-                    catalog::add_row_keys(session, relation, may_fire).await?;
-                }
-                Ok::<_, Failure>(())
-            };
-            let confirmed = async {
-                match &version {
-                    Some(version) if version.describes(session, oid).await? => {
-                        Ok::<_, Failure>(version.to_text())
-                    }
-                    // The relation is read again after the first check.
-                    _ => Ok(String::new()),
-                }
-            };
-            let ((), text) = try_join(keys, confirmed).await?;
-            watch = Some((oid, text));
+            // Without a version, the relation is read again after the first check.
+            let version = confirmed.get(&relation.oid).cloned().unwrap_or_default();
+            watch = Some((relation.oid, version));
             let name = format!("{}.{}", table.schema, table.name);
             relation.keys.declared_safe = self.rules.parallel_safe.contains(&name);
             if let Some(scope) = scope {
@@ -326,17 +421,6 @@ impl CatalogWatcher {
         if let Some(mapped) = target.as_mut().ok().and_then(Arc::get_mut) {
             mapped.trim_relation();
         }
-        // This may read after the COMMIT. The version is older, so no change goes unnoticed.
-        let handling = async {
-            if let (Some(config), Ok(mapped)) = (&self.rules.conflict_config, &target)
-                && !mapped.is_parking()
-                && !mapped.is_excluded()
-            {
-                conflicts::set_handling(session, config, options, mapped).await?;
-            }
-            Ok(())
-        };
-        try_join(handling, run("COMMIT")).await?;
         Ok(WatchedTarget { target, watch })
     }
 
@@ -386,4 +470,9 @@ impl CatalogWatcher {
         }
         self.change_count() != change_count
     }
+}
+
+fn list_names(tables: &[Arc<Table>]) -> Vec<TableName> {
+    let name = |table: &Arc<Table>| TableName::new(&*table.schema, &*table.name);
+    tables.iter().map(name).collect()
 }

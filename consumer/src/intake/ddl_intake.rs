@@ -8,8 +8,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::lane_progress::LaneProgressMap;
+use walbraid_reader::log::record::FetchedRecord;
 use walbraid_schemas::chain::{Position, Reader, Start};
-use walbraid_schemas::{Lsn, StopKind};
+use walbraid_schemas::{LinkKind, Lsn, Part, StopKind};
 use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_subscriber::database::fence::Ownership;
 
@@ -108,6 +109,13 @@ impl DdlIntake {
     pub(crate) fn restart(&mut self, position: Position, start: Start) {
         self.chain = Some(Reader::new(position, start));
         (self.floor, self.mapped_after) = (Lsn::INVALID, None);
+    }
+
+    /// Whether the record's transaction has schema changes, or may follow another lane's.
+    pub(super) fn must_examine(&self, record: &FetchedRecord, part: &Part) -> bool {
+        let floor = record.lane_info.as_ref().map(|info| info.floor_lsn);
+        let is_after_barrier = self.lanes.has_peers && floor > Some(self.floor);
+        part.kind == LinkKind::Ddl || self.xids.contains(&part.xid) || is_after_barrier
     }
 
     /// Closes the session, which rolls an open transaction back.

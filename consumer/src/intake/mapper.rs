@@ -18,6 +18,7 @@ mod ddl;
 mod index_builds;
 mod outlet;
 mod poll;
+mod read_ahead;
 mod truncate;
 
 use std::sync::Arc;
@@ -247,10 +248,16 @@ impl RecordMapper {
             Box::pin(sequences.serve_batch(&records, session, schemas, &outlet.stop)).await;
         }
         outlet.expect(records.len());
-        for mut record in records {
+        let mut records = records.into_iter();
+        // Reading ahead has looked at all records but the last so many.
+        let mut unseen = records.len();
+        while let Some(mut record) = records.next() {
             let mut route = self.route(&mut record);
             if let RecordRoute::Examine(position) = route {
                 route = Box::pin(self.intercept(&mut record, position, requests, outlet)).await?;
+            }
+            if route == RecordRoute::Map && records.len() < unseen && self.needs_mapping(&record) {
+                unseen = Box::pin(self.read_ahead(&record, records.as_slice(), outlet)).await?;
             }
             let targets = loop {
                 if route == RecordRoute::Pass {

@@ -67,6 +67,11 @@ impl RelationCache {
         Some(cached.target.clone())
     }
 
+    /// Whether the table has a mapping, verified or not.
+    pub(crate) fn contains(&self, table: &TableRef) -> bool {
+        self.targets.peek(table).is_some()
+    }
+
     /// Keeps a mapping that was just read, and watches its relation under that version. Mappings
     /// to another version of the relation are forgotten.
     pub(crate) fn insert(&mut self, table: TableRef, target: Target, watch: Option<(Oid, String)>) {

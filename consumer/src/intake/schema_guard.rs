@@ -18,7 +18,7 @@ use walbraid_wire::Sql;
 
 /// The schemas that one stream may write to.
 pub(crate) struct SchemaGuard {
-    stream: String,
+    pub(super) stream: String,
     admitted: HashSet<String>,
     /// The schemas of the last inventory that was read.
     published: HashSet<String>,

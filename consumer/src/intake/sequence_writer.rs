@@ -19,11 +19,11 @@ use walbraid_reader::log::table_cache::Tables;
 use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::sequences::{SequenceBatch, SequenceValue};
-use walbraid_schemas::{Body, Envelope, Part, Table, TableRef};
+use walbraid_schemas::{Body, Envelope, Part, TableRef};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::sequences::catalog;
 use walbraid_subscriber::sequences::polls::PolledValues;
-use walbraid_subscriber::sequences::rows::{RowTracker, RowUpdates};
+use walbraid_subscriber::sequences::rows::{MappedDefinition, RowTracker, RowUpdates};
 
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::schema_guard::SchemaGuard;
@@ -169,6 +169,30 @@ impl SequenceWriter {
         attempt(stop, in_time(limit, serve)).await;
     }
 
+    /// Reads the sequences of newly mapped tables, and tries to raise what `parts` need.
+    pub(super) async fn serve_tables(
+        &mut self,
+        tables: &[MappedDefinition],
+        parts: &[&Part],
+        session: &mut CatalogSession,
+        stop: &CancellationToken,
+    ) {
+        let limit = session.answer_limit;
+        let serve = async {
+            let open = session.take().await?;
+            self.rows.read_tables(&open, tables).await?;
+            let mut updates = RowUpdates::new();
+            for part in parts {
+                self.rows.scan(&part.tables, &part.changes, &mut updates);
+            }
+            // The check of the record reports an error.
+            let _ = self.raise(&open, &updates, Some(BATCH_LOCK_TIMEOUT)).await;
+            session.put_back(open);
+            Ok(())
+        };
+        attempt(stop, in_time(limit, serve)).await;
+    }
+
     /// Whether the next poll should call [`SequenceVersion::read`].
     pub(super) fn is_version_due(&self) -> bool {
         Instant::now() >= self.version_due_at
@@ -296,15 +320,11 @@ impl SequenceWriter {
         &mut self,
         claim: i64,
         part: &Part,
-        definitions: &[((TableRef, u64), Arc<Table>)],
+        definitions: &[MappedDefinition],
         session: &mut CatalogSession,
     ) -> Result<(), Failure> {
         let open = session.take().await?;
-        for (key, table) in definitions {
-            if !self.rows.confirm_table(&key.0, key.1) {
-                self.rows.read_table(&open, *key, table).await?;
-            }
-        }
+        self.rows.read_tables(&open, definitions).await?;
         let mut updates = RowUpdates::new();
         self.rows.scan_part(claim, part, &mut updates);
         self.raise(&open, &updates, None).await?;

@@ -9,7 +9,7 @@ mod skip;
 mod tombstones;
 mod triggers;
 
-pub use handling::set_handling;
+pub use handling::{set_handling, set_handling_of_all};
 pub use inbox::ConflictInbox;
 pub use recorder::ConflictRecorder;
 pub use records::{Filter, counts, read};

@@ -49,8 +49,8 @@ pub async fn raise_past_rows(client: &Client, tables: &[TableName]) -> Result<()
 /// Like [`raise_past_rows`], for a session that handles one table after the other, and keeps its
 /// statements prepared. No transaction may be open. After an error the session must be discarded.
 pub async fn raise_past_copy(session: &Session, table: &TableName) -> Result<(), Failure> {
-    let lookup = catalog::look_up_fed_columns(session, table);
-    let columns = session.run_lookups(lookup).await?;
+    let lookup = catalog::look_up_fed_columns(session, std::slice::from_ref(table));
+    let columns = session.run_lookups(lookup).await?.pop().unwrap_or_default();
     raise_columns(session, &session.statement(UPDATE).await?, &columns).await
 }
 

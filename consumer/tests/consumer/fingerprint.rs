@@ -3,7 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 
 use walbraid_consumer::catalogue;
-use walbraid_subscriber::database::catalog::{find_version, read_versions};
+use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::catalog::{self, find_version, read_versions};
 
 use crate::bed::{Bed, connect};
 
@@ -220,4 +221,36 @@ fn statement_list(statement: &str) -> Vec<&str> {
         true => vec![statement],
         false => statement.split("; ").collect(),
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn relations_that_are_read_together_equal_those_read_alone() {
+    let bed = Bed::new("read_together", VERSIONED_TABLES).await;
+    bed.sql.batch_execute("CALL fire('i2')").await.unwrap();
+    let plain = catalogue::Session::new(connect(&bed.url).await)
+        .await
+        .unwrap();
+    plain.batch_execute("SET jit = off").await.unwrap();
+    let lookups = catalogue::Session::for_lookups(connect(&bed.url).await)
+        .await
+        .unwrap();
+    catalog::prepare_queries(&lookups).await.unwrap();
+    let names = ["plain", "missing", "i2", "orders", "o1", "plain", "items"];
+    let tables = names.map(|name| TableName::new("public", name));
+    let mut together = catalog::read_all_for_rows(&lookups, &tables).await.unwrap();
+    let found = together.iter_mut().flatten().map(|one| (one, true));
+    catalog::add_row_keys(&lookups, found.collect())
+        .await
+        .unwrap();
+    for (place, name) in names.into_iter().enumerate() {
+        let mut alone = catalog::read_for_rows(&plain, "public", name)
+            .await
+            .unwrap();
+        let found = alone.iter_mut().map(|one| (one, true));
+        catalog::add_row_keys(&plain, found.collect())
+            .await
+            .unwrap();
+        assert_eq!(together[place], alone, "{name}");
+    }
+    bed.done().await;
 }

@@ -234,7 +234,40 @@ async fn contradictory_login_settings_are_reported_without_their_values() {
 }
 
 mod long {
+    use walbraid_tests::wait::{PATIENCE, until};
+
     use super::*;
+
+    /// Asking the wiped registry for a table would log a warning, which fails the test.
+    #[tokio::test]
+    async fn many_tables_are_mapped_together_from_the_copies_in_the_topic() {
+        let (bed, registry, mut config) = hosted().await;
+        config
+            .text("registry", "token_command", "echo first-token")
+            .text("sequences", "mode", "replicate");
+        let mut inserts = Vec::new();
+        for number in 1..=12 {
+            let columns = format!("id serial PRIMARY KEY, v{number} int");
+            bed.both(&format!("CREATE TABLE t{number} ({columns})"))
+                .await;
+            inserts.push(format!("INSERT INTO t{number} VALUES (5000, {number})"));
+        }
+        let mut pipeline = start(&bed, &config).await;
+        pipeline.consumer.take().unwrap().terminate().await;
+        publish(&bed, &inserts.join("; ")).await;
+        pipeline.terminate().await;
+        registry.call(json!(["wipe", false])).await;
+        pipeline.start_consumer();
+        let subscriber = bed.subscriber().await;
+        until("the rows have arrived", PATIENCE, async || {
+            let has_rows = "SELECT EXISTS (TABLE t12)";
+            subscriber.holds(has_rows).await.then_some(())
+        })
+        .await;
+        assert!(subscriber.holds("SELECT nextval('t7_id_seq') > 5000").await);
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
 
     #[tokio::test]
     async fn a_running_producer_refills_a_wiped_registry() {

@@ -112,9 +112,7 @@ impl RecordMapper {
             (Body::Part(_), _) => return RecordRoute::Pass,
             _ => return RecordRoute::Map,
         };
-        let floor = record.lane_info.as_ref().map(|info| info.floor_lsn);
-        let is_after_barrier = ddl.lanes.has_peers && floor > Some(ddl.floor);
-        if part.kind == LinkKind::Ddl || ddl.xids.contains(&part.xid) || is_after_barrier {
+        if ddl.must_examine(record, part) {
             return RecordRoute::Examine(position);
         }
         RecordRoute::Map

@@ -1,5 +1,6 @@
 //! Decides how a mapped table's conflicts are detected and resolved.
 
+use tokio_postgres::Row;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
 use walbraid_reader::config::{Config, OnMissing, Options};
@@ -25,10 +26,47 @@ pub async fn set_handling(
     options: &Options,
     mapped: &Mapped,
 ) -> Result<(), Failure> {
+    set_handling_of_all(session, config, options, &[mapped]).await
+}
+
+/// Like [`set_handling`], for each of `tables`.
+pub async fn set_handling_of_all(
+    session: &Session,
+    config: &Config,
+    options: &Options,
+    tables: &[&Mapped],
+) -> Result<(), Failure> {
+    let oids = Vec::from_iter(tables.iter().map(|mapped| mapped.relation().oid));
+    let found = session.query_each(ON_CONFLICT_OBSTACLES, &oids).await?;
+    let compares_times = tables.iter().any(|mapped| {
+        let relation = mapped.relation();
+        options
+            .conflicts
+            .rules_for(&relation.schema, &relation.name)
+            .compares_times()
+    });
+    let joined_us = if compares_times {
+        tracking::read_join_time(session, &config.stream).await?
+    } else {
+        None
+    };
+    // The aggregate has exactly one row for each table.
+    for (mapped, obstacles) in tables.iter().zip(found.iter().flatten()) {
+        mapped.set_handling(build_handling(
+            config, options, mapped, obstacles, joined_us,
+        )?);
+    }
+    Ok(())
+}
+
+fn build_handling(
+    config: &Config,
+    options: &Options,
+    mapped: &Mapped,
+    obstacles: &Row,
+    joined_us: Option<i64>,
+) -> Result<Handling, Failure> {
     let (relation, settings) = (mapped.relation(), &options.conflicts);
-    let obstacles = session
-        .query_one(ON_CONFLICT_OBSTACLES, &[&relation.oid])
-        .await?;
     let uniqueness = match obstacles.try_get(0)? {
         None => Uniqueness::None,
         Some(true) => Uniqueness::Immediate,
@@ -40,15 +78,11 @@ pub async fn set_handling(
     };
     let rules = settings.rules_for(&relation.schema, &relation.name);
     let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
-    let joined_us = match rules.compares_times() {
-        true => tracking::read_join_time(session, &config.stream).await?,
-        false => None,
-    };
+    let joined_us = joined_us.filter(|_| rules.compares_times());
     let handling = Handling::new(&config.stream, rules, on_missing, skew_ms, uniqueness);
     let handling = handling
         .with_join_time(joined_us)
         .with_shape_check(options.is_two_way())
         .with_guarded_groups(settings.any(Rules::compares_times));
-    mapped.set_handling(handling.with_update_rule(obstacles.try_get(1)?));
-    Ok(())
+    Ok(handling.with_update_rule(obstacles.try_get(1)?))
 }

@@ -29,8 +29,9 @@ mod versions;
 mod versions_sql;
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
-use futures_util::future::{try_join, try_join_all, try_join3};
+use futures_util::future::{try_join, try_join_all, try_join3, try_join4};
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_apply::table::keys::Keys;
@@ -39,6 +40,7 @@ use walbraid_apply::table::relation::{
     UniqueIndex,
 };
 use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
 
 use self::fragments::{lookup, referencing, tree};
 
@@ -48,7 +50,7 @@ pub use object_references::find_mapped_reference;
 pub use readers::ReaderState;
 pub use session::Session;
 pub use truncation::TruncateScope;
-pub use versions::{RelationVersion, find_version, read_versions};
+pub use versions::{RelationVersion, confirm_versions, find_version, find_versions, read_versions};
 
 /// Partitions of a table whose statements may be planned for all of them at once.
 const PARTITIONS_AT_ONCE_MAX: i32 = 64;
@@ -72,43 +74,40 @@ pub async fn read_with_keys(
 /// Completes the result of [`read`] with what its conflict keys rest on.
 pub async fn add_keys(session: &Session, relation: &mut Relation) -> Result<(), Failure> {
     let referencing = keys::read_referencing(session, relation.oid);
-    let (truncates, ()) = try_join(referencing, add_row_keys(session, relation, true)).await?;
+    let rows = add_row_keys(session, vec![(&mut *relation, true)]);
+    let (truncates, ()) = try_join(referencing, rows).await?;
     relation.keys.truncates = truncates;
     Ok(())
 }
 
-/// Like [`add_keys`], without the [`TruncateScope`]. Foreign keys are read only if the relation
-/// `has_firing_keys`, because that can mean reading all partitions of both tables.
+/// Like [`add_keys`], without the [`TruncateScope`]. Each relation comes with whether it may have
+/// firing foreign keys. Only then are those read, which can mean all partitions of both tables.
 pub async fn add_row_keys(
     session: &Session,
-    relation: &mut Relation,
-    has_firing_keys: bool,
+    relations: Vec<(&mut Relation, bool)>,
 ) -> Result<(), Failure> {
-    let Keys { calls, acts_on, .. } = std::mem::take(&mut relation.keys);
-    let keys = keys::read(session, relation.oid, &relation.columns, has_firing_keys).await?;
-    relation.keys = Keys {
-        calls,
-        acts_on,
-        ..keys
-    };
+    let oids = Vec::from_iter(relations.iter().map(|(relation, _)| relation.oid));
+    let found = keys::KeyRows::read(session, &oids).await?;
+    for (place, (relation, has_firing_keys)) in relations.into_iter().enumerate() {
+        let keys = keys::read(session, relation, (&found, place), has_firing_keys).await?;
+        let Keys { calls, acts_on, .. } = std::mem::take(&mut relation.keys);
+        relation.keys = Keys {
+            calls,
+            acts_on,
+            ..keys
+        };
+    }
     Ok(())
 }
 
-/// Prepares the queries that every table needs, all in one round trip.
+/// Has the server plan the queries that every table needs, by running them for no table.
 pub async fn prepare_queries(session: &Session) -> Result<(), Failure> {
-    let queries = [
-        CLASS,
-        COLUMNS,
-        INDEXES,
-        keys_sql::CALLS,
-        keys_sql::ROOT,
-        keys_sql::TYPES,
-        keys_sql::INDEXES,
-        keys_sql::OWN_FIRES,
-        versions_sql::OWN,
-        versions_sql::OWN_BY_NAME,
-    ];
-    let prepared = try_join_all(queries.map(|query| session.statement(query)));
+    let prepared = try_join4(
+        try_join(find_versions(session, &[]), confirm_versions(session, &[])),
+        session.query_named(CLASS, &[]),
+        DefinitionRows::read(session, &[]),
+        keys::KeyRows::read(session, &[]),
+    );
     prepared.await.map(drop)
 }
 
@@ -132,10 +131,91 @@ pub async fn read_for_rows(
     schema: &str,
     name: &str,
 ) -> Result<Option<Relation>, Failure> {
-    let found = session.query(CLASS, &[&schema, &name]).await?;
-    let Some(class) = found.first() else {
-        return Ok(None);
-    };
+    let tables = [TableName::new(schema, name)];
+    Ok(Box::pin(read_all_for_rows(session, &tables))
+        .await?
+        .pop()
+        .flatten())
+}
+
+/// Like [`read_for_rows`] for each of `tables`, which share the statements.
+pub async fn read_all_for_rows(
+    session: &Session,
+    tables: &[TableName],
+) -> Result<Vec<Option<Relation>>, Failure> {
+    let classes = session.query_named(CLASS, tables).await?;
+    let mut oids: Vec<Oid> = Vec::new();
+    for class in classes.iter().flatten() {
+        oids.push(class.try_get("oid")?);
+    }
+    let found = &DefinitionRows::read(session, &oids).await?;
+    let mut relations = Vec::new();
+    for (table, class) in tables.iter().zip(&classes) {
+        relations.push(async move {
+            match class.first() {
+                Some(class) => build_relation(session, table, class, found).await.map(Some),
+                None => Ok(None),
+            }
+        });
+    }
+    try_join_all(relations).await
+}
+
+type RowsByRelation = HashMap<Oid, Vec<Row>>;
+
+/// The rows that describe some relations. Each map has an entry for each relation.
+struct DefinitionRows {
+    columns: RowsByRelation,
+    indexes: RowsByRelation,
+    calls: RowsByRelation,
+}
+
+impl DefinitionRows {
+    async fn read(session: &Session, oids: &[Oid]) -> Result<Self, Failure> {
+        // Concurrent queries share their round trips.
+        let (columns, indexes, calls) = try_join3(
+            read_columns(session, oids),
+            read_rows(session, INDEXES, oids),
+            read_rows(session, keys_sql::CALLS, oids),
+        )
+        .await?;
+        Ok(Self {
+            columns,
+            indexes,
+            calls,
+        })
+    }
+}
+
+async fn read_rows(
+    session: &Session,
+    query: &'static str,
+    oids: &[Oid],
+) -> Result<RowsByRelation, Failure> {
+    let rows = session.query_each(query, oids).await?;
+    Ok(oids.iter().copied().zip(rows).collect())
+}
+
+/// Most of the work is for the columns' types, so it is done once for all relations.
+async fn read_columns(session: &Session, oids: &[Oid]) -> Result<RowsByRelation, Failure> {
+    static OF_ALL: LazyLock<String> = LazyLock::new(|| COLUMNS.replace("$1", "ANY ($1)"));
+    if !session.is_for_lookups {
+        return read_rows(session, COLUMNS, oids).await;
+    }
+    let mut columns = RowsByRelation::from_iter(oids.iter().map(|oid| (*oid, Vec::new())));
+    for row in session.query(OF_ALL.as_str(), &[&oids]).await? {
+        let oid: Oid = row.try_get("attrelid")?;
+        columns.entry(oid).or_default().push(row);
+    }
+    Ok(columns)
+}
+
+async fn build_relation(
+    session: &Session,
+    table: &TableName,
+    class: &Row,
+    found: &DefinitionRows,
+) -> Result<Relation, Failure> {
     let oid: Oid = class.try_get("oid")?;
     let kind = match char_of(class, "kind")? {
         'r' if class.try_get("has_children")? => RelationKind::Table,
@@ -143,23 +223,17 @@ pub async fn read_for_rows(
         'p' => RelationKind::Partitioned,
         other => RelationKind::Other(other),
     };
-    // Concurrent queries share their round trips.
-    let (rows, indexes, calls) = try_join3(
-        session.query(COLUMNS, &[&oid]),
-        session.query(INDEXES, &[&oid]),
-        session.query(keys_sql::CALLS, &[&oid]),
-    )
-    .await?;
+    let rows = &found.columns[&oid];
     let mut columns = Vec::with_capacity(rows.len());
     let mut numbers = HashMap::with_capacity(rows.len());
-    for row in &rows {
+    for row in rows {
         numbers.insert(row.try_get::<_, i16>("attnum")?, columns.len());
         columns.push(column(row)?);
     }
     let mut primary_key = None;
     let (mut replica_identity, mut spare_key) = (None, None);
-    for row in indexes {
-        let Some(index) = index(&row, &numbers)? else {
+    for row in &found.indexes[&oid] {
+        let Some(index) = index(row, &numbers)? else {
             continue;
         };
         if row.try_get("indisprimary")? {
@@ -172,7 +246,7 @@ pub async fn read_for_rows(
         }
     }
     let replica_identity = replica_identity.or(spare_key.filter(|_| primary_key.is_none()));
-    let calls = keys::calls(&calls, &columns)?;
+    let calls = keys::calls(&found.calls[&oid], &columns)?;
     let trigger = class.try_get("fires")?;
     let mut acts_on: Vec<Oid> = Vec::new();
     let mut deferred = false;
@@ -183,10 +257,10 @@ pub async fn read_for_rows(
         let found = session.query_one(DEFERRED, &[&oid, &acts_on]).await?;
         deferred = found.try_get(0)?;
     }
-    Ok(Some(Relation {
+    Ok(Relation {
         oid,
-        schema: schema.to_owned(),
-        name: name.to_owned(),
+        schema: table.schema.clone(),
+        name: table.name.clone(),
         kind,
         columns,
         primary_key,
@@ -213,7 +287,7 @@ pub async fn read_for_rows(
             acts_on,
             ..Keys::default()
         },
-    }))
+    })
 }
 
 fn char_of(row: &Row, column: &str) -> Result<char, Failure> {
@@ -413,20 +487,21 @@ WITH RECURSIVE attribute AS (
         ORDER BY c.opcmethod, c.opcintype <> t.oid, NOT c.typispreferred, c.oid
         LIMIT 1
     ) op ON true
-), equality AS (
+), equality AS MATERIALIZED (
     SELECT root, bool_and(oprname IS NOT NULL) AS whole,
            max(type) FILTER (WHERE domains_only) AS base,
            max(oprname::text) FILTER (WHERE domains_only) AS operator,
            max(nspname::text) FILTER (WHERE domains_only) AS operator_schema
     FROM leaf GROUP BY root
 )
-SELECT a.attnum, a.attname, a.atttypid, a.atttypmod, a.attnotnull,
+SELECT a.attrelid, a.attnum, a.attname, a.atttypid, a.atttypmod, a.attnotnull,
        pg_catalog.format_type(a.atttypid, a.atttypmod) AS type_sql,
        a.attidentity::text AS identity,
        a.attgenerated <> '' AS generated,
        (a.atthasdef AND a.attgenerated = '') OR a.attidentity <> ''
            OR EXISTS (SELECT FROM pg_catalog.pg_type d
-                      WHERE d.oid = a.atttypid AND d.typdefault IS NOT NULL) AS has_default,
+                      WHERE d.oid = a.atttypid AND d.typdefault IS NOT NULL
+                      OFFSET 0) AS has_default,
        coalesce(e.base, a.atttypid) AS base,
        (SELECT pg_catalog.format_type(b.oid, NULL) FROM pg_catalog.pg_type b
         WHERE b.oid = e.base AND b.oid <> a.atttypid AND b.typtype = 'e') AS operand_sql,

@@ -213,16 +213,21 @@ pub(crate) async fn fed_columns(
     rows.iter().map(column).collect()
 }
 
-/// Like [`fed_columns`] for one table. The statement stays prepared, because planning it takes
-/// longer than running it.
+/// Like [`fed_columns`], with a list for each table. The statement stays prepared, because planning
+/// it takes longer than running it.
 pub(super) async fn look_up_fed_columns(
     session: &Session,
-    table: &TableName,
-) -> Result<Vec<FedColumn>, Failure> {
-    let select = FED_COLUMNS_OF_TABLE.as_str();
-    let rows = session.query(select, &[&table.schema, &table.name]).await?;
-    let column = |row: &Row| Ok(FedColumn::from_row(row, table)?);
-    rows.iter().map(column).collect()
+    tables: &[TableName],
+) -> Result<Vec<Vec<FedColumn>>, Failure> {
+    let found = session
+        .query_named(FED_COLUMNS_OF_TABLE.as_str(), tables)
+        .await?;
+    let mut lists = Vec::new();
+    for (table, rows) in tables.iter().zip(found) {
+        let columns = rows.iter().map(|row| FedColumn::from_row(row, table));
+        lists.push(columns.collect::<Result<Vec<_>, Error>>()?);
+    }
+    Ok(lists)
 }
 
 /// The tables whose sequences the open transaction may have put behind their rows.

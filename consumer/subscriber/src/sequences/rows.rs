@@ -23,6 +23,9 @@ use crate::database::catalog::Session;
 /// precondition of a later one: only a rising sequence has two different preconditions.
 pub type RowUpdates = BTreeMap<(Option<i64>, Oid), SequenceUpdate>;
 
+/// A table of the topic with the id of its mapping, and its definition.
+pub type MappedDefinition = ((TableRef, u64), Arc<Table>);
+
 /// A table of the topic, and its fed columns in the order of their places in a row.
 struct TrackedTable {
     /// The mapping for which the columns were read. It ends when one of their sequences changes.
@@ -65,16 +68,39 @@ impl RowTracker {
         self.forget_values();
     }
 
-    /// Reads which columns of a table are fed, and forgets the values of their sequences.
-    pub async fn read_table(
+    /// Confirms the tables. For those with a new mapping, it reads which columns are fed, and
+    /// forgets the values of their sequences.
+    pub async fn read_tables(
         &mut self,
         session: &Session,
+        tables: &[MappedDefinition],
+    ) -> Result<(), Failure> {
+        let mut unknown = Vec::new();
+        let mut names = Vec::new();
+        for (key, table) in tables {
+            if !self.confirm_table(&key.0, key.1) {
+                unknown.push((*key, table));
+                names.push(TableName::new(table.schema.as_str(), table.name.as_str()));
+            }
+        }
+        if unknown.is_empty() {
+            return Ok(());
+        }
+        let found = catalog::look_up_fed_columns(session, &names).await?;
+        for ((key, table), fed) in unknown.into_iter().zip(found) {
+            self.track_table(key, table, fed);
+        }
+        Ok(())
+    }
+
+    fn track_table(
+        &mut self,
         (reference, mapping_id): (TableRef, u64),
         table: &Arc<Table>,
-    ) -> Result<(), Failure> {
-        let name = TableName::new(table.schema.as_str(), table.name.as_str());
+        fed: Vec<FedColumn>,
+    ) {
         let mut columns = Vec::new();
-        for column in catalog::look_up_fed_columns(session, &name).await? {
+        for column in fed {
             self.reached.remove(&column.sequence.oid);
             let place = table.columns.iter().position(|one| one.name == column.name);
             columns.extend(place.map(|place| (place, column)));
@@ -88,7 +114,6 @@ impl RowTracker {
             columns,
         };
         self.tables.insert(reference, tracked);
-        Ok(())
     }
 
     /// Forgets the tables and the values of all sequences.

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use tokio_postgres::Client;
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
 
@@ -27,8 +26,8 @@ WHERE f.renamed_at > pg_catalog.now() - pg_catalog.make_interval(days => $1)
 pub(crate) type RenamedLabels = HashMap<Oid, HashMap<String, String>>;
 
 /// `check` also maps tables before the schema is installed or upgraded.
-async fn has_table(client: &Client) -> Result<bool, Failure> {
-    Ok(!client.query_typed(HAS_TABLE, &[]).await?.is_empty())
+async fn has_table(session: &Session) -> Result<bool, Failure> {
+    Ok(!session.query(HAS_TABLE, &[]).await?.is_empty())
 }
 
 pub(crate) async fn read(session: &Session) -> Result<RenamedLabels, Failure> {

@@ -17,38 +17,64 @@ use walbraid_apply::table::keys::{
     Call, Firing, ForeignKey, KeyColumn, KeyIndex, KeySource, KeyType, Keys, Reference, Root,
     TypeForm,
 };
-use walbraid_apply::table::relation::Column;
+use walbraid_apply::table::relation::{Column, Relation};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::StopKind;
 
 use super::keys_sql as sql;
 use super::session::Session;
 
-/// Reads what the conflict keys of the relation's rows rest on; `columns` are its columns.
+/// The rows that every relation needs, in the order of the relations.
+pub(super) struct KeyRows {
+    roots: Vec<Vec<Row>>,
+    types: Vec<Vec<Row>>,
+    indexes: Vec<Vec<Row>>,
+    fires: Vec<Vec<Row>>,
+}
+
+impl KeyRows {
+    pub(super) async fn read(session: &Session, relations: &[Oid]) -> Result<Self, Failure> {
+        let (roots, types, indexes, fires) = try_join4(
+            session.query_each(sql::ROOT, relations),
+            session.query_each(sql::TYPES, relations),
+            session.query_each(sql::INDEXES, relations),
+            session.query_each(sql::OWN_FIRES, relations),
+        )
+        .await?;
+        Ok(Self {
+            roots,
+            types,
+            indexes,
+            fires,
+        })
+    }
+}
+
+/// Reads what the conflict keys of the relation's rows rest on. It has `number` in `found`.
 pub(super) async fn read(
     session: &Session,
-    oid: Oid,
-    columns: &[Column],
+    relation: &Relation,
+    (found, number): (&KeyRows, usize),
     has_firing_keys: bool,
 ) -> Result<Keys, Failure> {
+    let oid = relation.oid;
+    let columns = relation.columns.as_slice();
     let place = |name: &str| columns.iter().position(|column| column.name == name);
-    let (root, type_rows, index_rows, firing_rows) = try_join4(
-        session.query_one(sql::ROOT, &[&oid, &has_firing_keys]),
-        session.query(sql::TYPES, &[&oid]),
-        session.query(sql::INDEXES, &[&oid]),
-        session.query(sql::OWN_FIRES, &[&oid]),
-    )
-    .await?;
+    let Some(root) = found.roots[number].first() else {
+        let message = format!("table \"{}\" was dropped while it was read", relation.name);
+        return Err(Failure::definite(StopKind::SubscriberShape, message));
+    };
     let row_security = root.try_get("row_security")?;
-    let may_fire: bool = root.try_get("may_fire")?;
-    let root = root_of(&root)?;
+    let may_fire = has_firing_keys && root.try_get::<_, bool>("may_fire")?;
+    let root = root_of(root)?;
     let mut types: HashMap<String, KeyType> = HashMap::with_capacity(columns.len());
     let mut numbered = Vec::new();
-    for row in type_rows {
+    for row in &found.types[number] {
         let name: String = row.try_get("attname")?;
         if row.try_get("numbered")? {
             numbered.extend(place(&name));
         }
-        types.insert(name, key_type(&row)?);
+        types.insert(name, key_type(row)?);
     }
     let own: Option<Vec<KeyType>> = columns
         .iter()
@@ -61,8 +87,8 @@ pub(super) async fn read(
         row_security,
         ..Keys::default()
     };
-    for row in index_rows {
-        index_column(&row, &mut keys.indexes, place)?;
+    for row in &found.indexes[number] {
+        index_column(row, &mut keys.indexes, place)?;
     }
     // The consumer keeps these for each of thousands of tables.
     keys.indexes.shrink_to_fit();
@@ -70,7 +96,10 @@ pub(super) async fn read(
         index.columns.shrink_to_fit();
     }
     if !may_fire {
-        keys.fires = firing_rows.iter().map(firing).collect::<Result<_, _>>()?;
+        keys.fires = found.fires[number]
+            .iter()
+            .map(firing)
+            .collect::<Result<_, _>>()?;
         return Ok(keys);
     }
     for row in session.query(sql::FOREIGN_KEYS, &[&oid]).await? {

@@ -75,7 +75,8 @@ macro_rules! base {
     WHERE a.attrelid IN (SELECT oid FROM wanted) AND a.attnum > 0 AND NOT a.attisdropped
     UNION ALL
     SELECT b.relation, b.number, b.name, b.collated, t.typbasetype, t.typtypmod
-    FROM base b JOIN pg_catalog.pg_type t ON t.oid = b.type AND t.typtype = 'd'
+    FROM base b JOIN LATERAL (SELECT * FROM pg_catalog.pg_type WHERE oid = b.type OFFSET 0) t
+        ON t.typtype = 'd'
 ), citext AS (
     SELECT d.objid AS oid FROM pg_catalog.pg_depend d
     JOIN pg_catalog.pg_extension x ON x.oid = d.refobjid AND x.extname = 'citext'
@@ -128,7 +129,9 @@ macro_rules! key {
                 THEN lowered.columns[(SELECT pg_catalog.count(*)
                                       FROM pg_catalog.generate_series(0, place) before
                                       WHERE x.indkey[before] = 0)] END AS lowered
-    FROM wanted_index w JOIN pg_catalog.pg_index x ON x.indexrelid = w.oid
+    FROM wanted_index w CROSS JOIN ",
+            lookup!("pg_index", "indexrelid = w.oid"),
+            " x
     CROSS JOIN LATERAL (
         SELECT CASE WHEN x.indexprs::text ~ '^[(](?:",
             lowered!(),
@@ -189,7 +192,7 @@ macro_rules! key {
     };
 }
 
-/// The topmost table, whether row level security applies, and, if `$2`, whether a foreign key may
+/// The topmost table, whether row level security applies, and whether a foreign key may
 /// fire in replica mode. The latter is assumed wherever partitions are involved.
 pub(super) const ROOT: &str = concat!(
     "WITH RECURSIVE ",
@@ -197,7 +200,7 @@ pub(super) const ROOT: &str = concat!(
     "
 SELECT c.oid AS root, n.nspname || '.' || c.relname AS root_name,
        pg_catalog.row_security_active($1::pg_catalog.oid) AS row_security,
-       $2::bool AND (c.relkind = 'p' OR EXISTS (
+       (c.relkind = 'p' OR EXISTS (
            SELECT FROM pg_catalog.pg_trigger t
            WHERE t.tgrelid = c.oid AND t.tgconstrrelid <> 0 AND (
                pg_catalog.pg_partition_root(t.tgconstrrelid) IS NOT NULL

@@ -2,14 +2,19 @@
 //!
 //! A relation takes ten queries, the same ones for each, and to plan them takes the server longer
 //! than to answer them. So each is prepared once, and planned once (`plan_cache_mode`).
+//! Starting such a plan still costs more than running it, so a session for lookups runs it for many
+//! relations at once.
 
 use std::collections::HashMap;
 use std::ops::Deref;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
-use tokio_postgres::types::ToSql;
+use futures_util::future::try_join_all;
+use tokio::sync::OnceCell;
+use tokio_postgres::types::{Oid, ToSql};
 use tokio_postgres::{Row, Statement};
 use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
 use super::readers::ReaderState;
@@ -23,10 +28,43 @@ SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off;
 SET enable_material = off; SET enable_memoize = off; SET join_collapse_limit = 1;
 SET random_page_cost = 0.01; SET seq_page_cost = 0.01; SET cpu_index_tuple_cost = 1";
 
+/// How a query becomes a statement.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum QueryForm {
+    Plain,
+    /// It runs for each element of an array of OIDs, which stands for `$1`.
+    EachOid,
+    /// It runs for each pair of two arrays of names, which stands for `$1` and `$2`.
+    EachName,
+}
+
+impl QueryForm {
+    /// `OFFSET 0` keeps the query's own plan, and the order of its rows.
+    fn write_statement(self, query: &str) -> String {
+        let (arrays, columns) = match self {
+            Self::Plain => return query.to_owned(),
+            Self::EachOid => ("$1::oid[]", "argument_1"),
+            Self::EachName => ("$1::name[], $2::name[]", "argument_1, argument_2"),
+        };
+        let query = query.replace("$1", "asked.argument_1");
+        let query = query.replace("$2", "asked.argument_2");
+        format!(
+            "SELECT answer.*, asked.ordinal
+             FROM unnest({arrays}) WITH ORDINALITY asked ({columns}, ordinal)
+             CROSS JOIN LATERAL ({query} OFFSET 0) answer"
+        )
+    }
+}
+
+/// Concurrent users of a new query wait for the one that prepares it.
+type StatementMap = HashMap<(&'static str, QueryForm), Arc<OnceCell<Statement>>>;
+
 /// The session, and what is prepared on it.
 pub struct Session {
     sql: Sql,
-    prepared: Mutex<HashMap<&'static str, Statement>>,
+    prepared: Mutex<StatementMap>,
+    /// With the default settings, a statement for many relations may scan catalogs or be compiled.
+    pub(super) is_for_lookups: bool,
     pub(super) version_cache: tokio::sync::Mutex<VersionCache>,
     pub(super) reader_state: tokio::sync::Mutex<Option<ReaderState>>,
 }
@@ -49,6 +87,7 @@ impl Session {
         Ok(Self {
             sql,
             prepared: Mutex::default(),
+            is_for_lookups: false,
             version_cache: Default::default(),
             reader_state: Default::default(),
         })
@@ -56,7 +95,9 @@ impl Session {
 
     /// Like [`Self::new`], for a session that reads no user table. It plans only index lookups.
     pub async fn for_lookups(sql: Sql) -> Result<Self, Failure> {
-        Self::with_settings(sql, PLANNER_SETTINGS).await
+        let mut session = Self::with_settings(sql, PLANNER_SETTINGS).await?;
+        session.is_for_lookups = true;
+        Ok(session)
     }
 
     /// Runs `lookups` with the settings of [`Self::for_lookups`], in a transaction that is rolled
@@ -101,20 +142,77 @@ impl Session {
 
     #[doc(hidden)]
     pub async fn statement(&self, query: &'static str) -> Result<Statement, Failure> {
-        let known = self.lock().get(query).cloned();
-        if let Some(statement) = known {
-            return Ok(statement);
-        }
-        let statement = self.sql.prepare(query).await?;
-        self.lock().insert(query, statement.clone());
-        Ok(statement)
+        self.prepare_once(query, QueryForm::Plain).await
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<&'static str, Statement>> {
+    /// The rows of `query` for each of `relations`, which is its `$1`.
+    pub(crate) async fn query_each(
+        &self,
+        query: &'static str,
+        relations: &[Oid],
+    ) -> Result<Vec<Vec<Row>>, Failure> {
+        if self.is_for_lookups {
+            let statement = self.prepare_once(query, QueryForm::EachOid).await?;
+            let rows = self.sql.query(&statement, &[&relations]).await?;
+            return group_rows(rows, relations.len());
+        }
+        let mut queries = Vec::new();
+        for oid in relations {
+            queries.push(async move { self.query(query, &[oid]).await });
+        }
+        try_join_all(queries).await
+    }
+
+    /// The rows of `query` for each of `tables`, whose schema and name are its `$1` and `$2`.
+    pub(crate) async fn query_named(
+        &self,
+        query: &'static str,
+        tables: &[TableName],
+    ) -> Result<Vec<Vec<Row>>, Failure> {
+        if self.is_for_lookups {
+            let statement = self.prepare_once(query, QueryForm::EachName).await?;
+            let schemas = Vec::from_iter(tables.iter().map(|table| table.schema.as_str()));
+            let names = Vec::from_iter(tables.iter().map(|table| table.name.as_str()));
+            let rows = self.sql.query(&statement, &[&schemas, &names]).await?;
+            return group_rows(rows, tables.len());
+        }
+        let mut queries = Vec::new();
+        for table in tables {
+            queries.push(async move { self.query(query, &[&table.schema, &table.name]).await });
+        }
+        try_join_all(queries).await
+    }
+
+    async fn prepare_once(
+        &self,
+        query: &'static str,
+        form: QueryForm,
+    ) -> Result<Statement, Failure> {
+        let cell = Arc::clone(self.lock().entry((query, form)).or_default());
+        let prepare = move || async move {
+            let text = form.write_statement(query);
+            self.sql.prepare(&text).await
+        };
+        // The future is large, and each caller's frame would hold a copy of it.
+        let statement = Box::pin(cell.get_or_try_init(prepare)).await?;
+        Ok(statement.clone())
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, StatementMap> {
         // A map of what is prepared is whole after any panic.
         let poisoned = std::sync::PoisonError::into_inner;
         self.prepared.lock().unwrap_or_else(poisoned)
     }
+}
+
+fn group_rows(rows: Vec<Row>, count: usize) -> Result<Vec<Vec<Row>>, Failure> {
+    let mut groups: Vec<Vec<Row>> = Vec::new();
+    groups.resize_with(count, Vec::new);
+    for row in rows {
+        let ordinal: i64 = row.try_get("ordinal")?;
+        groups[ordinal as usize - 1].push(row);
+    }
+    Ok(groups)
 }
 
 impl Deref for Session {

@@ -13,6 +13,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use tokio_postgres::types::Oid;
 use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
 
 use super::invalidation::{DefinitionDigest, DefinitionDigests, DigestCache};
 use super::session::Session;
@@ -42,7 +43,7 @@ impl Default for VersionCache {
 }
 
 /// The version of one relation.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RelationVersion {
     oid: Oid,
     own: DefinitionDigest,
@@ -61,13 +62,23 @@ impl RelationVersion {
         let reached = self.reached.as_deref().unwrap_or_default();
         format!("{} {reached}", self.own.version)
     }
+}
 
-    /// Whether the relation `oid` has this version's own definition in the session's snapshot.
-    pub async fn describes(&self, session: &Session, oid: Oid) -> Result<bool, Failure> {
-        let rows = session.query(sql::OWN, &[&vec![oid]]).await?;
-        let found = rows.first().map(DefinitionDigest::from_row).transpose()?;
-        Ok(found.is_some_and(|(oid, own)| oid == self.oid && own == self.own))
+/// The text of each version whose relation has that own definition in the session's snapshot.
+pub async fn confirm_versions(
+    session: &Session,
+    versions: &[Option<RelationVersion>],
+) -> Result<HashMap<Oid, String>, Failure> {
+    let oids = Vec::from_iter(versions.iter().flatten().map(|version| version.oid));
+    let mut texts = HashMap::new();
+    for row in session.query(sql::OWN, &[&oids]).await? {
+        let (oid, own) = DefinitionDigest::from_row(&row)?;
+        let mut known = versions.iter().flatten();
+        if let Some(version) = known.find(|one| one.oid == oid && one.own == own) {
+            texts.insert(oid, version.to_text());
+        }
     }
+    Ok(texts)
 }
 
 /// The current version of the relation with this name. The session must be one for lookups, and
@@ -77,15 +88,30 @@ pub async fn find_version(
     schema: &str,
     name: &str,
 ) -> Result<Option<RelationVersion>, Failure> {
-    let rows = session.query(sql::OWN_BY_NAME, &[&schema, &name]).await?;
-    let Some(row) = rows.first() else {
-        return Ok(None);
-    };
-    let (oid, own) = DefinitionDigest::from_row(row)?;
+    let tables = [TableName::new(schema, name)];
+    Ok(find_versions(session, &tables).await?.pop().flatten())
+}
+
+/// Like [`find_version`], for each of `tables`.
+pub async fn find_versions(
+    session: &Session,
+    tables: &[TableName],
+) -> Result<Vec<Option<RelationVersion>>, Failure> {
+    let found = session.query_named(sql::OWN_BY_NAME, tables).await?;
     let mut cache = session.version_cache.lock().await;
-    cache.own.expire_older(oid, &own);
-    let own = HashMap::from([(oid, Some(own))]);
-    Ok(cache.complete(session, own).await?.remove(&oid).flatten())
+    let mut oids = Vec::new();
+    let mut digests = DefinitionDigests::new();
+    for rows in found {
+        let digest = rows.first().map(DefinitionDigest::from_row).transpose()?;
+        oids.push(digest.as_ref().map(|(oid, _)| *oid));
+        if let Some((oid, own)) = digest {
+            cache.own.expire_older(oid, &own);
+            digests.insert(oid, Some(own));
+        }
+    }
+    let versions = cache.complete(session, digests).await?;
+    let find = |oid: Option<Oid>| versions.get(&oid?).cloned().flatten();
+    Ok(oids.into_iter().map(find).collect())
 }
 
 /// The current versions of `relations` as text, and those of other relations that cost nothing

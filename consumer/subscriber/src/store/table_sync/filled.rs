@@ -33,18 +33,31 @@ pub async fn is_filled(
     stream: &str,
     table: &TableName,
 ) -> Result<bool, Failure> {
+    Ok(check_filled(session, stream, std::slice::from_ref(table)).await? == [true])
+}
+
+/// Like [`is_filled`], for each of `tables`.
+pub async fn check_filled(
+    session: &Session,
+    stream: &str,
+    tables: &[TableName],
+) -> Result<Vec<bool>, Failure> {
     let select = "
         SELECT EXISTS (SELECT FROM walbraid.table_sync_writer
-                       WHERE (stream, table_schema, table_name) = ($1, $2, $3))
+                       WHERE (stream, table_schema, table_name) = ($1, w.schema, w.name) OFFSET 0)
             OR EXISTS (SELECT FROM walbraid.found_empty_writer WHERE stream = $1 AND relation = (
-                SELECT oid FROM pg_class WHERE relname = $3::name
-                   AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $2::name)))";
-    let encoding = session.server_encoding();
-    let [schema, name] = [&table.schema, &table.name].map(|one| escaped(encoding, one));
-    let row = session
-        .query_one(select, &[&stream, &schema, &name])
-        .await?;
-    Ok(row.try_get(0)?)
+                SELECT oid FROM pg_class WHERE relname = w.name::name AND relnamespace
+                    = (SELECT oid FROM pg_namespace WHERE nspname = w.schema::name)) OFFSET 0)
+            AS is_filled
+        FROM unnest($2::text[], $3::text[]) WITH ORDINALITY w (schema, name, number)
+        ORDER BY w.number";
+    let stored = |name: &str| escaped(session.server_encoding(), name).into_owned();
+    let schemas = Vec::from_iter(tables.iter().map(|table| stored(&table.schema)));
+    let names = Vec::from_iter(tables.iter().map(|table| stored(&table.name)));
+    let rows = session.query(select, &[&stream, &schemas, &names]).await?;
+    rows.iter()
+        .map(|row| Ok(row.try_get("is_filled")?))
+        .collect()
 }
 
 /// Records that the stream created the table with this quoted name, if it exists.
