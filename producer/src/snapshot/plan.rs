@@ -56,6 +56,7 @@ with recursive domains (oid, base, depth) as (
 select a.attrelid as oid, a.attnum, a.attname, a.atttypmod, a.attgenerated::text,
        (select (select nspname from pg_namespace where oid = t.typnamespace) || '.' || t.typname
           from pg_type t where t.oid = coalesce(d.base, a.atttypid)) as type_name,
+       (select typtype = 'e' from pg_type where oid = coalesce(d.base, a.atttypid)) as is_enum,
        (select c.relreplident = 'f' or exists (
                select from pg_index i
                 where i.indrelid = c.oid and i.indimmediate
@@ -80,6 +81,8 @@ pub(super) struct TableReadPlan {
     pub definition: Table,
     /// The attribute number of each column in `definition`.
     pub attributes: Vec<i16>,
+    /// The types in `definition` that are enums.
+    pub enum_types: Vec<String>,
     pub filter: Option<String>,
     pub is_partitioned: bool,
     pub has_generated: bool,
@@ -235,6 +238,7 @@ fn plan(name: &TableName, table: &Row, columns: &[&Row], filter: Option<String>)
         key: row.get("is_key"),
         carrier: Carrier::of(row.get("type_name")),
     };
+    let enums = columns.iter().filter(|row| row.get::<_, bool>("is_enum"));
     TableReadPlan {
         facts: None,
         oid: table.get("oid"),
@@ -250,6 +254,7 @@ fn plan(name: &TableName, table: &Row, columns: &[&Row], filter: Option<String>)
             columns: columns.iter().map(column).collect(),
         },
         attributes: columns.iter().map(|row| row.get("attnum")).collect(),
+        enum_types: enums.map(|row| row.get("type_name")).collect(),
         filter,
         is_partitioned: table.get("is_partitioned"),
         has_generated: columns

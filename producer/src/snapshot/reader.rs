@@ -35,7 +35,7 @@ pub(super) struct CopyAttempt {
 impl CopyAttempt {
     pub(super) fn new(job: CopyJob, plan: TableReadPlan) -> Self {
         Self {
-            is_binary: binary::is_possible(&plan.definition, &job.binary_types),
+            is_binary: binary::is_possible(&plan.definition, &plan.enum_types, &job.binary_types),
             job,
             copy: Id(rand::random()),
             plan,

@@ -53,11 +53,14 @@ pub fn has_same_types(table: &Table, types: &ColumnTypes) -> bool {
     table.columns.iter().all(is_same)
 }
 
-/// Whether a subscriber with these `types` can load binary chunks of the table.
-pub fn is_possible(table: &Table, types: &ColumnTypes) -> bool {
+/// Whether a subscriber with these `types` can load binary chunks of the table. `enums` are the
+/// publisher's enum types, whose binary form is the label. A subscriber lists no type of the user's
+/// other than an enum.
+pub fn is_possible(table: &Table, enums: &[String], types: &ColumnTypes) -> bool {
     let is_portable = |column: &Column| {
         let name = column.type_name.strip_prefix("pg_catalog.");
         name.is_some_and(|name| PORTABLE_TYPES.contains(&name.trim_start_matches('_')))
+            || enums.contains(&column.type_name)
     };
     !table.columns.is_empty()
         && has_same_types(table, types)

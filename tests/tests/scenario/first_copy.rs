@@ -24,16 +24,26 @@ mod long {
     #[tokio::test]
     async fn only_tables_with_identical_portable_types_are_copied_in_binary() {
         let bed = Bed::new().await;
+        let types = "CREATE TYPE phase AS ENUM ('new', 'payé'); CREATE TYPE kind AS (n int)";
+        bed.publisher().await.run(types).await;
+        let types = "CREATE TYPE phase AS ENUM ('new', 'payé'); CREATE TYPE kind AS ENUM ('(1)')";
+        bed.subscriber().await.run(types).await;
         bed.both(
-            "CREATE TABLE same (id int PRIMARY KEY, t text[], n numeric, last int2);
+            "CREATE TABLE same (id int PRIMARY KEY, t text[], n numeric, p phase, last int2);
+             CREATE TABLE other_kind (id int PRIMARY KEY, v kind);
              CREATE TABLE empty (id int PRIMARY KEY);
              CREATE TABLE named (id int PRIMARY KEY, v regclass);
              CREATE TABLE retyped (id int PRIMARY KEY, v int)",
         )
         .await;
-        bed.publisher().await.run(
-            "INSERT INTO same SELECT g, '{é,NULL}', g / 7.0, -1 FROM generate_series(1, 30000) g;
-             INSERT INTO named VALUES (1, 'same'); INSERT INTO retyped VALUES (1, 5)").await;
+        bed.publisher()
+            .await
+            .run(
+                "INSERT INTO same SELECT g, '{é,NULL}', g / 7.0, 'payé', -1
+             FROM generate_series(1, 30000) g; INSERT INTO other_kind VALUES (1, '(1)');
+             INSERT INTO named VALUES (1, 'same'); INSERT INTO retyped VALUES (1, 5)",
+            )
+            .await;
         let mut pipeline = bed
             .set_up(bed.config().text("snapshot", "mode", "initial"))
             .await;
@@ -44,13 +54,13 @@ mod long {
             .expect_in_log("retyped");
         let first_request = until("the copies are requested", PATIENCE, async || {
             let requests = find_control_messages(&bed, r#""type":"request""#).await;
-            requests.get(3).map(|_| requests[0])
+            requests.get(4).map(|_| requests[0])
         })
         .await;
         // A producer that has read only a request would start a copy as text.
         let accepted = find_control_messages(&bed, "accept_binary").await;
         assert!(
-            accepted.len() == 4 && accepted[3] < first_request,
+            accepted.len() == 5 && accepted[4] < first_request,
             "{accepted:?}"
         );
         // The bytes of an integer would be a valid float.
