@@ -24,6 +24,9 @@ use crate::startup::refusal;
 use crate::subscriber::out_of_sync;
 
 const POLL: Duration = Duration::from_millis(250);
+/// The last statements usually end soon after the last copy, so a few polls come sooner.
+const LAST_POLL: Duration = Duration::from_millis(50);
+const LAST_POLLS_MAX: u32 = 40;
 /// A poll reads every unfinished copy and statement, so many of them lengthen [`POLL`].
 const POLL_PER_ROW: Duration = Duration::from_micros(250);
 /// The producer reports a catalog change within this time, unless it was undone meanwhile.
@@ -52,6 +55,8 @@ pub(super) struct CopyWait<'a> {
     reached_at: Option<Instant>,
     started_at: Instant,
     next_read: Instant,
+    /// The polls that have found statements, but no copy.
+    last_polls: u32,
     /// The tables seen unfinished during this wait, each with its failures before the wait.
     awaited: BTreeMap<TableName, u32>,
     /// Whether a table or statement was seen unfinished. Only then is the progress shown.
@@ -158,6 +163,7 @@ impl<'a> CopyWait<'a> {
             reached_at: None,
             started_at: Instant::now(),
             next_read: Instant::now(),
+            last_polls: 0,
             awaited: BTreeMap::new(),
             has_seen_work: false,
             on_progress,
@@ -212,7 +218,14 @@ impl<'a> CopyWait<'a> {
         let mut progress = CopyProgress::read_unfinished(subscriber, stream).await?;
         let rows = progress.tables.len() + progress.statements.len();
         let pause = POLL_PER_ROW * u32::try_from(rows).unwrap_or(u32::MAX);
-        self.next_read = Instant::now() + POLL.max(pause);
+        let is_ending = progress.has_work() && progress.unfinished().is_empty();
+        let interval = if is_ending && self.last_polls < LAST_POLLS_MAX {
+            self.last_polls += 1;
+            LAST_POLL
+        } else {
+            POLL
+        };
+        self.next_read = Instant::now() + interval.max(pause);
         self.has_seen_work |= progress.has_work();
         if self.has_seen_work {
             let requested = count_requested(subscriber, stream).await?;

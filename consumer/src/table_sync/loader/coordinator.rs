@@ -140,6 +140,8 @@ impl<'a> LoadCoordinator<'a> {
         let limit = self.context.answer_limit();
         let (mut tick_at, mut survey_at) = (Instant::now(), Instant::now());
         let mut expects_repairs = false;
+        let mut ticked_at = Instant::now();
+        let mut has_job_ended = false;
         loop {
             if Instant::now() >= tick_at {
                 if Instant::now() >= survey_at {
@@ -153,9 +155,18 @@ impl<'a> LoadCoordinator<'a> {
                 if !has_work && !expects_repairs {
                     return self.finish(failed_ddl).await;
                 }
-                tick_at = Instant::now() + tick.max(self.scale(TICK_PER_TABLE));
+                ticked_at = Instant::now();
+                tick_at = ticked_at + tick.max(self.scale(TICK_PER_TABLE));
             }
+            let had_tables = !self.tables.is_empty();
             self.schedule().await?;
+            if had_tables && self.tables.is_empty() {
+                // The last handover has made the remaining statements due.
+                tick_at = Instant::now();
+            } else if std::mem::take(&mut has_job_ended) && self.jobs.is_empty() {
+                // A read now delays no step, and the next step may depend on it.
+                tick_at = tick_at.min(ticked_at + TICK_MIN.max(self.scale(TICK_PER_TABLE)));
+            }
             let received = async {
                 match &mut self.feed {
                     Some(feed) => feed.receive(&self.tables).await,
@@ -187,6 +198,7 @@ impl<'a> LoadCoordinator<'a> {
                 }
                 Ok(_) => self.sessions.release(session),
             }
+            has_job_ended = true;
             in_time(limit, self.job_ended(request, result)).await?;
         }
     }

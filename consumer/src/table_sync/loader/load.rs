@@ -38,6 +38,12 @@ WHERE t.tgrelid IN (SELECT relid FROM pg_partition_tree($1::text::regclass)
   AND k.confdeltype IN ('c', 'n', 'd') AND k.conrelid <> $1::text::regclass
 LIMIT 1";
 
+/// A row for each parent of a table.
+const PARENTS: &str = "
+SELECT FROM pg_inherits WHERE inhrelid = (
+    SELECT oid FROM pg_class
+    WHERE relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = $1) AND relname = $2)";
+
 /// A copy that accepts chunks.
 #[derive(Debug)]
 pub(super) struct TableLoad {
@@ -241,6 +247,12 @@ async fn analyze_parents(
     context: &LoaderContext,
     row: &SyncRow,
 ) -> Result<(), Failure> {
+    let parents = session
+        .query(PARENTS, &[&row.name.schema, &row.name.name])
+        .await?;
+    if parents.is_empty() {
+        return Ok(());
+    }
     let children = filled::list_loaded_children(session, &context.stream.name, row.id).await?;
     if children.is_empty() {
         return Ok(());
