@@ -33,6 +33,8 @@ pub struct DeferredStatement {
     pub attaches_index: bool,
     /// Whether it adds a table's key, which a change of any other object can need.
     pub is_table_key: bool,
+    /// Set if it only creates this index, which needs no other and takes a SHARE lock.
+    pub created_index: Option<TableName>,
     /// Set if it builds an index beside the stream.
     pub build: Option<IndexBuild>,
 }
@@ -53,6 +55,14 @@ impl DeferredStatement {
             queue.extend(needs.filter(|need| need.kind == ObjectKind::Table));
         }
         statement.is_table_key = object.note("index") == "key";
+        let table = object.parent.as_ref().and_then(|id| source.get(id));
+        // A partitioned table's index adopts those of the partitions.
+        if object.kind() == ObjectKind::Index
+            && step.action == StepAction::Create
+            && table.is_some_and(|table| table.fact("partition key").is_none())
+        {
+            statement.created_index = unquote_table(&object.id.name);
+        }
         let adds_key = object.kind() == ObjectKind::ForeignKey && step.action == StepAction::Create;
         statement.checked_key = (adds_key && object.fact("not valid").is_none())
             .then(|| (object.note("table").into(), object.note("local").into()));
@@ -143,6 +153,7 @@ impl DeferredStatement {
             checked_key: added_key().filter(|_| !sql.ends_with(" NOT VALID")),
             attaches_index: sql.starts_with("ALTER INDEX "),
             is_table_key: false,
+            created_index: None,
             build: None,
         }
     }

@@ -105,6 +105,9 @@ fn assemble_statement(text: &str, facts: &DeferredFacts) -> DeferredStatement {
     statement.uses.extend(facts.uses.iter().map(join_name));
     statement.checked_key.clone_from(&facts.checked_key);
     statement.is_table_key = facts.kind == DeferredKind::TableKey;
+    if facts.kind == DeferredKind::Statement {
+        statement.created_index = facts.index_name.as_ref().map(join_name);
+    }
     statement.build = assemble_build(facts).filter(|_| facts.kind == DeferredKind::IndexBuild);
     statement
 }
@@ -134,6 +137,7 @@ fn describe_statement(statement: &DeferredStatement) -> DeferredFacts {
         },
         uses: statement.uses.iter().map(split_name).collect(),
         checked_key: statement.checked_key.clone(),
+        index_name: statement.created_index.as_ref().map(split_name),
         ..DeferredFacts::default()
     }
 }

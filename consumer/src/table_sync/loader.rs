@@ -7,7 +7,7 @@
 //!    that was applied instead of parked.
 //! 3. Each chunk is loaded or staged together with its number (`load`). Staged chunks replace the
 //!    table's rows in one transaction.
-//! 4. Deferred indexes are built (`ddl`). An engine applies the changes after the snapshot
+//! 4. Deferred indexes are built (`ddl_order`). An engine applies the changes after the snapshot
 //!    (`parked`, `replay`), until few are left or their number stops falling (`backlog`).
 //! 5. The lanes pause, the last parked changes are applied, and the table is ready (`handover`).
 //!
@@ -22,6 +22,7 @@ mod backlog;
 mod context;
 mod coordinator;
 mod ddl;
+mod ddl_order;
 mod feed;
 mod finish;
 mod generated;

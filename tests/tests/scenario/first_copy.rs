@@ -1,4 +1,4 @@
-//! Binary chunks, and primary keys that wait for the load.
+//! Binary chunks, and keys and indexes that wait for the load.
 
 mod long {
     use rdkafka::Message;
@@ -79,6 +79,61 @@ mod long {
         .await;
         bed.assert_equal().await;
         assert_eq!(find_control_messages(&bed, "is_binary").await.len(), 3);
+        pipeline.terminate().await;
+    }
+
+    /// Holds each CREATE INDEX at advisory lock 1 and each validation at lock 2, before its commit.
+    const HOLD_STATEMENTS: &str = "
+        CREATE FUNCTION hold() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+            SET LOCAL lock_timeout = 0;
+            PERFORM pg_advisory_xact_lock_shared(CASE
+                WHEN TG_TAG = 'CREATE INDEX' THEN 1
+                WHEN current_query() !~ 'ADD CONSTRAINT' THEN 2 END);
+        END $$;
+        CREATE EVENT TRIGGER hold ON ddl_command_end EXECUTE FUNCTION hold();
+        ALTER EVENT TRIGGER hold ENABLE ALWAYS;
+        SELECT pg_advisory_lock(1), pg_advisory_lock(2)";
+
+    #[tokio::test]
+    async fn indexes_and_foreign_keys_are_built_together_and_resume_after_a_kill() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let subscriber = bed.subscriber().await;
+        let schema = "CREATE TABLE a (id int PRIMARY KEY, v int, w int);
+            CREATE INDEX ON a (v); CREATE INDEX ON a (w); INSERT INTO a VALUES (1, 1, 1);
+            CREATE TABLE b (id int PRIMARY KEY REFERENCES a); INSERT INTO b VALUES (1);
+            ALTER TABLE a ADD FOREIGN KEY (v) REFERENCES b, ADD FOREIGN KEY (w) REFERENCES b";
+        publisher.run(schema).await;
+        let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
+        pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+        subscriber.run(HOLD_STATEMENTS).await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        for lock in [1, 2] {
+            let held = format!("pg_locks WHERE objid = {lock} AND classid = 0 AND NOT granted");
+            let are_held = format!("SELECT count(*) = 2 FROM {held}");
+            until("two statements run together", PATIENCE, async || {
+                subscriber.holds(&are_held).await.then_some(())
+            })
+            .await;
+            let killed = subscriber
+                .value(&format!("SELECT array_agg(pid)::text FROM {held}"))
+                .await;
+            pipeline.restart_consumer().await;
+            let is_resumed = format!("SELECT count(*) > 0 FROM {held} AND pid <> ALL ('{killed}')");
+            until("a statement runs again", PATIENCE, async || {
+                subscriber.holds(&is_resumed).await.then_some(())
+            })
+            .await;
+            let unlock = format!("SELECT pg_advisory_unlock({lock})");
+            subscriber.run(&unlock).await;
+        }
+        pipeline.catch_up().await;
+        let valid = format!("{KEYS} AND convalidated");
+        let indexes = "SELECT count(*) FROM pg_indexes WHERE schemaname = 'public'";
+        for query in [valid.as_str(), indexes] {
+            assert_eq!(subscriber.value(query).await, publisher.value(query).await);
+        }
         pipeline.terminate().await;
     }
 

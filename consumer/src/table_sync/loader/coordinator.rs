@@ -22,7 +22,7 @@ use super::job::{LoadJob, LoadOutcome};
 use super::sessions::{self, LoaderSession, LoaderSessions};
 use super::store::{self, SyncRow};
 use super::table::{SyncTable, SyncTables};
-use super::{handover, repair};
+use super::{ddl_order, handover, repair};
 use crate::table_sync::writers::OtherWriters;
 use crate::table_sync::{State, gate};
 
@@ -215,7 +215,7 @@ impl<'a> LoadCoordinator<'a> {
         )
         .await?;
         if let Some(session) = self.sessions.take(context).await? {
-            ddl::run(&session.sql, context, None).await?;
+            ddl_order::run_all(&session.sql, &mut self.sessions, context).await?;
             failed_ddl.run(&session.sql, context).await?;
             self.sessions.release(session);
         }
@@ -393,6 +393,9 @@ impl<'a> LoadCoordinator<'a> {
             self.candidates.remove(&request);
             let table = self.tables.get_mut(&request);
             if let Some(job) = table.and_then(|table| table.next_job(self.lanes.reached)) {
+                if matches!(job, LoadJob::RunGroup(_)) {
+                    self.candidates.insert(request);
+                }
                 self.turn = request;
                 return Some((request, job));
             }

@@ -1,11 +1,10 @@
-//! Runs the DDL that was deferred until after the first copy.
+//! Runs a statement that was deferred until after the first copy, and retries those that failed.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::backoff::BackOff;
-use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::store::deferred::{self, DeferredRow};
 use walbraid_wire::Sql;
 
@@ -83,38 +82,38 @@ pub(super) async fn retry_failed(sql: &Sql, stream: &str) -> Result<(), Failure>
     deferred::clear_errors(sql, stream).await
 }
 
-/// Runs the statements of `table`, or all. A statement that fails is kept with its error. All
-/// statements are run only as long as every table is ready.
-pub(super) async fn run(
-    sql: &Sql,
-    context: &LoaderContext,
-    table: Option<&TableName>,
-) -> Result<(), Failure> {
-    while let Some(row) = deferred::find_due(sql, &context.stream.name, table).await? {
-        attempt(sql, context, &row, table.is_some()).await?;
-    }
-    Ok(())
-}
-
 /// Runs a statement once, and returns whether it succeeded. A new error is logged and stored.
-async fn attempt(
+pub(super) async fn attempt(
     sql: &Sql,
     context: &LoaderContext,
     row: &DeferredRow,
     is_part_of_copy: bool,
 ) -> Result<bool, Failure> {
     let stored = read_statement(row);
-    let statement = stored.sql.as_str();
     let lock = if stored.attaches_index {
         ATTACH_LOCK
     } else {
         ""
     };
     let delete = deferred::delete_sql(row.id);
-    let batch = format!("{BEGIN}; {lock} {statement}\n; {delete}; COMMIT");
+    let body = format!("{lock} {}\n; {delete}", stored.sql);
+    attempt_as(sql, context, row, &body, is_part_of_copy).await
+}
+
+/// Like [`attempt`], with the SQL of the transaction, which must delete or replace the row.
+pub(super) async fn attempt_as(
+    sql: &Sql,
+    context: &LoaderContext,
+    row: &DeferredRow,
+    body: &str,
+    is_part_of_copy: bool,
+) -> Result<bool, Failure> {
+    let batch = format!("{BEGIN}; {body}; COMMIT");
     let Err(error) = sql.batch_execute(&batch).await else {
         return Ok(true);
     };
+    let stored = read_statement(row);
+    let statement = stored.sql.as_str();
     let is_unqualified = error.as_db_error().is_some_and(needs_search_path);
     sql.batch_execute("ROLLBACK").await?;
     match redact(error) {

@@ -21,11 +21,11 @@ use walbraid_subscriber::store::table_sync::steps;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use super::ddl;
 use super::parked::ReplayContext;
 use super::replay::TableReplay;
 use super::sessions::{self, LoaderSession, LoaderSessions};
 use super::store::{self, SyncRow};
+use super::{ddl, ddl_order};
 use crate::table_sync::{Reason, State};
 
 /// A table whose parked changes were to be applied.
@@ -68,7 +68,7 @@ pub(crate) async fn finish_copies(
         ended.push(EndedCopy { table, error });
     }
     if let Some(session) = sessions.take(context).await? {
-        ddl::run(&session.sql, context, None).await?;
+        ddl_order::run_all(&session.sql, &mut sessions, context).await?;
         sessions.release(session);
     }
     sessions.close().await;
@@ -94,7 +94,7 @@ async fn finish_table(
         out_of_sync::insert(control, &context.stream.name, &mark).await?;
         marks::copies::cancel_repair(control, row.id).await?;
     }
-    ddl::run(sql, context, Some(&row.name)).await?;
+    ddl_order::run_table(sql, context, &row.name).await?;
     let reading = ReplayContext {
         loader: context,
         session: sql,

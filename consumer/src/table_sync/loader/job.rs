@@ -10,20 +10,21 @@ use walbraid_subscriber::sequences;
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 
 use super::context::LoaderContext;
-use super::ddl;
+use super::ddl_order::{self, StatementGroup};
 use super::load::{self, TableLoad};
 use super::plan::LoadPlan;
 use super::replay::TableReplay;
 use super::sessions::LoaderSession;
 use super::store::SyncRow;
 
-/// A step. Only chunks of the same table run concurrently.
+/// A step. Of one table's steps, only chunks and groups of statements run concurrently.
 pub(super) enum LoadJob {
     Begin(Arc<TableCopy>),
     /// A large chunk has a permit.
     Chunk(Arc<LoadPlan>, Chunk, Option<OwnedSemaphorePermit>),
     Complete(TableLoad),
     BuildIndexes,
+    RunGroup(StatementGroup),
     RaiseSequences,
     CatchUp(Box<TableReplay>, Lsn),
 }
@@ -37,6 +38,9 @@ pub(super) enum LoadOutcome {
     Completed(Option<CopyHorizon>),
     /// The copy would have destroyed another writer's data, and was given up.
     Withheld,
+    /// These must run before the table's other statements.
+    GroupsDue(Vec<StatementGroup>),
+    GroupEnded,
     IndexesBuilt,
     SequencesRaised,
     Replayed {
@@ -71,9 +75,16 @@ impl LoadJob {
                 outcome
             }
             Self::BuildIndexes => {
-                ddl::run(session, context, Some(&row.name)).await?;
+                let groups = ddl_order::advance(session, context, Some(&row.name)).await?;
+                if !groups.is_empty() {
+                    return Ok(LoadOutcome::GroupsDue(groups));
+                }
                 load::analyze(session, context, row).await;
                 LoadOutcome::IndexesBuilt
+            }
+            Self::RunGroup(ids) => {
+                ddl_order::run_group(session, context, &ids, true).await?;
+                LoadOutcome::GroupEnded
             }
             Self::RaiseSequences => {
                 sequences::raise_past_copy(session, &row.name).await?;

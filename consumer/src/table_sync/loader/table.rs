@@ -1,6 +1,6 @@
 //! The loader's state for one table, and the choice of its next step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +9,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::snapshot::{Id, TableCopy};
 
 use super::backlog::BacklogTrend;
+use super::ddl_order::StatementGroup;
 use super::job::{LoadJob, LoadOutcome};
 use super::load::TableLoad;
 use super::replay::TableReplay;
@@ -41,6 +42,8 @@ pub(super) struct SyncTable {
     /// The producer's error that was last stored.
     pub(super) reported: Option<String>,
     pub(super) load: Option<TableLoad>,
+    /// Deferred statements that wait for a session.
+    groups: VecDeque<StatementGroup>,
     /// Sequences must be raised past the copied rows. The lanes do it for parked changes.
     needs_sequences: bool,
     replay: Option<Box<TableReplay>>,
@@ -63,6 +66,7 @@ impl SyncTable {
             expected: None,
             reported: None,
             load: None,
+            groups: VecDeque::new(),
             needs_sequences,
             replay: None,
             is_outpaced: false,
@@ -129,7 +133,13 @@ impl SyncTable {
 
     /// The next step other than a chunk.
     pub(super) fn next_job(&mut self, reached: Lsn) -> Option<LoadJob> {
-        if self.running > 0 || self.is_obsolete {
+        if self.is_obsolete {
+            return None;
+        }
+        if let Some(group) = self.groups.pop_front() {
+            return Some(LoadJob::RunGroup(group));
+        }
+        if self.running > 0 {
             return None;
         }
         if self.row.state < State::CatchingUp {
@@ -177,7 +187,8 @@ impl SyncTable {
                 self.row.snapshot_lsn = Some(lsn);
                 self.load = Some(load);
             }
-            LoadOutcome::Chunk { .. } => {}
+            LoadOutcome::Chunk { .. } | LoadOutcome::GroupEnded => {}
+            LoadOutcome::GroupsDue(groups) => self.groups = groups.into(),
             LoadOutcome::Completed(horizon) => {
                 self.row.state = State::CatchingUp;
                 self.row.horizon = horizon;
@@ -264,6 +275,22 @@ mod tests {
             let found = [table.needs_copy(), table.can_hand_over(Lsn(100))];
             assert_eq!(found, expected, "case {index}");
         }
+    }
+
+    #[test]
+    fn later_statements_wait_for_all_groups() {
+        let mut table = create_table(State::CatchingUp);
+        table.row.has_ddl = true;
+        table.finish(LoadOutcome::GroupsDue(vec![vec![1], vec![2]]));
+        for id in [1, 2] {
+            let job = table.next_job(Lsn(100));
+            assert!(matches!(job, Some(LoadJob::RunGroup(ids)) if ids == [id]));
+            table.running += 1;
+        }
+        assert!(table.next_job(Lsn(100)).is_none());
+        table.running = 0;
+        let job = table.next_job(Lsn(100));
+        assert!(matches!(job, Some(LoadJob::BuildIndexes)));
     }
 
     #[test]

@@ -5,15 +5,18 @@
 
 pub mod builds;
 
+use std::sync::LazyLock;
+
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Row;
 use tokio_postgres::types::{PgLsn, ToSql, Type};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Lsn, StopKind};
+use walbraid_schemas::{Lsn, StopKind, quote};
 use walbraid_wire::Sql;
 
 use super::schema::{self, SchemaFeature};
+use crate::database::catalog::Session;
 use crate::database::encoding::{escaped, unescaped};
 
 /// A subquery: the LSN below which all lanes of stream `$1` have applied or parked everything.
@@ -37,6 +40,13 @@ const IS_BUILD: &str = r#"coalesce(to_jsonb(d) ->> 'kind' = 'index build',
 /// The columns of [`DeferredFacts`].
 const FACT_COLUMNS: &str = "kind, uses, checked_key, index_name, index_table, index_target, \
     index_definition, is_unique, parent_index, commit_lsn, follow_ups";
+
+/// A condition: every table of stream `$1` is ready.
+const IS_READY: &str =
+    "NOT EXISTS (SELECT FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready')";
+
+/// The most statements that [`list_due`] returns.
+const DUE_ROWS_MAX: usize = 500;
 
 /// The role of a statement.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -65,9 +75,9 @@ pub struct DeferredFacts {
     pub uses: Vec<NamePair>,
     /// If it adds a foreign key and checks the rows: the quoted table and constraint.
     pub checked_key: Option<(String, String)>,
-    /// The index. This and the following columns belong to an index build.
+    /// The index of a build, or of a statement that may run beside other CREATE INDEX statements.
     pub index_name: Option<NamePair>,
-    /// The index's table.
+    /// The index's table. This and the following columns belong to an index build.
     pub index_table: Option<NamePair>,
     /// The table under whose name the rows are published and copied.
     pub index_target: Option<NamePair>,
@@ -123,14 +133,23 @@ async fn select(
     (relation, condition, limit): (&str, &str, &str),
     parameters: &[(&(dyn ToSql + Sync), Type)],
 ) -> Result<Vec<DeferredRow>, Failure> {
-    let select = format!(
+    let select = select_sql(relation, condition, limit);
+    let rows = sql.query_typed(&select, parameters).await?;
+    rows.iter().map(read_row).collect()
+}
+
+fn select_sql(relation: &str, condition: &str, limit: &str) -> String {
+    format!(
         "SELECT to_jsonb(d)::text FROM (
              SELECT * FROM walbraid.{relation} d WHERE stream = $1 AND {condition}
              ORDER BY id LIMIT {limit}) d
          ORDER BY id"
-    );
-    let rows = sql.query_typed(&select, parameters).await?;
-    rows.iter().map(read_row).collect()
+    )
+}
+
+fn select_due_sql(choice: &str) -> String {
+    let condition = format!("error IS NULL AND {} AND {choice}", is_due_sql());
+    select_sql("deferred_ddl_writer", &condition, &DUE_ROWS_MAX.to_string())
 }
 
 /// A FROM clause for one row with the facts in the parameter `$number`.
@@ -221,33 +240,41 @@ pub async fn read_without_lsn(sql: &Sql, stream: &str) -> Result<Vec<DeferredRow
     select(sql, query, &[(&stream, Type::TEXT)]).await
 }
 
-/// The next statement to run after the load of `table`. Without a table, it is the next of all
+/// The next statements to run after the load of `table`. Without a table, they are the next of all
 /// statements, provided that every table is ready.
-pub async fn find_due(
-    sql: &Sql,
+pub async fn list_due(
+    session: &Session,
     stream: &str,
     table: Option<&TableName>,
-) -> Result<Option<DeferredRow>, Failure> {
-    let choice = match table {
-        Some(_) => "(table_schema, table_name) = ($2, $3)",
-        None => {
-            "NOT EXISTS (SELECT FROM walbraid.table_sync_writer
-                         WHERE stream = $1 AND state <> 'ready')"
-        }
+) -> Result<Vec<DeferredRow>, Failure> {
+    static OF_TABLE: LazyLock<String> =
+        LazyLock::new(|| select_due_sql("(table_schema, table_name) = ($2, $3)"));
+    static OF_STREAM: LazyLock<String> = LazyLock::new(|| select_due_sql(IS_READY));
+    let rows = if table.is_some() {
+        let (schema, name) = escape_table(session, table);
+        session
+            .query(OF_TABLE.as_str(), &[&stream, &schema, &name])
+            .await?
+    } else {
+        session.query(OF_STREAM.as_str(), &[&stream]).await?
     };
-    let condition = format!("error IS NULL AND {} AND {choice}", is_due_sql());
-    let (schema, name) = escape_table(sql, table);
-    let rows = select(
-        sql,
-        ("deferred_ddl_writer", condition.as_str(), "1"),
-        &[
-            (&stream, Type::TEXT),
-            (&schema, Type::TEXT),
-            (&name, Type::TEXT),
-        ],
-    )
-    .await?;
-    Ok(rows.into_iter().next())
+    rows.iter().map(read_row).collect()
+}
+
+/// A statement from [`list_due`], if it is still due. One that is part of a copy does not wait for
+/// other tables.
+pub async fn find_due(
+    session: &Session,
+    stream: &str,
+    id: i32,
+    is_part_of_copy: bool,
+) -> Result<Option<DeferredRow>, Failure> {
+    static SELECT: LazyLock<String> =
+        LazyLock::new(|| select_due_sql(&format!("id = $2 AND ($3 OR {IS_READY})")));
+    let rows = session
+        .query(SELECT.as_str(), &[&stream, &id, &is_part_of_copy])
+        .await?;
+    rows.first().map(read_row).transpose()
 }
 
 /// The first failed statement whose id is above `id`.
@@ -275,6 +302,17 @@ pub async fn clear_errors(sql: &Sql, stream: &str) -> Result<(), Failure> {
 /// The SQL that deletes a statement, for the batch that runs it.
 pub fn delete_sql(id: i32) -> String {
     format!("DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}")
+}
+
+/// The SQL that replaces a statement by the stored text of its remainder, for the batch that runs
+/// its first part. If `is_complete` holds by then, the statement is deleted.
+pub fn replace_sql(id: i32, remainder: &str, is_complete: &str) -> String {
+    format!(
+        "{} AND {is_complete}; \
+         UPDATE walbraid.deferred_ddl_writer SET statement = {} WHERE id = {id}",
+        delete_sql(id),
+        quote::literal(remainder)
+    )
 }
 
 /// Deletes a statement, and returns it if it was still there.
