@@ -11,7 +11,8 @@ use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
 use super::{Config, ServerSides, TARGET_VARIABLES, validated, value};
 
 const REVERSE_SUFFIX: &str = "_reverse";
-const MOVED_SUFFIX: &str = "_moved";
+/// The end of the slot and the topic of an export that has moved an odd number of times.
+pub(crate) const MOVED_SUFFIX: &str = "_moved";
 
 /// The starts of the keys that a moved export, which has no subscriber, leaves out.
 const SUBSCRIBER_KEYS: [&str; 5] = [
@@ -137,7 +138,7 @@ impl ConfigDraft {
         let is_shared = owner.is_none() && self.get("subscriber.url").is_some();
         for key in ["publisher.slot", "kafka.topic"] {
             let name = self.get(key).unwrap_or_default() + if is_shared { "_events" } else { "" };
-            moved.set(key, toggle_suffix(&name, MOVED_SUFFIX));
+            moved.set(key, name_moved(&name));
         }
         if let Some(reverse) = owner.map(Self::reverse) {
             for key in ["stream", "publisher.publication"] {
@@ -215,6 +216,11 @@ impl ConfigDraft {
 /// The name in the other direction. Reversing twice gives the first name again.
 pub(crate) fn reverse_name(name: &str) -> String {
     toggle_suffix(name, REVERSE_SUFFIX)
+}
+
+/// The name after an export's move. Moving twice gives the first name again.
+pub(crate) fn name_moved(name: &str) -> String {
+    toggle_suffix(name, MOVED_SUFFIX)
 }
 
 fn toggle_suffix(name: &str, suffix: &str) -> String {

@@ -13,6 +13,7 @@ use walbraid_schemas::quote::literal;
 
 use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, select_published};
 use crate::config::Config;
+use crate::config::draft::MOVED_SUFFIX;
 use crate::script::{PIN_SEARCH_PATH, do_block, locks};
 use crate::session::Session;
 use crate::text::count_of;
@@ -25,9 +26,6 @@ const RECORDED_EXPORTS: &str = "
 SELECT DISTINCT unnest(string_to_array(substring(description,
     '(?n)^walbraid set REPLICA IDENTITY FULL instead of .* for exports (.+)$'), ' ')) AS export_name
 FROM pg_description WHERE classoid = 'pg_type'::regclass";
-
-/// The end of the slot and the topic of an export that has moved an odd number of times.
-pub(crate) const MOVED_SUFFIX: &str = "_moved";
 
 /// The tables that one export wants whole rows of.
 pub(crate) struct WholeRowRule {

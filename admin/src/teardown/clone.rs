@@ -4,6 +4,7 @@ use walbraid_producer::log::reader;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::export::{ExportTeardown, find_own_stream};
+use super::kept_export::ExportFate;
 use super::report::TeardownReport;
 use super::{OnLoss, remove_shared, unapplied};
 use crate::config::Config;
@@ -30,7 +31,9 @@ pub(super) async fn remove_unjoined(
     let stream = find_own_stream(config, id, options, incarnation, report).await?;
     let mut export = None;
     if stream.is_some() {
-        export = ExportTeardown::prepare(config, options, on_loss, report).await?;
+        export =
+            ExportTeardown::prepare(config, options, ExportFate::FollowsStream, on_loss, report)
+                .await?;
         let loss = "no clone has applied the changes in the topic";
         unapplied::confirm(&config.stream, &[loss.to_owned()], on_loss).await?;
     }

@@ -21,7 +21,7 @@ use crate::subscriber::fan_out;
 /// The start of every configuration file that a cutover writes.
 const CUTOVER_HEADER: &str = "# Written by walbraid cutover";
 
-/// What a teardown does with the configuration's export.
+/// The effect of a teardown on the configuration's export.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum ExportFate {
     /// It goes with the stream, if there is an export at all.

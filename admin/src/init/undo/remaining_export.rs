@@ -5,9 +5,9 @@
 //! when it is repeated after the export's end.
 
 use crate::config::Config;
+use crate::config::draft::name_moved;
 use crate::options::SqlServer;
 use crate::publisher::capture::SLOTS_OF_DATABASE;
-use crate::publisher::whole_rows::MOVED_SUFFIX;
 use crate::script::text_array;
 
 /// The names under which a stream's export can outlive it on one server.
@@ -94,12 +94,5 @@ END;\n",
             self.select_slot(),
             text_array(&needed)
         )
-    }
-}
-
-fn name_moved(slot: &str) -> String {
-    match slot.strip_suffix(MOVED_SUFFIX) {
-        Some(first) => first.to_owned(),
-        None => format!("{slot}{MOVED_SUFFIX}"),
     }
 }
