@@ -124,6 +124,11 @@ impl TableCreation {
         if !self.misordered.contains(&object.id) {
             object.notes.extend(object.facts.remove_entry("inherits"));
         }
+        if self.is_validated_separately(original) {
+            object
+                .facts
+                .insert("not valid".to_owned(), "true".to_owned());
+        }
         if object.kind() == ObjectKind::Column && object.is_inherited() {
             let is_required = |column: &CatalogObject| column.fact("not null").is_some();
             match object.fact("not null") {
@@ -162,6 +167,27 @@ impl TableCreation {
             .filter(|name| self.scope.tables.contains_key(name))
     }
 
+    /// Validating a foreign key in a separate statement does not block writes. The loader does so
+    /// by itself unless partitions are involved. Before PostgreSQL 18, the key of a partitioned
+    /// table cannot be NOT VALID.
+    fn is_validated_separately(&self, key: &CatalogObject) -> bool {
+        let involves_partitions = |note: &str| {
+            let id = ObjectId::new(ObjectKind::Table, key.note(note));
+            let mut tables = self.source.ancestors(&id);
+            tables.any(|table| table.fact("partition key").is_some())
+        };
+        self.defers
+            && key.kind() == ObjectKind::ForeignKey
+            && (involves_partitions("table") || involves_partitions("references"))
+            && key.fact("not valid").is_none()
+            && key
+                .fact("definition")
+                .is_some_and(|one| !one.ends_with(" NOT ENFORCED"))
+            && self
+                .parent(key)
+                .is_some_and(|table| table.fact("partition key").is_none())
+    }
+
     /// Adds a step to the deferred statements if it waits for a load, and returns whether it does.
     ///
     /// A partitioned table's index follows those of its partitions, and then only adopts them.
@@ -169,7 +195,7 @@ impl TableCreation {
         let Some(object) = self.source.get(&step.object) else {
             return false;
         };
-        let statement = DeferredStatement::new(step, &self.source);
+        let mut statement = DeferredStatement::new(step, &self.source);
         if let Some(table) = self
             .parent(object)
             .filter(|_| self.source.is_built_after_load(object, &self.late_keys))
@@ -185,6 +211,11 @@ impl TableCreation {
         let is_checked = matches!(object.kind(), ObjectKind::ForeignKey | ObjectKind::Column);
         if step.timing != StepTiming::Late || !is_checked && object.fact("not valid").is_none() {
             return false;
+        }
+        if self.is_validated_separately(object) {
+            statement.checked_key = None;
+            batch.deferred.push((None, statement.clone()));
+            statement.sql = statements::validate(object);
         }
         batch.deferred.push((None, statement));
         true

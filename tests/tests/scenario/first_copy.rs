@@ -137,6 +137,29 @@ mod long {
         pipeline.terminate().await;
     }
 
+    #[tokio::test]
+    async fn foreign_keys_that_involve_partitions_are_validated_separately() {
+        let bed = Bed::new().await;
+        let schema = "CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
+            CREATE TABLE leaf PARTITION OF p DEFAULT;
+            CREATE TABLE c (id int PRIMARY KEY REFERENCES p, v int REFERENCES leaf);
+            ALTER TABLE leaf ADD FOREIGN KEY (id) REFERENCES c";
+        bed.publisher().await.run(schema).await;
+        let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
+        pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+        let subscriber = bed.subscriber().await;
+        let stored = "SELECT count(*) = 3 FROM walbraid.deferred_ddl WHERE statement ~ 'VALIDATE'";
+        assert!(subscriber.holds(stored).await);
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        let valid = "SELECT count(*) = 3 FROM pg_constraint
+            WHERE connamespace = 'public'::regnamespace AND contype = 'f' AND conparentid = 0
+                AND convalidated";
+        assert!(subscriber.holds(valid).await);
+        pipeline.terminate().await;
+    }
+
     async fn set_up_late_key(bed: &Bed, option: &str) -> Pipeline {
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher
