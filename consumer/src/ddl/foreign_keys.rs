@@ -1,5 +1,6 @@
 //! Postpones the check of foreign keys while one of their tables is being copied.
 
+use tokio_postgres::error::SqlState;
 use walbraid_catalog::DeferredStatement;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
@@ -28,11 +29,12 @@ pub(super) async fn postpone_check(
     (table, key): (&str, &str),
     addition: Option<&DeferredStatement>,
 ) -> Result<(), Failure> {
+    // The loader may have added the key as NOT VALID since `addition` was read.
     if let Some(addition) = addition
         && let sql = addition.sql.trim_end().trim_end_matches(';')
         && attempt(session, &format!("{sql} NOT VALID"))
             .await?
-            .is_some()
+            .is_some_and(|refusal| *refusal.code() != SqlState::DUPLICATE_OBJECT)
     {
         // Before PostgreSQL 18, a partitioned table cannot have such a key.
         return table_sync::defer_statement(session, stream, None, addition).await;
