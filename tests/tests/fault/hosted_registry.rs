@@ -244,27 +244,36 @@ mod long {
         let (bed, registry, mut config) = hosted().await;
         config
             .text("registry", "token_command", "echo first-token")
+            .text("ddl", "mode", "replicate")
             .text("sequences", "mode", "replicate");
         let mut inserts = Vec::new();
+        let mut migration = Vec::new();
+        let mut later_inserts = Vec::new();
         for number in 1..=12 {
             let columns = format!("id serial PRIMARY KEY, v{number} int");
             bed.both(&format!("CREATE TABLE t{number} ({columns})"))
                 .await;
             inserts.push(format!("INSERT INTO t{number} VALUES (5000, {number})"));
+            migration.push(format!("ALTER TABLE t{number} RENAME v{number} TO old"));
+            migration.push(format!("ALTER TABLE t{number} ADD v{number} text"));
+            later_inserts.push(format!("INSERT INTO t{number} VALUES (900000, 0, 'new')"));
         }
         let mut pipeline = start(&bed, &config).await;
         pipeline.consumer.take().unwrap().terminate().await;
-        publish(&bed, &inserts.join("; ")).await;
+        for statements in [inserts, migration, later_inserts] {
+            publish(&bed, &statements.join("; ")).await;
+        }
         pipeline.terminate().await;
         registry.call(json!(["wipe", false])).await;
         pipeline.start_consumer();
         let subscriber = bed.subscriber().await;
         until("the rows have arrived", PATIENCE, async || {
-            let has_rows = "SELECT EXISTS (TABLE t12)";
+            let has_rows = "SELECT count(*) = 2 FROM t12";
             subscriber.holds(has_rows).await.then_some(())
         })
         .await;
-        assert!(subscriber.holds("SELECT nextval('t7_id_seq') > 5000").await);
+        let is_raised = "SELECT nextval('t7_id_seq') > 900000";
+        assert!(subscriber.holds(is_raised).await);
         bed.assert_equal().await;
         pipeline.terminate().await;
     }
