@@ -29,6 +29,7 @@
 
 mod gathering;
 mod rows;
+pub(crate) mod waiting;
 
 use std::sync::Arc;
 
@@ -92,11 +93,6 @@ impl Sharing {
             _ => Self::Inserts,
         }
     }
-}
-
-/// Whether the order between changes of these tables matters.
-pub(crate) fn interact(one: &Mapped, other: &Mapped) -> bool {
-    one.relation().oid == other.relation().oid || one.reach().meets(other.reach())
 }
 
 /// An UPDATE under REPLICA IDENTITY FULL without its old row, if it keeps the row's key. That is

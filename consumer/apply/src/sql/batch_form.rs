@@ -39,7 +39,7 @@ pub struct Allowed {
 
 /// How far a change of a table's rows reaches, or may look. Changes of different tables that do not
 /// meet may trade places inside a target transaction.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum BatchReach {
     /// Anywhere: something fires or is called that may look at other tables.
     #[default]

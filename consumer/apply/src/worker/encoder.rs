@@ -134,7 +134,7 @@ impl ChangeEncoder {
 
     /// Writes every change that was held back.
     pub(super) fn finish(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
-        self.write_folds(|_| true, out);
+        self.write_folds(None, out);
         self.gathering.end();
         self.write_ready(out);
     }

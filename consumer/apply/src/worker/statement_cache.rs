@@ -10,13 +10,18 @@ use super::pending::StatementOutput;
 use super::sink::{Prepared, Sink};
 use crate::sql::statement::Statement;
 
-/// Statements kept on a session.
-const STATEMENTS_MAX: usize = 1_000;
+/// The estimated memory of a session's plans. It holds all statements of 800 narrow tables.
+const PLANS_BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// A plan's memory on the server is about this, plus [`PLAN_BYTES_PER_SQL_BYTE`] for its text.
+const PLAN_BASE_BYTES: usize = 8 * 1024;
+const PLAN_BYTES_PER_SQL_BYTE: usize = 64;
 
 #[derive(Debug)]
 struct StatementEntry {
     name: String,
     used: u64,
+    plan_bytes: usize,
 }
 
 /// All statements of a session but those that frame a unit.
@@ -24,6 +29,7 @@ struct StatementEntry {
 pub(super) struct StatementCache {
     by_id: HashMap<u64, StatementEntry>,
     clock: u64,
+    plans_bytes: usize,
 }
 
 impl StatementCache {
@@ -34,7 +40,7 @@ impl StatementCache {
         out: &mut StatementOutput<'_, impl Sink>,
     ) -> Prepared<'a> {
         let id = statement.id();
-        if self.by_id.len() >= STATEMENTS_MAX && !self.by_id.contains_key(&id) {
+        if self.plans_bytes >= PLANS_BYTES_MAX && !self.by_id.contains_key(&id) {
             self.evict(out);
         }
         let entry = self.by_id.entry(id).or_insert_with(|| {
@@ -43,7 +49,13 @@ impl StatementCache {
                 name: &name,
                 statement,
             });
-            StatementEntry { name, used: 0 }
+            let plan_bytes = PLAN_BASE_BYTES + PLAN_BYTES_PER_SQL_BYTE * statement.sql().len();
+            self.plans_bytes += plan_bytes;
+            StatementEntry {
+                name,
+                used: 0,
+                plan_bytes,
+            }
         });
         self.clock += 1;
         entry.used = self.clock;
@@ -57,14 +69,19 @@ impl StatementCache {
         let entries = self.by_id.iter();
         let mut ages: Vec<(u64, u64)> = entries.map(|(id, entry)| (entry.used, *id)).collect();
         ages.sort_unstable();
-        for (_, id) in ages.into_iter().take(STATEMENTS_MAX / 8) {
+        for (_, id) in ages {
+            if self.plans_bytes <= PLANS_BYTES_MAX / 8 * 7 {
+                break;
+            }
             out.unconfirmed(id).close(&self.forget(id));
         }
     }
 
     /// Forgets a statement and returns the name to close.
     pub(super) fn forget(&mut self, id: u64) -> String {
-        self.by_id.remove(&id);
+        if let Some(entry) = self.by_id.remove(&id) {
+            self.plans_bytes -= entry.plan_bytes;
+        }
         name_of(id)
     }
 }

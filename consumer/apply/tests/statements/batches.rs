@@ -17,7 +17,7 @@ use walbraid_schemas::table::{Identity, Table};
 
 use Value::{Bool, Bytes as Binary, Float8, Int, NotSent, Null, Text, Unchanged};
 
-use crate::tables::{delete, insert, mapped, relation, table, update};
+use crate::tables::{delete, insert, mapped, relation, table, tuple, update};
 
 const COLUMNS: [&str; 2] = ["!id:int4", "v:text"];
 
@@ -185,6 +185,18 @@ fn tables_that_stand_apart_need_not_take_turns() {
     assert_eq!(turns(calling(None, true)), pair.repeat(9));
     // A default does not run where the column is published.
     assert_eq!(turns(calling(Some(1), true)), both);
+}
+
+#[test]
+fn hundreds_of_tables_keep_their_batches() {
+    let table = table(Identity::Default, &COLUMNS);
+    let targets = Vec::from_iter((1..=600).map(|oid| mapped(&table, Relation { oid, ..shape() })));
+    let changes = Vec::from_iter((0..600 * 9_u32).map(|number| Change::Insert {
+        table: number % 600,
+        new: tuple(&table, &[Int(number.into()), Null]),
+    }));
+    let expected = Vec::from_iter((0..600).map(|place| (Some(Form::Copy), place, 9, true)));
+    assert_eq!(written(&changes, &targets, Sharing::All), expected);
 }
 
 /// The table was altered between them, in the same transaction or unit.

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
+use super::waiting::{TABLE_BYTES, WaitingTables};
 use super::{
     COPY_ROWS_MIN, Form, JOIN_ROWS_MAX, JOIN_ROWS_MIN, ROW_BYTES_MAX, Rows, Sharing, form_of,
-    interact, omit_old_row,
+    omit_old_row,
 };
 use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
@@ -21,11 +22,8 @@ use crate::sql::statement::{Mask, Statement};
 /// Bytes of rows in one statement.
 const RUN_BYTES_MAX: usize = 256 * 1024;
 
-/// Bytes of rows that wait in all.
-const WAITING_BYTES_MAX: usize = 1024 * 1024;
-
-/// Tables whose changes wait; each change looks for its own among them.
-const RUNS_MAX: usize = 32;
+/// Bytes of all runs that wait.
+const WAITING_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Changes of one table that may share a statement, in their order.
 #[derive(Debug)]
@@ -73,16 +71,6 @@ impl Run {
     /// The statement that one of them has alone.
     pub fn single(&self) -> &Arc<Statement> {
         &self.single
-    }
-
-    fn is_of(&self, mapped: &Mapped) -> bool {
-        self.mapped.id() == mapped.id()
-    }
-
-    /// True if the order matters between these changes and one of that table, of which there is
-    /// another mapping for each shape that the publisher's table has had.
-    fn meets(&self, mapped: &Mapped) -> bool {
-        interact(&self.mapped, mapped)
     }
 
     pub(crate) fn new(
@@ -144,8 +132,8 @@ fn is_large(change: &Change) -> bool {
 /// Changes of one target transaction on their way to their statements.
 #[derive(Debug, Default)]
 pub struct Gathering {
-    /// The table first that was first to wait.
-    waiting: Vec<Run>,
+    waiting: WaitingTables<Run>,
+    waiting_bytes: usize,
     ready: VecDeque<Run>,
 }
 
@@ -187,20 +175,27 @@ impl Gathering {
             self.make_way(change, targets);
             return Ok(false);
         };
-        let bytes: usize = self.waiting.iter().map(|run| run.rows.size_bytes()).sum();
-        let is_full = bytes >= WAITING_BYTES_MAX || self.waiting.len() >= RUNS_MAX;
-        self.release(|run| !run.is_of(mapped) && (is_full || run.meets(mapped)));
-        if self.add(form, mapped, &single, builder, place) {
-            return Ok(true);
+        if self.waiting_bytes >= WAITING_BYTES_MAX {
+            self.end();
         }
-        // What waits of the table is of another kind, or full, or has the same key.
-        self.release(|run| run.is_of(mapped));
-        Ok(self.add(form, mapped, &single, builder, place))
+        let own = self.waiting.get_mut(mapped);
+        if !own.is_some_and(|run| run.take(form, &single, builder, place)) {
+            // The table has no run, or one that is of another kind, is full, or has the same key.
+            self.release(Some(&**mapped));
+            let mut run = Run::new(form, mapped, &single, builder.absent());
+            if !run.take(form, &single, builder, place) {
+                return Ok(false);
+            }
+            self.waiting.insert(mapped, run);
+            self.waiting_bytes += TABLE_BYTES;
+        }
+        self.waiting_bytes += builder.parameters().encoded().len();
+        Ok(true)
     }
 
     /// Nothing waits any longer.
     pub fn end(&mut self) {
-        self.release(|_| true);
+        self.release(None);
     }
 
     /// The next statement to be written.
@@ -213,33 +208,13 @@ impl Gathering {
         if matches!(change, Change::Message { .. }) {
             return;
         }
-        match table_of(change, targets) {
-            Some(mapped) => self.release(|run| run.meets(mapped)),
-            None => self.end(),
-        }
+        self.release(table_of(change, targets).map(|mapped| &**mapped));
     }
 
-    fn release(&mut self, which: impl Fn(&Run) -> bool) {
-        self.ready
-            .extend(self.waiting.extract_if(.., |run| which(run)));
-    }
-
-    fn add(
-        &mut self,
-        form: Form,
-        mapped: &Arc<Mapped>,
-        single: &Arc<Statement>,
-        builder: &Builder,
-        place: Place,
-    ) -> bool {
-        if let Some(own) = self.waiting.iter_mut().find(|run| run.is_of(mapped)) {
-            return own.take(form, single, builder, place);
+    fn release(&mut self, before: Option<&Mapped>) {
+        for run in self.waiting.take_before(before) {
+            self.waiting_bytes -= TABLE_BYTES + run.rows.size_bytes();
+            self.ready.push_back(run);
         }
-        let mut run = Run::new(form, mapped, single, builder.absent());
-        let is_taken = run.take(form, single, builder, place);
-        if is_taken {
-            self.waiting.push(run);
-        }
-        is_taken
     }
 }

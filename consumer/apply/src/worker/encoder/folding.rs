@@ -8,7 +8,7 @@ use walbraid_schemas::envelope::Change;
 
 use super::ChangeEncoder;
 use super::fallback::TableFallback;
-use crate::change::batch::interact;
+use crate::change::batch::waiting::{TABLE_BYTES, WaitingTables};
 use crate::change::failure::{Failure, Place};
 use crate::change::fold::{FoldedCounts, NetRun, TableFold};
 use crate::mapping::{Mapped, Target, table_of};
@@ -16,17 +16,15 @@ use crate::sql::count_check::{ExpectedCount, check_no_reader};
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
-/// Row bytes after which all folds are written. It bounds what enters the sink at once.
+/// Bytes after which all folds are written. It bounds what enters the sink at once.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Each change searches the folds linearly.
-const TABLES_MAX: usize = 128;
 
 /// The folds of the current unit.
 #[derive(Debug, Default)]
 pub(in crate::worker) struct Folding {
     is_enabled: bool,
     has_checked_readers: bool,
-    tables: Vec<TableFold>,
+    tables: WaitingTables<TableFold>,
     bytes: usize,
     /// Set if a net change could not be written. The unit must then rerun row by row.
     pub(in crate::worker) failure: Option<Box<Failure>>,
@@ -55,57 +53,53 @@ impl ChangeEncoder {
             return false;
         }
         let Some(mapped) = table_of(change, targets) else {
-            self.write_folds(|_| true, out);
+            self.write_folds(None, out);
             return false;
         };
-        if self.folding.bytes >= BYTES_MAX || self.folding.tables.len() >= TABLES_MAX {
-            self.folding.bytes = 0;
-            self.write_folds(|_| true, out);
+        if self.folding.bytes >= BYTES_MAX {
+            self.write_folds(None, out);
         }
-        let known = self
-            .folding
-            .tables
-            .iter()
-            .position(|fold| fold.mapped.id() == mapped.id());
+        let is_known = self.folding.tables.get_mut(mapped).is_some();
         let is_guarded = self.guards.apply_to(mapped);
         let can_guard = || self.group.is_active() && self.guards.can_fold(mapped);
         if !mapped.batch().allowed.fold
             || mapped.has_reader()
             || fallback == Some(TableFallback::Unfolded)
-            || is_guarded && known.is_none() && !can_guard()
+            || is_guarded && !is_known && !can_guard()
         {
-            self.write_folds(|other| interact(mapped, other), out);
+            self.write_folds(Some(&**mapped), out);
             return false;
         }
-        let index = known.unwrap_or_else(|| {
+        if !is_known {
             self.gathering.make_way(change, targets);
             self.write_ready(out);
-            self.write_folds(|other| interact(mapped, other), out);
+            self.write_folds(Some(&**mapped), out);
             let keeps_updates = fallback == Some(TableFallback::Ordered);
             let fold = TableFold::new(mapped, keeps_updates, is_guarded);
-            self.folding.tables.push(fold);
-            self.folding.tables.len() - 1
-        });
-        let added = self.folding.tables[index].add(change, place);
+            self.folding.tables.insert(mapped, fold);
+            self.folding.bytes += TABLE_BYTES;
+        }
+        let fold = self.folding.tables.get_mut(mapped);
+        let added = fold.and_then(|fold| fold.add(change, place));
         match added {
             Some(bytes) => self.folding.bytes += bytes,
-            None => self.write_folds(|other| interact(mapped, other), out),
+            None => self.write_folds(Some(&**mapped), out),
         }
         added.is_some()
     }
 
-    /// Writes and forgets the folds of the selected tables.
+    /// Writes and forgets the folds that must precede a change of `before`, or all folds.
     pub(super) fn write_folds(
         &mut self,
-        select: impl Fn(&Mapped) -> bool,
+        before: Option<&Mapped>,
         out: &mut StatementOutput<'_, impl Sink>,
     ) {
-        let due = self
-            .folding
-            .tables
-            .extract_if(.., |fold| select(&fold.mapped));
-        for fold in due.collect::<Vec<_>>() {
+        for fold in self.folding.tables.take_before(before) {
+            self.folding.bytes -= TABLE_BYTES;
             self.write_fold(fold, out);
+        }
+        if before.is_none() {
+            self.folding.bytes = 0;
         }
     }
 

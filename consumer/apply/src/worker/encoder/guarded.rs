@@ -26,7 +26,7 @@ use crate::worker::sink::Sink;
 use crate::worker::summary::CountedOperation;
 
 /// Beyond this many guarded statements, all are generated again.
-const STATEMENTS_MAX: usize = 1_000;
+const STATEMENTS_MAX: usize = 2_500;
 
 /// After a rerun, so many units expect further conflicts.
 const CAUTIOUS_UNITS: u32 = 1_000;
