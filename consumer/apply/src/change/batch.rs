@@ -9,7 +9,7 @@
 //!   order.
 //! - **UPDATE** and **DELETE** joined with arrays, for rows that are found by a unique index. The
 //!   order in which the server takes the rows is its own, so no key may be there twice
-//!   ([`Rows::add`]), none may change, and nothing else that is unique may be assigned. The server
+//!   ([`Rows::add`]), and none may change. Other unique values can at worst collide. The server
 //!   says how many rows it changed: fewer than it was given means that some were not found.
 //!
 //! Where one statement for many rows could mean something else than one for each, a table never

@@ -124,7 +124,6 @@ impl Allowed {
                 && assigns
                 && !looks(false)
                 && !may_move
-                && !hindrances.several_unique
                 && joins(Operation::UpdateByNew),
             delete: joins(Operation::Delete),
             reach: match (is_partitioned, hindrances.is_partition) {

@@ -146,7 +146,8 @@ impl JoinArrays {
         let (arrays, names): (Vec<_>, Vec<_>) = (arrays.collect(), names.collect());
         let (arrays, names) = (arrays.join(", "), names.join(", "));
         let limit = "LIMIT pg_catalog.cardinality($1)";
-        let rows = format!("SELECT * FROM ROWS FROM ({arrays}) AS v {limit}");
+        // In FROM, each array would first be copied into a tuple store.
+        let rows = format!("SELECT {arrays} {limit}");
         let sql = sql(&format!("({rows}) AS v ({names})"));
         Statement::new(StatementText::of_types(sql, self.types), expect)
     }

@@ -112,6 +112,9 @@ fn changes_that_are_alike_share_a_statement() {
         &updates(&table, most + 1),
         &[(Form::Update, most, true), (Form::Update, 1, false)],
     );
+    let document = "x".repeat(4_000);
+    let large = Vec::from_iter((0..9).map(|id| update(&table, None, &[Int(id), Text(&document)])));
+    check(&large, &[(Form::Update, 9, false)]);
     // Another operation ends what was gathered, and so does a key that is there already.
     let mixed = [inserts(&table, 9), updates(&table, 9), updates(&table, 9)].concat();
     check(
@@ -291,7 +294,7 @@ fn a_table_has_the_forms_that_mean_the_same() {
         (
             "another unique index",
             || hindered(|one| one.several_unique = true),
-            &[Form::Copy, Form::Delete],
+            ALL,
         ),
         (
             "a check that may look at rows",
@@ -433,7 +436,7 @@ fn what_a_batch_says() {
             .collect();
         let names: Vec<String> = (1..=count).map(|number| format!("c{number}")).collect();
         format!(
-            "(SELECT * FROM ROWS FROM ({}) AS v LIMIT pg_catalog.cardinality($1)) AS v ({})",
+            "(SELECT {} LIMIT pg_catalog.cardinality($1)) AS v ({})",
             unnests.join(", "),
             names.join(", ")
         )

@@ -22,6 +22,11 @@ use crate::sql::statement::{Mask, Statement};
 /// Bytes of rows in one statement.
 const RUN_BYTES_MAX: usize = 256 * 1024;
 
+/// A join parses each value twice. For a row larger than this, plus [`JOIN_COLUMN_BYTES`] for each
+/// column, that costs more than a statement of its own.
+const JOIN_ROW_BYTES_MAX: usize = 2 * 1024;
+const JOIN_COLUMN_BYTES: usize = 64;
+
 /// Bytes of all runs that wait.
 const WAITING_BYTES_MAX: usize = 2 * 1024 * 1024;
 
@@ -58,13 +63,16 @@ impl Run {
         &self.places
     }
 
-    /// The statement for all of them; none if they are too few for it to be cheaper.
+    /// The statement for all of them; none if they are too few or too large for it to be cheaper.
     pub fn statement(&self) -> Option<Arc<Statement>> {
         let least = match self.form {
             Form::Copy => COPY_ROWS_MIN,
             Form::Update | Form::Delete => JOIN_ROWS_MIN,
         };
-        let is_worth_it = self.rows.len() >= least;
+        let row_bytes_max = JOIN_ROW_BYTES_MAX + JOIN_COLUMN_BYTES * self.mapped.columns().len();
+        let is_bulky =
+            self.form == Form::Update && self.rows.size_bytes() > self.rows.len() * row_bytes_max;
+        let is_worth_it = self.rows.len() >= least && !is_bulky;
         is_worth_it.then(|| self.mapped.batch_statement(self.form, &self.absent))
     }
 
