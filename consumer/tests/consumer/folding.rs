@@ -1,5 +1,7 @@
 //! Folded apply against a twin table whose trigger forces one statement per change.
 
+mod long;
+
 use std::collections::BTreeMap;
 
 use walbraid_schemas::{Change, StopKind, Table, Value};

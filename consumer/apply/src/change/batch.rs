@@ -20,7 +20,6 @@
 //! - a published column that the subscriber generates: its value has to be compared;
 //! - a function that a CHECK calls, or the default of a column that is not published, and that may
 //!   look at rows: it would not see those of the same statement;
-//! - for a join many partitions, all of which it would lock;
 //! - for COPY a column that is not published and whose type is a domain: COPY puts NULL there
 //!   without asking the domain. And a row some of whose columns are not sent.
 //!

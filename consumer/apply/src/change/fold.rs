@@ -18,7 +18,7 @@ use walbraid_schemas::envelope::{Change, OldKind, OldTuple};
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::row::{self, Reader, Value};
 
-use crate::change::batch::{Form, JOIN_ROWS_MAX, ROW_BYTES_MAX, Run};
+use crate::change::batch::{Form, ROW_BYTES_MAX, Run};
 use crate::change::binding::Builder;
 use crate::change::failure::Place;
 use crate::mapping::Mapped;
@@ -187,6 +187,17 @@ impl TableFold {
             rows.extend(keys);
         }
         rows.sort_unstable_by_key(|net| (net.effect, net.place.transaction, net.place.change));
+        let hindrances = self.mapped.relation().hindrances;
+        if hindrances.many_partitions && !hindrances.several_unique {
+            // Close keys tend to share a partition, and a join is planned for each that it reaches.
+            rows.sort_by_cached_key(|net| {
+                let is_joined = net.effect != NetEffect::Insert;
+                (
+                    net.effect,
+                    is_joined.then(|| read_sort_key(&self.mapped, &net.row)),
+                )
+            });
+        }
         let targets = [Ok(Arc::clone(&self.mapped))];
         let mut runs: Vec<NetRun> = Vec::new();
         // UPDATEs that lack different TOAST values need different statements.
@@ -199,10 +210,7 @@ impl TableFold {
                 builder.bind_net_source(number, *sources.get(place.transaction)?);
             }
             let index = open.entry((single.id(), effect)).or_insert(usize::MAX);
-            if runs
-                .get(*index)
-                .is_none_or(|net| net.run.rows().len() >= JOIN_ROWS_MAX)
-            {
+            if runs.get(*index).is_none_or(|net| !net.run.has_room()) {
                 *index = runs.len();
                 let run = Run::new(form, &self.mapped, &single, builder.absent());
                 runs.push(NetRun {
@@ -256,6 +264,20 @@ fn read_key(mapped: &Mapped, row: &[u8]) -> Option<(Vec<u8>, bool)> {
         }
     }
     Some((key, is_complete))
+}
+
+/// Bytes that sort roughly like the row's key.
+fn read_sort_key(mapped: &Mapped, row: &[u8]) -> Vec<u8> {
+    let values = Reader::new(mapped.table(), row).zip(mapped.columns());
+    let mut key = Vec::new();
+    for (value, _) in values.filter(|(_, column)| column.compared) {
+        match value {
+            Ok(Value::Int(number)) => key.extend_from_slice(&number.to_be_bytes()),
+            Ok(Value::Text(text)) => key.extend_from_slice(text.as_bytes()),
+            _ => {}
+        }
+    }
+    key
 }
 
 /// The later row, with its absent values taken from the earlier one.

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use crate::sql::batch_text;
+use crate::sql::batch_text::{self, pruning};
 use crate::sql::statement::{Mask, Statement};
 use crate::table::column::{MappedColumn, Operation};
 use crate::table::column_map::ColumnMap;
@@ -35,6 +35,8 @@ pub struct Allowed {
     /// Nothing on the subscriber can observe a row's intermediate versions.
     pub(crate) fold: bool,
     pub(crate) reach: BatchReach,
+    /// The most rows in a join, if the table has many partitions.
+    pub(crate) pruned_rows_max: Option<usize>,
 }
 
 /// How far a change of a table's rows reaches, or may look. Changes of different tables that do not
@@ -93,8 +95,7 @@ impl Allowed {
         let in_array = |mapped: &MappedColumn| relation.columns[mapped.column].array_oid.is_some();
         let may_move = columns.iter().any(MappedColumn::may_move);
         let assigns = columns.iter().any(|mapped| !mapped.always);
-        // A join looks into all partitions: the server cannot know the values when it plans it.
-        let by_key = matches!(lookup, Lookup::Unique(_)) && !hindrances.many_partitions;
+        let by_key = matches!(lookup, Lookup::Unique(_));
         let is_partitioned = relation.kind == RelationKind::Partitioned;
         let joins = |operation: Operation| {
             let taken = |mapped: &&MappedColumn| match operation {
@@ -126,6 +127,7 @@ impl Allowed {
                 && !may_move
                 && joins(Operation::UpdateByNew),
             delete: joins(Operation::Delete),
+            pruned_rows_max: pruning::limit_rows(map),
             reach: match (is_partitioned, hindrances.is_partition) {
                 _ if looks(true) => BatchReach::Anything,
                 (true, false) => BatchReach::Root,

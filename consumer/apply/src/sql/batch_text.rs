@@ -9,6 +9,8 @@
 //! when the statement was planned. Without it a table of five rows is read whole, and is so until
 //! the next ANALYZE, whatever it has grown to.
 
+pub(crate) mod pruning;
+
 use crate::sql::condition::{equal_any, equal_looked_up};
 use crate::sql::conversion::from_text;
 use crate::sql::statement::{Expect, Mask, Statement, StatementText, touch};
@@ -51,12 +53,17 @@ pub(crate) fn update(mapped: &ColumnMap, absent: &Mask) -> Statement {
     let operation = Operation::UpdateByNew;
     let mut arrays = JoinArrays::default();
     let mut values = vec![String::new(); mapped.columns().len()];
+    let mut key = Vec::new();
     for (place, target) in mapped.columns().iter().enumerate() {
         if !absent.contains(place) && operation.takes(target) {
             values[place] = arrays.add_column(&relation.columns[target.column]);
+            key.extend(target.compared.then_some(arrays.count()));
         }
     }
-    arrays.statement(Expect::UpdatedRow, |from| update_sql(mapped, &values, from))
+    let pruned = pruning::write_condition(mapped, &key);
+    arrays.statement(Expect::UpdatedRow, |from| {
+        update_sql(mapped, &values, from) + &pruned
+    })
 }
 
 /// An UPDATE joined with `from`. `values` are by published column, and empty for an absent one.
@@ -97,7 +104,10 @@ pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
             Expect::DeletedRow,
         );
     }
-    arrays.statement(Expect::DeletedRow, |from| delete_sql(mapped, &values, from))
+    let pruned = pruning::write_condition(mapped, &Vec::from_iter(1..=arrays.count()));
+    arrays.statement(Expect::DeletedRow, |from| {
+        delete_sql(mapped, &values, from) + &pruned
+    })
 }
 
 /// A DELETE joined with `from`. `values` are by published column.

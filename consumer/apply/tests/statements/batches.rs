@@ -289,7 +289,7 @@ fn a_table_has_the_forms_that_mean_the_same() {
         (
             "many partitions",
             || hindered(|one| one.many_partitions = true),
-            &[Form::Copy],
+            ALL,
         ),
         (
             "another unique index",

@@ -98,6 +98,13 @@ impl Run {
         }
     }
 
+    /// Whether a join, or a statement of a fold, may take another row.
+    pub(crate) fn has_room(&self) -> bool {
+        let pruned = self.mapped.batch().allowed.pruned_rows_max;
+        let limit = pruned.filter(|_| self.form != Form::Copy);
+        self.rows.len() < limit.unwrap_or(JOIN_ROWS_MAX)
+    }
+
     /// Appends the row that was built last. The caller knows that its key is new.
     pub(crate) fn push(&mut self, builder: &Builder, place: Place) {
         self.rows.push(builder.parameters());
@@ -116,8 +123,7 @@ impl Run {
                     true
                 }
                 Form::Update | Form::Delete => {
-                    self.rows.len() < JOIN_ROWS_MAX
-                        && self.rows.add(builder.parameters(), &self.key)
+                    self.has_room() && self.rows.add(builder.parameters(), &self.key)
                 }
             };
         if is_taken {

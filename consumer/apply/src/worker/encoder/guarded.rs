@@ -121,7 +121,10 @@ impl Guards {
     /// Whether a guarded group can fold this table, provided that any unit could.
     pub(super) fn can_fold(&self, mapped: &Mapped) -> bool {
         let can_guard = |handling| can_guard_folds(mapped.column_map(), handling);
-        !self.examines && mapped.handling().is_some_and(can_guard)
+        // A guarded join would lock every partition.
+        !self.examines
+            && !mapped.relation().hindrances.many_partitions
+            && mapped.handling().is_some_and(can_guard)
     }
 
     /// The statement for net changes of a guarded fold. `None` if the table has no handling.
