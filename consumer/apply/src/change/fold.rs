@@ -10,6 +10,8 @@
 //! A *guarded* fold is that of a table under `last_update_wins`. Each net change competes with the
 //! commit time of the row's last change, and resolves its conflict instead of counting rows.
 
+mod keyless;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use walbraid_schemas::envelope::{Change, OldKind, OldTuple};
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::row::{self, Reader, Value};
 
+use self::keyless::KeylessRows;
 use crate::change::batch::{Form, ROW_BYTES_MAX, Run};
 use crate::change::binding::Builder;
 use crate::change::failure::Place;
@@ -69,6 +72,8 @@ struct NetRow {
     row: Bytes,
     /// Where the last change of the row is in the unit.
     place: Place,
+    /// How many DELETEs of the same keyless row precede this one. They cannot share a statement.
+    duplicate: usize,
 }
 
 /// How many of the publisher's changes a fold stands for.
@@ -113,6 +118,7 @@ pub(crate) struct TableFold {
     pub(crate) mapped: Arc<Mapped>,
     pub(crate) folded: FoldedCounts,
     rows: HashMap<Vec<u8>, NetRow>,
+    keyless: KeylessRows,
     /// No two changes are combined into an UPDATE.
     keeps_updates: bool,
     is_guarded: bool,
@@ -124,6 +130,7 @@ impl TableFold {
             mapped: Arc::clone(mapped),
             folded: FoldedCounts::default(),
             rows: HashMap::new(),
+            keyless: KeylessRows::default(),
             keeps_updates,
             is_guarded,
         }
@@ -139,6 +146,14 @@ impl TableFold {
             Change::Delete { old, .. } => (NetEffect::Delete, &old.row, &mut folded.deletes),
             Change::Truncate { .. } | Change::Message { .. } => return None,
         };
+        if self.mapped.batch().allowed.is_keyless {
+            if matches!(change, Change::Delete { old, .. } if old.kind != OldKind::Full) {
+                return None;
+            }
+            self.keyless.add(&self.mapped, effect, row, place)?;
+            *count += 1;
+            return Some(row.len());
+        }
         let (key, is_complete) = read_key(&self.mapped, row)?;
         let needs_all =
             effect == NetEffect::Insert || effect == NetEffect::Update && self.is_guarded;
@@ -154,6 +169,7 @@ impl TableFold {
             effect,
             row: row.clone(),
             place,
+            duplicate: 0,
         };
         if let Some(earlier) = self.rows.get_mut(&key) {
             net.effect = earlier.effect.then(effect)?;
@@ -178,6 +194,7 @@ impl TableFold {
         sources: &[TransactionSource],
     ) -> Option<Vec<NetRun>> {
         let mut rows: Vec<NetRow> = self.rows.into_values().collect();
+        self.keyless.append_to(&mut rows);
         if self.is_guarded {
             let inserted = rows.iter().filter(|net| net.effect == NetEffect::Insert);
             let keys = Vec::from_iter(inserted.map(|net| NetRow {
@@ -201,15 +218,23 @@ impl TableFold {
         let targets = [Ok(Arc::clone(&self.mapped))];
         let mut runs: Vec<NetRun> = Vec::new();
         // UPDATEs that lack different TOAST values need different statements.
-        let mut open: HashMap<(u64, NetEffect), usize> = HashMap::new();
-        for (number, NetRow { effect, row, place }) in rows.into_iter().enumerate() {
+        let mut open: HashMap<(u64, NetEffect, usize), usize> = HashMap::new();
+        for (number, net) in rows.into_iter().enumerate() {
+            let NetRow {
+                effect,
+                row,
+                place,
+                duplicate,
+            } = net;
             let (form, change) = net_change(effect, row);
             let single = builder.build_text(&change, &targets).ok()??;
             let guarded = effect.guarded_verb().filter(|_| self.is_guarded);
             if guarded.is_some() {
                 builder.bind_net_source(number, *sources.get(place.transaction)?);
             }
-            let index = open.entry((single.id(), effect)).or_insert(usize::MAX);
+            let index = open
+                .entry((single.id(), effect, duplicate))
+                .or_insert(usize::MAX);
             if runs.get(*index).is_none_or(|net| !net.run.has_room()) {
                 *index = runs.len();
                 let run = Run::new(form, &self.mapped, &single, builder.absent());
@@ -239,7 +264,8 @@ fn net_change(effect: NetEffect, row: Bytes) -> (Form, Change) {
         ),
         NetEffect::Delete | NetEffect::Transient | NetEffect::InsertedKey => {
             let old = OldTuple {
-                kind: OldKind::Key,
+                // Unlike a key, a keyless row may contain NULL.
+                kind: OldKind::Full,
                 row,
             };
             (Form::Delete, Change::Delete { table, old })

@@ -34,6 +34,8 @@ pub struct Allowed {
     delete: bool,
     /// Nothing on the subscriber can observe a row's intermediate versions.
     pub(crate) fold: bool,
+    /// The table has an index but no key, and a fold compares its whole rows.
+    pub(crate) is_keyless: bool,
     pub(crate) reach: BatchReach,
     /// The most rows in a join, if the table has many partitions.
     pub(crate) pruned_rows_max: Option<usize>,
@@ -112,13 +114,20 @@ impl Allowed {
         let rounds_key = columns
             .iter()
             .any(|mapped| mapped.compared && mapped.rounds);
+        let is_keyless = matches!(lookup, Lookup::Row(_))
+            && !is_partitioned
+            && !hindrances.several_unique
+            // Only an indexed column under REPLICA IDENTITY FULL has this flag.
+            && columns.iter().any(|mapped| mapped.nulls_apart)
+            && columns.iter().all(|one| one.compared && in_array(one));
         Self {
+            is_keyless,
             fold: !generates
                 && assigns
                 && !looks(true)
                 && !may_move
                 && !rounds_key
-                && joins(Operation::Delete)
+                && (is_keyless || joins(Operation::Delete))
                 && relation.columns.iter().enumerate().all(is_replaceable),
             copy: !generates && !fills_a_domain && !looks(true) && !columns.is_empty(),
             update: !generates

@@ -9,6 +9,7 @@
 //! when the statement was planned. Without it a table of five rows is read whole, and is so until
 //! the next ANALYZE, whatever it has grown to.
 
+mod keyless;
 pub(crate) mod pruning;
 
 use crate::sql::condition::{equal_any, equal_looked_up};
@@ -16,6 +17,7 @@ use crate::sql::conversion::from_text;
 use crate::sql::statement::{Expect, Mask, Statement, StatementText, touch};
 use crate::table::column::Operation;
 use crate::table::column_map::ColumnMap;
+use crate::table::lookup::Lookup;
 use crate::table::relation::{Column, RelationKind};
 use crate::text::quote;
 
@@ -86,6 +88,9 @@ pub(super) fn update_sql(mapped: &ColumnMap, values: &[String], from: &str) -> S
 
 /// DELETE of rows that are found by their old key.
 pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
+    if matches!(mapped.lookup(), Lookup::Row(_)) {
+        return keyless::delete(mapped);
+    }
     let relation = mapped.relation();
     let mut arrays = JoinArrays::default();
     let mut values = vec![String::new(); mapped.columns().len()];

@@ -1,10 +1,11 @@
 //! Folds of tables that need statements of their own.
 
-use walbraid_schemas::Value;
+use walbraid_schemas::{Change, Identity, OldKind, OldTuple, Table, Value};
 
-use crate::batches::consume;
-use crate::bed::Bed;
-use crate::log::{delete, table, update};
+use crate::batches::{SINGLY, consume, differences, singly};
+use crate::bed::{Bed, connect};
+use crate::log::{delete, encode, insert, table, update};
+use crate::values::Random;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joins_on_many_partitions_pass_a_locked_partition() {
@@ -37,6 +38,77 @@ async fn joins_on_many_partitions_pass_a_locked_partition() {
         assert_eq!(bed.value(counts).await, "710 690");
         assert_eq!(metrics.batched_rows.get(), 1_380);
         consumer.stop().await;
+        bed.done().await;
+    }
+}
+
+/// Deletes the row `(0, NULL)`, and then inserts and deletes rows that are often equal.
+fn draw_keyless_history(index: u32, shape: &Table) -> Vec<Change> {
+    let mut random = Random::new(1);
+    let values = [Value::Null, Value::Text("1.0"), Value::Text("1.00")];
+    let mut rows = vec![encode(shape, &[Value::Int(0), Value::Null])];
+    let changes = (0..1_600).map(|number| {
+        let deletes = if number < 1_000 { 3 } else { 7 };
+        if number == 0 || !rows.is_empty() && random.below(10) < deletes {
+            let row = rows.swap_remove(random.below(rows.len() as u64) as usize);
+            let old = OldTuple {
+                kind: OldKind::Full,
+                row,
+            };
+            return Change::Delete { table: index, old };
+        }
+        let row = [
+            Value::Int(random.below(30) as i64),
+            values[random.below(3) as usize],
+        ];
+        rows.push(encode(shape, &row));
+        insert(index, shape, &row)
+    });
+    changes.collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keyless_rows_end_equal_folded_and_beside_a_local_writer() {
+    for has_writer in [false, true] {
+        let create = |name| {
+            format!(
+                "CREATE TABLE {name} (k int, v numeric); CREATE INDEX ON {name} (k);
+                 INSERT INTO {name} VALUES (0, NULL);"
+            )
+        };
+        let schema = [create("a"), create("b"), SINGLY.to_owned(), singly("b")].concat();
+        let bed = Bed::new("multiset", &schema).await;
+        let shapes = ["a", "b"].map(|name| Table {
+            identity: Identity::Full,
+            ..table(name, &["k int4*", "v numeric*"])
+        });
+        let tables = [
+            bed.log.table(&shapes[0]).await,
+            bed.log.table(&shapes[1]).await,
+        ];
+        let folded = draw_keyless_history(0, &shapes[0]);
+        let twin = draw_keyless_history(1, &shapes[1]);
+        let local = connect(&bed.url).await;
+        if has_writer {
+            let write = "BEGIN; UPDATE a SET v = 7; UPDATE b SET v = 7";
+            local.batch_execute(write).await.unwrap();
+        }
+        for (one, other) in folded.chunks(1_000).zip(twin.chunks(1_000)) {
+            bed.log.transaction(&tables, [one, other].concat()).await;
+        }
+        let (consumer, metrics) = consume(&bed, bed.config());
+        if has_writer {
+            let waits = "SELECT count(*) > 0 FROM pg_stat_activity
+                         WHERE datname = current_database() AND wait_event = 'transactionid'";
+            bed.until("it waits", async || bed.value(waits).await == "true")
+                .await;
+            local.batch_execute("COMMIT").await.unwrap();
+        }
+        bed.drained().await;
+        assert_eq!(differences(&bed, "a", "b").await, [""; 0]);
+        assert_eq!(metrics.batched_rows.get() > 1_500, !has_writer);
+        consumer.stop().await;
+        let _ = local.close().await;
         bed.done().await;
     }
 }

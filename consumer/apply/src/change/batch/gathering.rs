@@ -67,6 +67,8 @@ impl Run {
     pub fn statement(&self) -> Option<Arc<Statement>> {
         let least = match self.form {
             Form::Copy => COPY_ROWS_MIN,
+            // The statement for one row would need its locator.
+            Form::Delete if self.mapped.batch().allowed.is_keyless => 1,
             Form::Update | Form::Delete => JOIN_ROWS_MIN,
         };
         let row_bytes_max = JOIN_ROW_BYTES_MAX + JOIN_COLUMN_BYTES * self.mapped.columns().len();

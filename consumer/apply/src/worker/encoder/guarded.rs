@@ -121,8 +121,9 @@ impl Guards {
     /// Whether a guarded group can fold this table, provided that any unit could.
     pub(super) fn can_fold(&self, mapped: &Mapped) -> bool {
         let can_guard = |handling| can_guard_folds(mapped.column_map(), handling);
-        // A guarded join would lock every partition.
+        // A guarded join needs a key, and would lock every partition.
         !self.examines
+            && !mapped.batch().allowed.is_keyless
             && !mapped.relation().hindrances.many_partitions
             && mapped.handling().is_some_and(can_guard)
     }
