@@ -36,6 +36,8 @@ pub struct Allowed {
     pub(crate) fold: bool,
     /// The table has an index but no key, and a fold compares its whole rows.
     pub(crate) is_keyless: bool,
+    /// Only a function in a CHECK or a default keeps other tables' changes from passing its own.
+    pub(crate) postpone: bool,
     pub(crate) reach: BatchReach,
     /// The most rows in a join, if the table has many partitions.
     pub(crate) pruned_rows_max: Option<usize>,
@@ -122,6 +124,7 @@ impl Allowed {
             && columns.iter().all(|one| one.compared && in_array(one));
         Self {
             is_keyless,
+            postpone: looks(true) && !generates,
             fold: !generates
                 && assigns
                 && !looks(true)

@@ -9,6 +9,7 @@
 //! when the statement was planned. Without it a table of five rows is read whole, and is so until
 //! the next ANALYZE, whatever it has grown to.
 
+pub(crate) mod access;
 mod keyless;
 pub(crate) mod pruning;
 

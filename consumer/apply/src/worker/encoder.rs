@@ -4,6 +4,7 @@ mod fallback;
 mod folding;
 mod group;
 mod guarded;
+mod postponing;
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use self::fallback::{Fallbacks, TableFallback};
 use self::folding::Folding;
 use self::group::GroupGuard;
 use self::guarded::Guards;
+use self::postponing::PostponedQueue;
 use super::pending::{ExpectedReply, StatementOutput};
 use super::settings::Settings;
 use super::sink::Sink;
@@ -48,6 +50,7 @@ pub(super) struct ChangeEncoder {
     group: GroupGuard,
     pub(super) folding: Folding,
     pub(super) fallbacks: Fallbacks,
+    pub(super) postponed: PostponedQueue,
 }
 
 impl ChangeEncoder {
@@ -65,12 +68,14 @@ impl ChangeEncoder {
             group: GroupGuard::default(),
             folding: Folding::default(),
             fallbacks: Fallbacks::default(),
+            postponed: PostponedQueue::default(),
         }
     }
 
     /// Starts the next unit.
     pub(super) fn begin(&mut self, sharing: Sharing, unit: &Unit, commit: Commit) {
         self.folding = Folding::new(sharing.folds(unit));
+        self.postponed.begin(sharing.folds(unit));
         if sharing == Sharing::All {
             self.fallbacks.age();
         }
@@ -110,6 +115,9 @@ impl ChangeEncoder {
         if let Some(mapped) = mapped {
             self.mark_if_older_than_stream(mapped, place, out);
         }
+        if self.postpone(change, targets, place, out) {
+            return Ok(());
+        }
         let fallback = mapped.and_then(|mapped| self.fallbacks.get(mapped.relation().oid));
         if self.fold(change, targets, fallback, place, out) {
             return Ok(());
@@ -134,6 +142,7 @@ impl ChangeEncoder {
 
     /// Writes every change that was held back.
     pub(super) fn finish(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+        self.write_postponed(out);
         self.write_folds(None, out);
         self.gathering.end();
         self.write_ready(out);
@@ -146,6 +155,9 @@ impl ChangeEncoder {
         place: Place,
         out: &mut StatementOutput<'_, impl Sink>,
     ) -> Result<(), BuildError> {
+        if !matches!(change, Change::Message { .. }) {
+            self.write_postponed(out);
+        }
         let Some(statement) = self.builder.build(change, targets)? else {
             return Ok(());
         };
@@ -230,6 +242,7 @@ impl ChangeEncoder {
 
     /// Writes one statement for each row of a run that is too short for a batch.
     fn write_rows(&mut self, run: &Run, out: &mut StatementOutput<'_, impl Sink>) {
+        self.write_postponed(out);
         let is_marked = run.form() == Form::Update && run.mapped().handling().is_some();
         let noting = (is_marked && self.checks_in_sql)
             .then(|| run.single().noting_form(run.mapped().column_map()))

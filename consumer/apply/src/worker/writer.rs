@@ -92,6 +92,7 @@ impl UnitWriter {
     pub(super) fn statement_failed(&mut self, batched: Option<u32>, failure: &Failure) {
         if let Some(relation) = batched {
             self.encoder.fallbacks.record(relation, failure);
+            self.encoder.postponed.record_failure(relation);
         }
     }
 

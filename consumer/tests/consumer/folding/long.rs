@@ -112,3 +112,36 @@ async fn keyless_rows_end_equal_folded_and_beside_a_local_writer() {
         bed.done().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_ends_batches_only_if_it_uses_their_tables() {
+    let read = "(SELECT v FROM public.counter)";
+    // What the function logs and returns, and the changes that are batched.
+    for (logged, expected, batched) in [("$1", "$1", 600), (read, "$1", 0), ("$1", read, 0)] {
+        let create = format!(
+            "CREATE TABLE counter (id int PRIMARY KEY, v int); INSERT INTO counter VALUES (1, 0);
+             CREATE TABLE seen (id int, v int);
+             CREATE FUNCTION fits(int) RETURNS bool LANGUAGE plpgsql AS 'BEGIN
+                 INSERT INTO public.seen VALUES ($1, {logged}); RETURN $1 = {expected}; END';
+             CREATE TABLE checked (id int PRIMARY KEY CHECK (fits(id)))"
+        );
+        let bed = Bed::new("postponed", &create).await;
+        let counter = table("counter", &["id int4*", "v int4"]);
+        let checked = table("checked", &["id int4*"]);
+        let tables = [bed.log.table(&counter).await, bed.log.table(&checked).await];
+        let changes = (1..=600).map(Value::Int).flat_map(|id| {
+            [
+                update(0, &counter, &[Value::Int(1), id]),
+                insert(1, &checked, &[id]),
+            ]
+        });
+        bed.log.transaction(&tables, changes.collect()).await;
+        let (consumer, metrics) = consume(&bed, bed.config());
+        bed.drained().await;
+        let seen = "SELECT count(*) FROM checked JOIN seen USING (id) WHERE v = id";
+        assert_eq!(bed.value(seen).await, "600");
+        assert_eq!(metrics.batched_rows.get(), batched);
+        consumer.stop().await;
+        bed.done().await;
+    }
+}
