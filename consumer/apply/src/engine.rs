@@ -73,7 +73,7 @@ use crate::protocol::event::{CommitTag, Event};
 use crate::schedule::pace::Pace;
 use crate::schedule::retry_rule::Cause;
 use crate::schedule::scheduler::WorkerId;
-use crate::schedule::trial::{ScalingProbe, UnitWork};
+use crate::schedule::trial::ScalingProbe;
 use crate::transaction::buffer::{Buffer, Buffered};
 use crate::transaction::frontier::Frontier;
 use crate::transaction::record::Record;
@@ -383,16 +383,7 @@ impl Engine {
         self.pending.lanes.committed(ending.end_lsn);
         self.pending.resolver.applied(ending.end_lsn);
         self.pending.tally.busy_us += busy_us;
-        let transactions = unit.transactions.len();
-        self.measure(
-            now_ms,
-            &unit,
-            UnitWork {
-                transactions,
-                changes,
-                busy_us,
-            },
-        );
+        self.measure(now_ms, &unit, changes, busy_us);
         self.recovered(now_ms, &ending, actions);
     }
 

@@ -13,6 +13,7 @@
 use super::Engine;
 use crate::change::batch::Sharing;
 use crate::protocol::action::Action;
+use crate::schedule::cpu_cost::CpuEstimator;
 use crate::schedule::pace::Workers;
 use crate::schedule::trial::UnitWork;
 use crate::transaction::unit::Unit;
@@ -28,6 +29,7 @@ pub(super) struct WorkerPoolSize {
     /// When one may be asked for again.
     connect_at_ms: u64,
     look: Option<DemandSample>,
+    cpu: CpuEstimator,
 }
 
 /// How many workers are needed, looked at for a while.
@@ -84,9 +86,22 @@ impl WorkerPoolSize {
 impl Engine {
     /// Updates the wanted number of workers after a commit. Units that were formed for a single
     /// worker run alone even after others have joined, so they do not count against those.
-    pub(super) fn measure(&mut self, now_ms: u64, unit: &Unit, work: UnitWork) {
+    pub(super) fn measure(&mut self, now_ms: u64, unit: &Unit, changes: usize, busy_us: u64) {
+        let extra_us = if self.trial.is_backlog_long() {
+            0.0
+        } else {
+            self.crew.cpu.estimate_extra_us(unit, changes)
+        };
+        let work = UnitWork {
+            transactions: unit.transactions.len(),
+            changes,
+            busy_us,
+            extra_us,
+        };
         let behind = !self.window.is_empty();
         if Some(unit.id) <= self.filling.last_serial || self.pace.workers() == 1 {
+            let planning_us = self.crew.cpu.estimate_planning_us();
+            self.trial.track_backlog(work, behind, planning_us);
             self.trial.serial(now_ms, work);
             if unit.group_skew_ms().is_some() {
                 let can_fold = Sharing::of(unit, false).folds(unit);
@@ -98,6 +113,9 @@ impl Engine {
         }
         self.pace
             .worked(work.transactions, work.changes, work.busy_us, behind);
+        if !work.is_slow() {
+            self.pace.keep_unit_size();
+        }
         if matches!(self.config.workers, Workers::Auto { .. }) && !self.trial.is_open(now_ms) {
             self.pace.at_most(1);
         }

@@ -145,6 +145,11 @@ impl Pace {
         }
     }
 
+    /// Follows [`Self::worked`] for a unit that did not wait, so that units stay large.
+    pub(crate) fn keep_unit_size(&mut self) {
+        self.is_latest_slow = false;
+    }
+
     /// Adjusts the size of units on several connections after one was formed.
     pub(crate) fn formed(&mut self, is_independent: bool) {
         let step = match is_independent {

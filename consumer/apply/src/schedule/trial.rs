@@ -2,6 +2,9 @@
 //!
 //! Slow transactions may be waiting, which more workers overlap, or short of CPU, which more
 //! workers make worse. The two look alike from one connection, so both rates are measured.
+//!
+//! A trial costs sessions, plans and the batches of large units. If the work's own CPU cost
+//! explains its time, the trial therefore waits until the backlog has lasted for a while.
 
 use crate::schedule::pace::{cheap_us, is_slow};
 
@@ -21,6 +24,10 @@ const LARGE_UNIT: usize = 256;
 const CHEAP_MS: u64 = 3_000;
 /// For how long large guarded groups must have been slow. The first ones also build their plans.
 const SLOW_GROUPS_US: u64 = 400_000;
+/// For how long one worker must have been behind with CPU-heavy work before others are tried. A
+/// multiple of a session's planning time is added.
+const HEAVY_BACKLOG_US: f64 = 5_000_000.0;
+const PLANNING_FACTOR: f64 = 10.0;
 
 /// A committed unit.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +35,8 @@ pub(crate) struct UnitWork {
     pub(crate) transactions: usize,
     pub(crate) changes: usize,
     pub(crate) busy_us: u64,
+    /// The CPU time for large rows and many tables, which does not count as waiting.
+    pub(crate) extra_us: f64,
 }
 
 impl UnitWork {
@@ -38,7 +47,12 @@ impl UnitWork {
 
     /// The most that it takes without waiting. Its transactions share one commit.
     fn cheap_us(self) -> f64 {
-        cheap_us(1.0, self.changes as f64)
+        cheap_us(1.0, self.changes as f64) + self.extra_us
+    }
+
+    /// Whether it may have waited.
+    pub(crate) fn is_slow(self) -> bool {
+        is_slow(self.busy_us as f64, self.cheap_us())
     }
 }
 
@@ -74,9 +88,30 @@ pub(crate) struct ScalingProbe {
     cheap_until_ms: u64,
     /// Busy time of the large guarded groups since the last cheap one.
     slow_groups_us: u64,
+    /// Busy time with slow work and a backlog, less the busy time without.
+    backlog_us: f64,
+    /// The backlog has lasted long enough to try several workers on CPU-heavy work.
+    is_backlog_long: bool,
 }
 
 impl ScalingProbe {
+    /// Follows the backlog of a single worker. `planning_us` is what each further one costs.
+    pub(crate) fn track_backlog(&mut self, work: UnitWork, is_behind: bool, planning_us: f64) {
+        let limit_us = HEAVY_BACKLOG_US + PLANNING_FACTOR * planning_us;
+        let busy_us = work.busy_us as f64;
+        if is_behind && is_slow(busy_us, cheap_us(1.0, work.changes as f64)) {
+            self.backlog_us = (self.backlog_us + busy_us).min(limit_us);
+            self.is_backlog_long |= self.backlog_us >= limit_us;
+        } else {
+            self.backlog_us = (self.backlog_us - busy_us).max(0.0);
+            self.is_backlog_long &= self.backlog_us > 0.0;
+        }
+    }
+
+    pub(crate) fn is_backlog_long(&self) -> bool {
+        self.is_backlog_long
+    }
+
     /// Whether several workers were recently found not to help.
     pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
         now_ms < self.paused_until_ms.max(self.cheap_until_ms)
@@ -92,7 +127,7 @@ impl ScalingProbe {
     /// Records the commit of a unit that was formed for a single worker.
     pub(crate) fn serial(&mut self, now_ms: u64, work: UnitWork) {
         if work.transactions >= LARGE_UNIT {
-            let is_cheap = !is_slow(work.busy_us as f64, work.cheap_us());
+            let is_cheap = !work.is_slow();
             self.cheap_until_ms = if is_cheap { now_ms + CHEAP_MS } else { 0 };
         }
         let kept = BASELINE_US / self.baseline_us.max(BASELINE_US);
@@ -142,7 +177,11 @@ impl ScalingProbe {
                 ..Self::default()
             };
         } else if self.samples >= SAMPLES_MAX {
-            *self = Self::default();
+            *self = Self {
+                backlog_us: self.backlog_us,
+                is_backlog_long: self.is_backlog_long,
+                ..Self::default()
+            };
         } else {
             self.samples += 1;
             self.sample = Some(ParallelSample::starting(now_ms));
@@ -158,6 +197,7 @@ mod tests {
         transactions: 1,
         changes: 4,
         busy_us: 4_000,
+        extra_us: 0.0,
     };
 
     /// The share of five minutes that is spent on several workers, which commit at this interval.
@@ -196,6 +236,7 @@ mod tests {
                 transactions,
                 changes: 4 * transactions,
                 busy_us: transaction_us * transactions as u64,
+                extra_us: 0.0,
             };
             for _ in 0..groups {
                 trial.serial(0, work);
@@ -215,6 +256,7 @@ mod tests {
             transactions: 16,
             changes: 64,
             busy_us: 2_000,
+            extra_us: 0.0,
         };
         for work in [in_turn, without_waits] {
             let mut trial = ScalingProbe::default();

@@ -1,11 +1,18 @@
 //! Units fill up only while old transactions arrive quickly.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
+use walbraid_apply::action::Action;
 use walbraid_apply::engine::Config;
-use walbraid_apply::event::Event;
+use walbraid_apply::event::{CommitTag, Event};
+use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::pace::Workers;
 use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
+use walbraid_schemas::{Body, Change};
 
-use crate::lane::{Lane, config, mapped, part};
+use crate::lane::{Lane, WORKER, config, mapped, part};
+use crate::tables;
 
 /// The largest unit of a subscriber that commits at once.
 fn largest_unit(lag_us: i64, interval_ms: u64) -> usize {
@@ -68,6 +75,68 @@ fn a_distant_subscriber_has_more_work_on_its_way() {
         lane.runs.len()
     };
     assert!(count_queued(true) >= 2 * count_queued(false));
+}
+
+/// Applies 12,000 INSERTs on one worker. Returns when a second worker is requested, and the largest
+/// unit until then.
+fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<u64>, usize) {
+    let mut lane = Lane::new(Config {
+        workers: Workers::Auto { most: 8 },
+        ..Config::default()
+    });
+    let map_table = |oid: u32| -> Target {
+        let mut relation = tables::relation("t", &["id"], &[("t_pkey", 0)]);
+        relation.oid = oid;
+        let table = Mapped::new(tables::table("t", &["id"]), Some(Arc::new(relation)));
+        Ok(Arc::new(table.unwrap()))
+    };
+    let targets: Vec<Target> = (10..10 + table_count).map(map_table).collect();
+    let row = Bytes::from(vec![0_u8; row_bytes]);
+    for target in targets.iter().cycle().take(12_000) {
+        let (previous, end) = lane.next_end();
+        let mut part = part(end, 0, true);
+        part.changes = vec![Change::Insert {
+            table: 0,
+            new: row.clone(),
+        }];
+        lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
+    }
+    let mut largest = 0;
+    while !lane.runs.is_empty() {
+        let (run, unit) = lane.runs.remove(0);
+        let busy_us = change_us * unit.transactions.len() as u64;
+        largest = unit.transactions.len().max(largest);
+        lane.now_ms += busy_us / 1_000;
+        let actions = lane.step(Event::Committed {
+            worker: WORKER,
+            run,
+            unit: unit.id,
+            tag: CommitTag::Commit,
+            busy_us,
+        });
+        if actions.iter().any(|one| matches!(one, Action::Connect)) {
+            return (Some(lane.now_ms), largest);
+        }
+    }
+    (None, largest)
+}
+
+#[test]
+fn large_rows_and_many_tables_get_more_workers_only_after_a_long_backlog() {
+    for (row_bytes, table_count, change_us, second, has_full_units) in [
+        (50, 1, 1_000, Some(0), false),
+        (12_000, 1, 10_000, Some(0), false),
+        (12_000, 1, 1_000, Some(5), true),
+        (1_500, 1, 200, None, true),
+        (50, 600, 200, None, true),
+    ] {
+        let (requested_ms, largest) = drain_backlog(row_bytes, table_count, change_us);
+        assert_eq!(
+            (requested_ms.map(|ms| ms / 1_000), largest == 256),
+            (second, has_full_units),
+            "{row_bytes} bytes, {table_count} tables, {change_us} µs"
+        );
+    }
 }
 
 /// A lane that compares commit times. Its next unit is the first that can be a group.
