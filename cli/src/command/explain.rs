@@ -45,7 +45,13 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
             block(LanesSummary(&shares).text(stream));
         }
         lanes.retain(|lane| !is_merged(lane.lane));
-        lanes.iter().for_each(|lane| block(text(stream, lane)));
+        for lane in &lanes {
+            let mut text = text(stream, lane);
+            if let Some(share) = shares.iter().find(|one| one.lane == lane.lane) {
+                add_slow_tables(share, &mut text);
+            }
+            block(text);
+        }
     }
     Ok(())
 }
@@ -133,6 +139,18 @@ fn text(stream: &str, lane: &LaneExplained) -> String {
             }
             text
         }
+    }
+}
+
+fn add_slow_tables(lane: &LaneShare, text: &mut String) {
+    for slow in &lane.counts.slow_tables {
+        *text += &format!(
+            "\n{} is slow to apply: {} µs for a change ({})\n      {}",
+            printable(&slow.table),
+            slow.change_us,
+            printable(&slow.cause),
+            printable(&slow.remedy)
+        );
     }
 }
 

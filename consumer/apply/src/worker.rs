@@ -16,6 +16,7 @@
 //! | `pending`, `flight` | the replies that are due, and what they add up to for each unit |
 //! | `missing_rows` | the key and values of rows that were not found |
 //! | `server_error` | which change and column an error belongs to |
+//! | `timing`, `slow_tables` | the time of sampled statements, and the tables that are slow |
 
 mod encoder;
 mod flight;
@@ -29,9 +30,11 @@ pub(crate) mod replay;
 mod server_error;
 mod settings;
 mod sink;
+mod slow_tables;
 mod statement_cache;
 mod store;
 mod summary;
+mod timing;
 mod writer;
 
 pub use self::machine::{Next, OutOfStep, Reply, Worker};
@@ -41,4 +44,6 @@ pub use self::peers::Peers;
 pub use self::server_error::ServerError;
 pub use self::settings::Settings;
 pub use self::sink::{Prepared, Sink, StoreRequest};
+#[doc(hidden)]
+pub use self::slow_tables::TableSlowness;
 pub use self::summary::{Counts, SourceCommit, Summary};

@@ -138,8 +138,12 @@ impl WorkerDriver {
             conflicts: ConflictReporter::new(config.conflicts.clone()),
             events,
         };
+        let mut worker = Worker::new(settings, Arc::clone(&config.peers));
+        if config.role == WorkerRole::Lane {
+            worker.time_statements();
+        }
         Self {
-            worker: Worker::new(settings, Arc::clone(&config.peers)),
+            worker,
             sink: SessionSink::new(session, reporter, config.lane_id)
                 .with_ledger(config.ledger.clone()),
             config,
@@ -264,7 +268,7 @@ impl WorkerDriver {
         Ok(true)
     }
 
-    /// Sends the buffer, and accepts orders meanwhile.
+    /// Sends the buffer, and accepts orders meanwhile. Also reads replies, as they are timed.
     async fn send(&mut self) -> Result<(), Failure> {
         loop {
             let may_need_cancel = self.worker.may_need_cancel();
@@ -273,9 +277,9 @@ impl WorkerDriver {
                 biased;
                 sent = session.sender.send_reading(&mut session.receiver) => return Ok(sent?),
                 Some(message) = self.inbox.recv() => self.accept(message),
-                () = tokio::time::sleep(Duration::from_millis(STALL_MS)), if may_need_cancel => {
+                () = tokio::time::sleep(Duration::from_millis(STALL_MS)) => {
                     self.read_replies()?;
-                    if self.worker.send_stalled() {
+                    if may_need_cancel && self.worker.send_stalled() {
                         self.cancel().await;
                     }
                 }

@@ -262,6 +262,10 @@ impl WorkerPool {
         }
     }
 
+    pub(crate) fn share_peers(&self) -> Arc<Peers> {
+        Arc::clone(&self.plan.peers)
+    }
+
     pub(crate) fn is_distant(&self) -> bool {
         self.plan.peers.is_distant()
     }

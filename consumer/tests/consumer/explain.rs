@@ -102,3 +102,35 @@ async fn a_role_that_may_not_write_it_applies_all_the_same() {
     bed.drop_plain_role().await;
     bed.done().await;
 }
+
+mod long {
+    use super::*;
+
+    const STALL: &str = "CREATE OR REPLACE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN PERFORM pg_sleep(0.05); RETURN NULL; END'";
+
+    /// Every transaction changes both tables, so the time of a unit cannot tell them apart.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_slow_table_of_a_transaction_is_named_with_its_trigger() {
+        let bed = Bed::new("slow_table", &format!("{TABLES}; {STALL}")).await;
+        let plain = table("n", &["id int8*"]);
+        let audited = table("audited", &["id int8*"]);
+        let tables = [bed.log.table(&plain).await, bed.log.table(&audited).await];
+        let each = (0..20).map(|id| {
+            let row = [Value::Int(id)];
+            vec![insert(0, &plain, &row), insert(1, &audited, &row)]
+        });
+        bed.log.transactions(&tables, each.collect()).await;
+        let mut config = bed.config();
+        config.apply.workers = Workers::Auto { most: 2 };
+        let consumer = bed.consume_with(config);
+        bed.drained().await;
+        consumer.stop().await;
+        let lanes = explain::read_shares(&bed.sql, &bed.name).await.unwrap();
+        let slowest = &lanes[0].counts.slow_tables[0];
+        assert_eq!(slowest.table, "public.audited");
+        assert_eq!(slowest.cause, "trigger");
+        assert!(slowest.remedy.contains("\"audit\""), "{slowest:?}");
+        bed.done().await;
+    }
+}

@@ -69,6 +69,7 @@ impl LanesSummary<'_> {
             value["transactions_applied"] = json!(lane.transactions);
             value["share"] = json!(share(lane.transactions, self.total()));
             value["cross_lane_waits"] = waits_json(&lane.counts.waits);
+            value["slow_tables"] = json!(lane.counts.slow_tables);
         }
     }
 

@@ -145,6 +145,12 @@ impl Worker {
         self.peers.set_distant(is_distant);
     }
 
+    /// Makes the worker time a sample of its statements, for [`Peers::list_slow_tables`].
+    #[doc(hidden)]
+    pub fn time_statements(&mut self) {
+        self.pending.timer.is_enabled = true;
+    }
+
     /// Queues an order.
     pub fn accept(&mut self, order: Order) {
         self.orders.push(order);
@@ -162,6 +168,7 @@ impl Worker {
 
     /// Writes what can be written now, and returns what the driver must do next.
     pub fn poll(&mut self, now_us: u64, sink: &mut impl Sink) -> Result<Next, OutOfStep> {
+        self.pending.timer.set_time(now_us);
         while self.rollback.is_none() && self.advance(now_us, sink)? {
             self.needs_flush = true;
             if self.writer.stage() == WriteStage::Writing && sink.is_full() {
@@ -329,6 +336,11 @@ impl Worker {
                 return Ok(());
             }
         };
+        if let Some(took_us) = self.pending.time_reply(now_us)
+            && let Some(step) = self.pending.front()
+        {
+            self.peers.lock_times().record_reply(step, rows, took_us);
+        }
         match (self.pending.complete(), self.flights.front_mut()) {
             (Some(ExpectedReply::Commit), Some(_)) => self.committed(tag, now_us, sink),
             (Some(step), Some(flight)) => {

@@ -3,6 +3,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::slow_tables::{TableSlowness, TableTimes};
 
 /// State shared by the workers of one lane.
 #[derive(Debug, Default)]
@@ -12,9 +15,20 @@ pub struct Peers {
     /// Consecutive lock timeouts since the lane's last commit.
     lock_timeouts: AtomicU32,
     is_distant: AtomicBool,
+    times: Mutex<TableTimes>,
 }
 
 impl Peers {
+    /// The tables that are slow to apply, the slowest first.
+    #[doc(hidden)]
+    pub fn list_slow_tables(&self) -> Vec<TableSlowness> {
+        self.lock_times().list_slow()
+    }
+
+    pub(super) fn lock_times(&self) -> MutexGuard<'_, TableTimes> {
+        self.times.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether the workers' round trips to the subscriber are long.
     #[doc(hidden)]
     pub fn is_distant(&self) -> bool {

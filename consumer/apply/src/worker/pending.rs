@@ -5,7 +5,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::sink::Sink;
 use super::summary::CountedOperation;
+use super::timing::StatementTimer;
 use crate::change::failure::Place;
 use crate::change::fold::FoldedCounts;
 use crate::mapping::Mapped;
@@ -77,6 +79,7 @@ pub(super) struct PendingReplies {
     /// For each Parse or Close: the number of replies due before it, and the statement's id. The
     /// next reply after those confirms it.
     unconfirmed: VecDeque<(u64, u64)>,
+    pub(super) timer: StatementTimer,
 }
 
 impl PendingReplies {
@@ -87,6 +90,11 @@ impl PendingReplies {
     /// The step that the next reply or error belongs to.
     pub(super) fn front(&self) -> Option<&ExpectedReply> {
         self.steps.front()
+    }
+
+    /// The time of the step that has just completed, if it was timed. Precedes [`Self::complete`].
+    pub(super) fn time_reply(&mut self, now_us: u64) -> Option<u64> {
+        self.timer.complete_statement(self.replies, now_us)
     }
 
     /// Takes the step that has just completed.
@@ -101,6 +109,7 @@ impl PendingReplies {
     /// Expects no more replies. Returns the ids of the statements that may or may not be prepared.
     pub(super) fn clear(&mut self) -> impl Iterator<Item = u64> {
         self.steps.clear();
+        self.timer.clear();
         self.unconfirmed.drain(..).map(|(_, id)| id)
     }
 
@@ -118,9 +127,17 @@ pub(super) struct StatementOutput<'a, S> {
     pub(super) sink: &'a mut S,
 }
 
-impl<S> StatementOutput<'_, S> {
+impl<S: Sink> StatementOutput<'_, S> {
     /// The sink, for one statement whose reply is `step`.
     pub(super) fn expecting(&mut self, step: ExpectedReply) -> &mut S {
+        let due = self.pending.steps.len() as u64;
+        let number = self.pending.replies + due;
+        let is_control = matches!(step, ExpectedReply::Control | ExpectedReply::Commit);
+        // A statement's time starts at the reply before it.
+        let is_candidate = due > 0 && !is_control;
+        if self.pending.timer.add_statement(number, is_candidate) {
+            self.sink.flush();
+        }
         self.pending.steps.push_back(step);
         self.sink
     }

@@ -1,5 +1,6 @@
 //! Reports an epoch's progress to the flusher, the lane's row, the metrics and the log.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
@@ -7,6 +8,7 @@ use walbraid_apply::engine::{Engine, Extent, Large, Status};
 use walbraid_apply::protocol::action::Report;
 use walbraid_apply::schedule::retry_rule::Cause;
 use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::worker::Peers;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::{Body, Envelope};
 use walbraid_subscriber::diagnostics::explain::Statistics;
@@ -45,6 +47,7 @@ pub(super) struct FlusherInputs {
 pub(super) struct EpochReporter<'a> {
     lane: &'a LaneContext,
     flusher: FlusherInputs,
+    workers: Arc<Peers>,
     /// The worker whose COMMIT returned last.
     last_worker: WorkerId,
     status_at: Instant,
@@ -58,10 +61,11 @@ pub(super) struct EpochReporter<'a> {
 }
 
 impl<'a> EpochReporter<'a> {
-    pub(super) fn new(lane: &'a LaneContext, flusher: FlusherInputs) -> Self {
+    pub(super) fn new(lane: &'a LaneContext, flusher: FlusherInputs, workers: Arc<Peers>) -> Self {
         Self {
             lane,
             flusher,
+            workers,
             last_worker: WorkerId(0),
             status_at: Instant::now(),
             explained_at: Instant::now(),
@@ -193,7 +197,7 @@ impl<'a> EpochReporter<'a> {
         self.explained_at = Instant::now();
         reported.dependence.count(engine.tally());
         reported.dependence.count_lanes(engine);
-        let explained = Statistics::of(engine, self.lane.config.apply.resolver);
+        let explained = Statistics::of(engine, &self.workers, self.lane.config.apply.resolver);
         self.flusher.explained.send_if_modified(|told| {
             let is_news = *told != explained;
             *told = explained;

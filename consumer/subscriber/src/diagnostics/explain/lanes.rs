@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
 use walbraid_apply::engine::Engine;
+use walbraid_apply::worker::Peers;
 use walbraid_reader::error::Failure;
 
 use super::Explained;
@@ -35,6 +36,20 @@ pub struct Routed {
     pub transactions: u64,
 }
 
+/// A table that is slow to apply.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct SlowTable {
+    /// `schema.table`, of the subscriber.
+    pub table: String,
+    /// The average time for a change, in its slowest kind of statement.
+    pub change_us: u64,
+    /// The likely cause.
+    pub cause: String,
+    /// What to do about it.
+    pub remedy: String,
+}
+
 /// One engine's counts about lanes.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[non_exhaustive]
@@ -43,6 +58,9 @@ pub struct LaneCounts {
     pub waits: Vec<CrossLaneWait>,
     /// The tables that selected each of the engine's lanes.
     pub routed: Vec<Routed>,
+    /// The tables that are slow to apply, the slowest first.
+    #[serde(default)]
+    pub slow_tables: Vec<SlowTable>,
 }
 
 /// A lane's part of the stream.
@@ -69,7 +87,13 @@ pub struct Statistics {
 
 impl Statistics {
     /// What the engine has counted; `resolver` as it is configured.
-    pub fn of(engine: &Engine, resolver: bool) -> Self {
+    pub fn of(engine: &Engine, workers: &Peers, resolver: bool) -> Self {
+        let slow_tables = workers.list_slow_tables().into_iter().map(|one| SlowTable {
+            table: one.table,
+            change_us: one.change_us,
+            cause: one.cause.unwrap_or("other").to_owned(),
+            remedy: one.remedy,
+        });
         let waits = engine
             .lane_waits()
             .iter()
@@ -90,6 +114,7 @@ impl Statistics {
             lanes: LaneCounts {
                 waits: waits.collect(),
                 routed: routed.collect(),
+                slow_tables: slow_tables.collect(),
             },
         }
     }

@@ -1,0 +1,59 @@
+//! Times a sample of a session's statements.
+//!
+//! The server buffers its replies, so a timed statement has a Flush before and after it. Its time
+//! is the interval between the previous reply and its own, which includes no round trip.
+
+use std::collections::VecDeque;
+
+/// One statement is timed in each such interval. Unused intervals are saved up to a limit.
+const INTERVAL_US: u64 = 10_000;
+const SAVED_US: u64 = 2_000_000;
+/// Those are the first statements of a burst, so one in this many is timed too. A prime does not
+/// coincide with the length of a transaction.
+const STRIDE_STATEMENTS: u64 = 251;
+
+/// Chooses and times statements, which are numbered by the replies before them.
+#[derive(Debug, Default)]
+pub(super) struct StatementTimer {
+    pub(super) is_enabled: bool,
+    now_us: u64,
+    /// The used intervals that have not passed yet.
+    owed_us: u64,
+    replied_us: u64,
+    timed: VecDeque<u64>,
+}
+
+impl StatementTimer {
+    pub(super) fn set_time(&mut self, now_us: u64) {
+        let passed_us = now_us.saturating_sub(self.now_us);
+        self.owed_us = self.owed_us.saturating_sub(passed_us);
+        self.now_us = now_us;
+    }
+
+    /// Decides whether to time the next statement. Returns whether a Flush must precede it.
+    pub(super) fn add_statement(&mut self, number: u64, is_candidate: bool) -> bool {
+        let follows_timed = self.timed.back().is_some_and(|last| last + 1 == number);
+        let has_interval = self.owed_us + INTERVAL_US <= SAVED_US;
+        let is_due = has_interval || number.is_multiple_of(STRIDE_STATEMENTS);
+        let is_timed = self.is_enabled && is_candidate && is_due;
+        if is_timed {
+            self.owed_us = (self.owed_us + INTERVAL_US).min(SAVED_US);
+            self.timed.push_back(number);
+        }
+        is_timed || follows_timed
+    }
+
+    /// The time of the statement that has just completed, if it was timed.
+    pub(super) fn complete_statement(&mut self, number: u64, now_us: u64) -> Option<u64> {
+        let began_us = std::mem::replace(&mut self.replied_us, now_us);
+        if self.timed.front() != Some(&number) {
+            return None;
+        }
+        self.timed.pop_front();
+        Some(now_us.saturating_sub(began_us))
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.timed.clear();
+    }
+}
