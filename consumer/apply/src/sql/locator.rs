@@ -32,6 +32,10 @@ pub const ALIKE_SQLSTATE: &str = "21000";
 /// The setting that holds `ctid tableoid` of the row.
 const SETTING: &str = "'walbraid.found'";
 
+/// bool, bytea, int8, int2, int4, date, timestamp, timestamptz and uuid, whose equal values have
+/// the same text.
+const EXACT_TYPES: [u32; 9] = [16, 17, 20, 21, 23, 1082, 1114, 1184, 2950];
+
 /// The statement that has to run before another one, which changes the row that it finds.
 #[derive(Debug)]
 pub struct Locator {
@@ -167,7 +171,11 @@ fn one_row(mapped: &ColumnMap, columns: &[LookupColumn], parameters: &[String]) 
         }),
     };
     let texts = columns.iter().zip(parameters);
-    let texts = texts.filter(|(_, parameter)| !parameter.is_empty());
+    let is_full = mapped.table().identity == Identity::Full;
+    let texts = texts.filter(|(column, parameter)| {
+        let is_exact = is_full && EXACT_TYPES.contains(&relation.columns[column.column].type_oid);
+        !parameter.is_empty() && !is_exact
+    });
     let texts = texts.map(|(column, parameter)| {
         let (operand, target) = (operand(column), &relation.columns[column.column]);
         let stored = to_text(target, &operand);
@@ -178,19 +186,24 @@ fn one_row(mapped: &ColumnMap, columns: &[LookupColumn], parameters: &[String]) 
             Nulls::Either => format!("({same} OR {operand} {NULL})"),
         }
     });
-    let texts: Vec<String> = texts.collect();
-    let order = match texts.as_slice() {
-        [] => String::new(),
-        texts => format!("({}) DESC", texts.join(" AND ")),
-    };
-    let first = match (mapped.table().identity, order.is_empty()) {
-        (Identity::Full, true) => "ORDER BY s.tableoid, s.ctid LIMIT 1".to_owned(),
-        (Identity::Full, false) => format!("ORDER BY {order}, s.tableoid, s.ctid LIMIT 1"),
-        _ => format!("ORDER BY {order} FETCH FIRST ROW WITH TIES"),
-    };
+    let identical = Vec::from_iter(texts).join(" AND ");
     let target = relation.target_sql();
-    format!(
-        "(SELECT pg_catalog.concat(s.ctid, ' ', s.tableoid) FROM {target} AS s WHERE {same} \
-         {first} FOR NO KEY UPDATE)"
-    )
+    let lock = |choice: &str| {
+        format!(
+            "(SELECT pg_catalog.concat(s.ctid, ' ', s.tableoid) FROM {target} AS s WHERE {same} \
+             {choice} FOR NO KEY UPDATE)"
+        )
+    };
+    if !is_full {
+        return lock(&format!(
+            "ORDER BY ({identical}) DESC FETCH FIRST ROW WITH TIES"
+        ));
+    }
+    // Without ORDER BY, a scan ends at its first match.
+    let any = lock("LIMIT 1");
+    if identical.is_empty() {
+        return any;
+    }
+    let first = lock(&format!("AND {identical} LIMIT 1"));
+    format!("COALESCE({first}, {any})")
 }

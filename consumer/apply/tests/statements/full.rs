@@ -9,7 +9,7 @@ use walbraid_schemas::table::Identity;
 use Value::{Int, Null, Unchanged};
 
 use crate::tables::{
-    FOUND, built, check, delete, finds, mapped, relation, table, text_of, tuple, update,
+    FOUND, built, check, delete, finds, locks, mapped, relation, table, text_of, tuple, update,
 };
 
 #[test]
@@ -38,18 +38,15 @@ fn full_identity_without_a_key_takes_exactly_one_row() {
         format!("{stored} OPERATOR(pg_catalog.=) {sent}")
     };
     let null = "IS NOT DISTINCT FROM NULL";
-    let finds = finds(
-        &format!(
-            "(s.\"a\" = $1 OR (s.\"a\" {null} AND $1 {null})) \
-             AND ({} OR (s.\"j\" {null} AND $2 {null}))",
-            same("json_out", "s.\"j\"", "$2")
-        ),
-        &format!(
-            "(({} OR s.\"a\" {null}) AND ({} OR s.\"j\" {null})) DESC, s.tableoid, s.ctid LIMIT 1",
-            same("int4out", "s.\"a\"", "$1::int4"),
-            same("json_out", "s.\"j\"", "$2::json")
-        ),
+    let equal = format!(
+        "(s.\"a\" = $1 OR (s.\"a\" {null} AND $1 {null})) \
+         AND ({} OR (s.\"j\" {null} AND $2 {null}))",
+        same("json_out", "s.\"j\"", "$2")
     );
+    let text = same("json_out", "s.\"j\"", "$2::json");
+    let identical = locks(&equal, &format!("AND ({text} OR s.\"j\" {null}) LIMIT 1"));
+    let any = locks(&equal, "LIMIT 1");
+    let finds = finds(&format!("COALESCE({identical}, {any})"));
     let expected =
         format!("{finds} | 1, null ; DELETE FROM ONLY \"s\".\"t\" AS t WHERE {FOUND} | ");
     assert_eq!(sql, expected);
@@ -59,33 +56,21 @@ fn full_identity_without_a_key_takes_exactly_one_row() {
 fn a_null_of_an_indexed_column_makes_another_statement() {
     let table = table(Identity::Full, &["a:int4", "b:int4"]);
     let target = mapped(&table, relation(&["a:int4 indexed", "b:int4 indexed"], &[]));
-    let check = |old: &[Value<'_>], found: &str, order: &str, parameters: &str| {
-        let finds = finds(found, &format!("{order}s.tableoid, s.ctid LIMIT 1"));
+    let check = |old: &[Value<'_>], found: &str, parameters: &str| {
+        let finds = finds(&locks(found, "LIMIT 1"));
         let change = format!("DELETE FROM ONLY \"s\".\"t\" AS t WHERE {FOUND} | ");
         let expected = format!("{finds} | {parameters} ; {change}");
         assert_eq!(built(&target, &delete(&table, old)), expected);
     };
-    let same = |name: &str, number: u32| {
-        let stored = text_of("int4out", &format!("s.\"{name}\""));
-        let sent = text_of("int4out", &format!("${number}::int4"));
-        format!("{stored} OPERATOR(pg_catalog.=) {sent}")
-    };
-    check(
-        &[Int(1), Int(2)],
-        "s.\"a\" = $1 AND s.\"b\" = $2",
-        &format!("({} AND {}) DESC, ", same("a", 1), same("b", 2)),
-        "1, 2",
-    );
+    check(&[Int(1), Int(2)], "s.\"a\" = $1 AND s.\"b\" = $2", "1, 2");
     check(
         &[Null, Int(2)],
         "s.\"a\" IS NOT DISTINCT FROM NULL AND s.\"b\" = $1",
-        &format!("({}) DESC, ", same("b", 1)),
         "2",
     );
     check(
         &[Null, Null],
         "s.\"a\" IS NOT DISTINCT FROM NULL AND s.\"b\" IS NOT DISTINCT FROM NULL",
-        "",
         "",
     );
 }

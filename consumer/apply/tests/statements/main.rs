@@ -21,7 +21,8 @@ use walbraid_schemas::table::{Identity, Table};
 
 use Value::{Bool, Bytes as Binary, Float8, Int, NotSent, Null, Text, Unchanged};
 use tables::{
-    FOUND, built, check, delete, finds, insert, mapped, relation, table, text_of, tuple, update,
+    FOUND, built, check, delete, finds, insert, locks, mapped, relation, table, text_of, tuple,
+    update,
 };
 
 #[test]
@@ -266,7 +267,7 @@ fn rows_are_told_apart_as_the_index_does() {
 fn of_rows_without_columns_any_one_is_taken() {
     let table = table(Identity::Full, &[]);
     let sql = built(&mapped(&table, relation(&[], &[])), &delete(&table, &[]));
-    let finds = finds("true", "s.tableoid, s.ctid LIMIT 1");
+    let finds = finds(&locks("true", "LIMIT 1"));
     let expected = format!("{finds} |  ; DELETE FROM ONLY \"s\".\"t\" AS t WHERE {FOUND} | ");
     assert_eq!(sql, expected);
 }
@@ -291,7 +292,7 @@ fn a_key_outside_the_publishers_identity_is_not_used() {
     let first = format!(
         "(s.\"u\"{text} OPERATOR(pg_catalog.=) $1::text{text}) DESC FETCH FIRST ROW WITH TIES"
     );
-    let finds = finds("s.\"u\" = $1", &first);
+    let finds = finds(&locks("s.\"u\" = $1", &format!("ORDER BY {first}")));
     check(
         &target,
         &update(&table, None, &[Int(1), Text("x")]),

@@ -179,13 +179,17 @@ pub(crate) const FOUND: &str = "t.ctid = NULLIF(pg_catalog.split_part(\
     AND t.tableoid = NULLIF(pg_catalog.split_part(\
     pg_catalog.current_setting('walbraid.found'), ' ', 2), '')::pg_catalog.oid";
 
-/// What finds a row of `ONLY "s"."t"`, and locks it.
-pub(crate) fn finds(condition: &str, first: &str) -> String {
+/// The subquery that finds a row of `ONLY "s"."t"`, and locks it.
+pub(crate) fn locks(condition: &str, first: &str) -> String {
     format!(
-        "SELECT pg_catalog.set_config('walbraid.found', \
-         (SELECT pg_catalog.concat(s.ctid, ' ', s.tableoid) FROM ONLY \"s\".\"t\" AS s \
-         WHERE {condition} ORDER BY {first} FOR NO KEY UPDATE), true)"
+        "(SELECT pg_catalog.concat(s.ctid, ' ', s.tableoid) FROM ONLY \"s\".\"t\" AS s \
+         WHERE {condition} {first} FOR NO KEY UPDATE)"
     )
+}
+
+/// The statement that stores the place of a row.
+pub(crate) fn finds(row: &str) -> String {
+    format!("SELECT pg_catalog.set_config('walbraid.found', {row}, true)")
 }
 
 /// `sql | parameter, parameter`; NULL is `null`, binary ones are written `b:…`. What finds the row

@@ -51,6 +51,8 @@ pub const APPLY_SETTINGS: &[(&str, &str)] = &[
     ("idle_session_timeout", "0"),
     ("plan_cache_mode", "force_generic_plan"),
     ("enable_seqscan", "off"),
+    // The search for a row without a key begins with the oldest rows.
+    ("synchronize_seqscans", "off"),
     ("jit", "off"),
 ];
 
