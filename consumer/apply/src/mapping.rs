@@ -277,6 +277,16 @@ impl Mapped {
         keys.columns.shrink_to_fit();
     }
 
+    /// Makes the statements call `walbraid.plans_by_key` if the planner `may_misplan` a lookup.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_plan_checks(mut self, may_misplan: bool) -> Self {
+        if may_misplan {
+            self.map.check_plans();
+        }
+        self
+    }
+
     /// Sets the published columns, by their place, that the subscriber can narrow.
     #[must_use]
     pub fn with_narrowings(mut self, mut narrowings: Vec<(usize, Narrowing)>) -> Self {

@@ -19,6 +19,7 @@ mod fence;
 mod fingerprint;
 mod folding;
 mod growing;
+mod key_plans;
 mod keys;
 mod large;
 mod locating;

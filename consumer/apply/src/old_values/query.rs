@@ -13,7 +13,7 @@
 use std::fmt::Write;
 
 use crate::mapping::Mapped;
-use crate::sql::condition::{equal, equal_looked_up};
+use crate::sql::condition::{equal, equal_looked_up, scanned_condition};
 use crate::sql::conversion::{from_text, type_without_length};
 use crate::table::lookup::Lookup;
 use crate::text::quote;
@@ -48,6 +48,7 @@ pub fn query(mapped: &Mapped) -> Query {
         let _ = write!(sql, ", CASE WHEN t.{name} IS NOT NULL THEN {text} END");
     }
     let (mut arrays, mut names, mut terms) = (Vec::new(), Vec::new(), Vec::new());
+    let mut values = Vec::new();
     for (place, key) in keys.iter().enumerate() {
         let number = place + 1;
         let column = &relation.columns[key.column];
@@ -59,15 +60,20 @@ pub fn query(mapped: &Mapped) -> Query {
             Some(_) => equal_looked_up(mapped.column_map(), key, "t", &value),
             None => equal(mapped.column_map(), key, "t", &value),
         });
+        values.push(value);
     }
+    let condition = if mapped.column_map().checks_plans() {
+        scanned_condition(mapped.column_map(), &values)
+    } else {
+        terms.join(" AND ")
+    };
     let _ = write!(
         sql,
         " FROM (SELECT * FROM ROWS FROM ({}) WITH ORDINALITY AS k \
-         LIMIT pg_catalog.cardinality($1)) AS k ({}n) JOIN {} AS t ON {}",
+         LIMIT pg_catalog.cardinality($1)) AS k ({}n) JOIN {} AS t ON {condition}",
         arrays.join(", "),
         names.concat(),
         relation.target_sql(),
-        terms.join(" AND "),
     );
     Query {
         sql,

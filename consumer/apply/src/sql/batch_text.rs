@@ -13,7 +13,7 @@ pub(crate) mod access;
 mod keyless;
 pub(crate) mod pruning;
 
-use crate::sql::condition::{equal_any, equal_looked_up};
+use crate::sql::condition::{equal_any, join_condition};
 use crate::sql::conversion::from_text;
 use crate::sql::statement::{Expect, Mask, Statement, StatementText, touch};
 use crate::table::column::Operation;
@@ -124,8 +124,8 @@ pub(super) fn delete_sql(mapped: &ColumnMap, values: &[String], from: &str) -> S
 
 fn condition(mapped: &ColumnMap, values: &[String]) -> String {
     let columns = mapped.lookup().columns().iter();
-    let terms = columns.map(|found| equal_looked_up(mapped, found, "t", &values[found.source]));
-    terms.collect::<Vec<_>>().join(" AND ")
+    let key = Vec::from_iter(columns.map(|found| values[found.source].clone()));
+    join_condition(mapped, &key)
 }
 
 /// The arrays that a join reads its rows from.

@@ -18,6 +18,7 @@ pub(crate) struct ColumnMap {
     relation: Arc<Relation>,
     columns: Vec<MappedColumn>,
     lookup: Lookup,
+    key_order: Vec<usize>,
     overrides_identity: bool,
     moves: Moves,
 }
@@ -52,6 +53,7 @@ impl ColumnMap {
             relation,
             columns,
             lookup,
+            key_order: Vec::new(),
             overrides_identity,
             moves,
         })
@@ -78,6 +80,7 @@ impl ColumnMap {
             relation: Arc::new(relation),
             columns: Vec::new(),
             lookup: Lookup::Nothing,
+            key_order: Vec::new(),
             overrides_identity: false,
             moves: Moves::Never,
         }
@@ -102,6 +105,26 @@ impl ColumnMap {
 
     pub(crate) fn lookup(&self) -> &Lookup {
         &self.lookup
+    }
+
+    /// Makes statements check that their plans use the key. That is impossible if a key column has
+    /// no array type, and would lock all of many partitions.
+    pub(crate) fn check_plans(&mut self) {
+        let relation = &self.relation;
+        let mut key = self.lookup.columns().iter();
+        let has_arrays = key.all(|one| relation.columns[one.column].array_oid.is_some());
+        if has_arrays && !relation.hindrances.many_partitions {
+            self.key_order = self.lookup.index_order(relation).unwrap_or_default();
+        }
+    }
+
+    pub(crate) fn checks_plans(&self) -> bool {
+        !self.key_order.is_empty()
+    }
+
+    /// The places of the lookup's columns in the order of their index, if plans are checked.
+    pub(crate) fn key_order(&self) -> &[usize] {
+        &self.key_order
     }
 
     pub(crate) fn overrides_identity(&self) -> bool {

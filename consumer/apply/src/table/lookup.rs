@@ -113,6 +113,17 @@ impl Lookup {
         }
     }
 
+    /// The places among [`Lookup::columns`] in the order of the unique index, if one is used.
+    pub(crate) fn index_order(&self, relation: &Relation) -> Option<Vec<usize>> {
+        let Self::Unique(columns) = self else {
+            return None;
+        };
+        let place = |column: usize| columns.iter().position(|one| one.column == column);
+        let indexes = [&relation.primary_key, &relation.replica_identity];
+        let mut indexes = indexes.into_iter().flatten();
+        indexes.find_map(|index| index.columns.iter().map(|one| place(one.column)).collect())
+    }
+
     /// The columns compared, in the publisher's order and that of the statement's parameters.
     pub fn columns(&self) -> &[LookupColumn] {
         match self {

@@ -17,6 +17,7 @@ mod fingerprint;
 pub(crate) mod former_labels;
 mod fragments;
 mod invalidation;
+pub(crate) mod key_plans;
 mod keys;
 mod keys_sql;
 pub(crate) mod leaves;

@@ -15,7 +15,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::database::catalog::former_labels::{self, RenamedLabels};
 use crate::database::catalog::value_types::ValueTypes;
-use crate::database::catalog::{ReaderState, Session, find_mapped_reference, leaves};
+use crate::database::catalog::{ReaderState, Session, find_mapped_reference, key_plans, leaves};
 use crate::database::extensions::list_scheduler_tables;
 
 /// Maps `table`, whose columns have `published_types`, to the subscriber's relation of that name.
@@ -80,7 +80,9 @@ pub async fn map(
     }
     let readers = ReaderState::read_cached(session, options).await?;
     mapped.set_has_reader(readers.has_reader);
+    let may_misplan = key_plans::may_misplan(session, &mapped).await?;
     let mapped = mapped
+        .with_plan_checks(may_misplan)
         .with_narrowings(narrowings)
         .with_reader_condition(readers.condition);
     Ok(Ok(Arc::new(mapped.with_former_labels(labels))))

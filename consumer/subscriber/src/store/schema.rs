@@ -107,6 +107,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         // The locks and the owners need the same care as in version 6.
         include_str!("schema/version_6/start.sql"),
         include_str!("schema/version_7/ended_streams.sql"),
+        include_str!("schema/version_7/key_plans.sql"),
         include_str!("schema/version_7/locations.sql"),
         include_str!("schema/version_7/moved_exports.sql"),
         include_str!("schema/version_7/paused_jobs.sql"),

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Expect, Mask, Statement, StatementText, assign, move_sql};
 use crate::resolution::{ConflictType, Handling, Resolution, Uniqueness, VALUE_CHARS_MAX};
-use crate::sql::condition::{condition, conjunction, equal, followed};
+use crate::sql::condition::{condition, conjunction, equal, followed, unprepared_condition};
 use crate::sql::conversion::{from_text, to_text, type_without_length};
 use crate::sql::generated::GeneratedChecks;
 use crate::sql::locator;
@@ -500,7 +500,8 @@ impl<'a> GuardedBuilder<'a> {
         if self.shape.verb != ChangeVerb::Insert {
             self.add_lookup(&mut plan);
         } else if self.resolves_by_key() {
-            plan["occupant"] = self.find(&condition(self.map, &self.inner.key)).into();
+            let found = unprepared_condition(self.map, &self.inner.key);
+            plan["occupant"] = self.find(&found).into();
         }
         if self.shape.verb != ChangeVerb::Delete {
             self.add_writes(&mut plan);
@@ -544,7 +545,7 @@ impl<'a> GuardedBuilder<'a> {
         }
         let found = match relation.triggers.follows {
             true => followed(self.map, key, &self.new_key(&self.inner)),
-            false => condition(self.map, key),
+            false => unprepared_condition(self.map, key),
         };
         plan["find"] = self.find(&found).into();
     }
