@@ -1,8 +1,8 @@
 //! `walbraid cutover`: drains the stream, prepares the subscriber, and lists all obstacles.
 //!
-//! Only `--reverse`, [`switch`], `exports` and `jobs` change the publisher. The command checks for
-//! writes again after the slow steps. If the stream cannot be drained, the remaining steps are only
-//! rehearsed.
+//! Only `--reverse`, [`switch`], `exports`, `readers` and `jobs` change the publisher. The command
+//! checks for writes again after the slow steps. If the stream cannot be drained, the remaining
+//! steps are only rehearsed.
 
 mod database;
 mod drain;

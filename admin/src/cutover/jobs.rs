@@ -154,8 +154,15 @@ impl CutoverProcedure<'_> {
             ))
             .await?;
             self.jobs().finish(found).await;
-            if self.reverse.is_some() {
-                super::readers::record_departure(self.config, &self.publisher, self.operator).await;
+            let is_reversed = self.reverse.is_some();
+            if is_reversed || found.iter().any(|one| one.kind == ObstacleKind::Reader) {
+                super::readers::record_departure(
+                    self.config,
+                    &self.publisher,
+                    is_reversed,
+                    self.operator,
+                )
+                .await;
             }
         }
         Ok(())

@@ -303,11 +303,6 @@ impl LivingSite {
         self.cut_over(FIRST_FILE, &command, self.plan.has_way_back)
             .await;
         self.is_replica_fed = self.plan.has_way_back;
-        if !self.plan.is_switch && !self.plan.has_way_back {
-            self.operator
-                .begin_step("remove the replica, as no move is recorded");
-            self.tear_down(REPLICA_FILE).await;
-        }
     }
 
     pub(super) async fn go_back(&mut self) {
