@@ -6,7 +6,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
 use crate::subscriber::out_of_sync;
-use crate::text::printable;
+use crate::text::{append_sentence, printable};
 
 /// The export of a command that cannot do without one.
 pub fn require_export(config: &Config) -> Result<&ExportConfig, Stop> {
@@ -85,14 +85,16 @@ pub(crate) fn describe_end(status: &ExportStatus) -> Option<Stop> {
     })
 }
 
-/// Refuses the setup of a sealed export without a subscriber, whose new slot nothing would read.
-pub async fn refuse_ended_export(config: &Config) -> Result<(), Stop> {
+/// Refuses the setup of a new stream whose export is sealed, and would end at once.
+pub(crate) async fn refuse_ended_export(config: &Config) -> Result<(), Stop> {
     // Setup itself reports a Kafka that is unavailable.
-    if let Some(export) = config.lone_export()
+    if let Some(export) = &config.export
         && let Ok(Some(status)) = read_status(export).await
         && let Some(mut stop) = describe_end(&status)
     {
         stop.kind = StopKind::Usage;
+        let advice = "To start a new export, first run `walbraid teardown --export-only`.";
+        append_sentence(&mut stop.hint, advice);
         return Err(stop);
     }
     Ok(())

@@ -60,6 +60,7 @@ use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copied;
+use crate::export::refuse_ended_export;
 use crate::extensions::{self, jobs};
 use crate::lifecycle::{PhaseInquiry, StreamCommand};
 use crate::operator::Operator;
@@ -82,6 +83,9 @@ pub async fn set_up_stream(
     options: &SetupArgs,
     operator: &'static dyn Operator,
 ) -> Result<Vec<Finding>, Stop> {
+    if !options.is_reversal && config.lone_export().is_some() {
+        Box::pin(refuse_ended_export(config)).await?;
+    }
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
     export::check_tables(config, &publisher).await?;
@@ -115,6 +119,7 @@ async fn set_up(
         let inquiry = PhaseInquiry::new(config, StreamCommand::SetupForClone);
         let phase = inquiry.with_publisher(publisher).connect_and_read().await;
         phase.admit(&config.stream, StreamCommand::SetupForClone)?;
+        Box::pin(refuse_ended_export(config)).await?;
         return Box::pin(source.set_up_for_clone(operator)).await;
     }
     if let Some(export) = config.lone_export() {
@@ -135,6 +140,9 @@ async fn set_up(
         return Ok(());
     }
     if !options.is_reversal {
+        if config.export.is_some() && !setup.is_stream_ready().await? {
+            Box::pin(refuse_ended_export(config)).await?;
+        }
         for warning in extensions::check(publisher, &subscriber).await {
             before::report_warning(operator, &warning);
         }

@@ -1,7 +1,6 @@
 //! `walbraid setup`: sets the stream up, and prints its warnings last, where they are seen.
 
 use walbraid_admin::config::Config;
-use walbraid_admin::export::refuse_ended_export;
 use walbraid_admin::options::SetupArgs;
 use walbraid_admin::publisher::capture;
 use walbraid_admin::session;
@@ -18,7 +17,6 @@ pub(crate) async fn run(config: &Config, options: &SetupArgs) -> Result<(), Stop
         block(capture::write_administrator_script(config, &publisher).await?);
         return Ok(());
     }
-    Box::pin(refuse_ended_export(config)).await?;
     let warnings = setup::set_up_stream(config, options, &Terminal).await?;
     finding::entries(&warnings, false).iter().for_each(block);
     Ok(())
