@@ -113,6 +113,9 @@ pub async fn cut_over(
         Ok(true) => Ok(Box::pin(procedure.run(&mut obstacles)).await),
         unread => unread.map(|_| Ok(())),
     };
+    if !procedure.expects_writes() && !procedure.has_handed_over.get() {
+        Box::pin(procedure.report_decided_moves()).await;
+    }
     let sessions = (&procedure.publisher, &procedure.subscriber);
     if has_paused_jobs
         && !procedure.has_handed_over.get()

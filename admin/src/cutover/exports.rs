@@ -27,6 +27,9 @@ use crate::session::OrStop;
 const STREAM_STAYS: &str = "note      until you tear this stream down, a later write on the old \
     server reaches the new one, and is exported from there without its logical messages";
 
+const LSN_RESTARTS: &str = "note      events get the new server's source.lsn, which can be lower. \
+    A sink that orders by it would keep old rows, so order by the Kafka offset";
+
 impl CutoverProcedure<'_> {
     /// Finds the readers that stay behind, and the values that a continuing export would reveal.
     pub(super) async fn examine_readers(&self) -> Result<Vec<CutoverObstacle>, Stop> {
@@ -36,6 +39,9 @@ impl CutoverProcedure<'_> {
             readers::find_obstacles(self.config, &self.publisher, is_reversed, &continuing);
         let mut found = Box::pin(finding).await?;
         continuing.extend(is_reversed.then_some(self.config));
+        if continuing.iter().any(|one| one.export.is_some()) {
+            self.operator.report(LSN_RESTARTS);
+        }
         for former in continuing {
             let finding = exposure::find_obstacles(former, &self.publisher, &self.subscriber);
             found.extend(Box::pin(finding).await?);
@@ -125,6 +131,23 @@ impl CutoverProcedure<'_> {
         }
         self.drain(found).await?;
         self.recheck_unreplicated(unreplicated, found).await
+    }
+
+    /// Names the exports that have left the old server although the cutover has failed.
+    pub(super) async fn report_decided_moves(&self) {
+        for one in &self.moves {
+            let verb = match Box::pin(one.is_decided()).await {
+                Ok(false) => continue,
+                Ok(true) => "has",
+                Err(_) => "may have",
+            };
+            self.operator.report(&format!(
+                "warning   {one} {verb} left the old server already. A write there is then \
+                 exported only while this stream applies it, and without its logical messages. \
+                 Keep the applications stopped, finish the cutover, and run `{}`.",
+                one.file.name_command("run")
+            ));
+        }
     }
 
     pub(super) async fn remove_former_exports(&self) {

@@ -204,8 +204,13 @@ mod long {
         // The second run finds the export sealed.
         for _ in 0..2 {
             let report = reader.type_command(cutover).await.expect(0).stdout;
-            assert_has(&report, &["walbraid.moved.toml run"]);
+            assert_has(&report, &["walbraid.moved.toml run", "source.lsn"]);
         }
+        let open = reader.bed.publisher().await;
+        open.run("BEGIN; DELETE FROM visits").await;
+        let failed = reader.type_command(&format!("{cutover} --timeout 2")).await;
+        assert_has(&failed.stdout, &["has left the old server", "NOT safe"]);
+        open.run("ROLLBACK").await;
         reader.background.take().unwrap().terminate().await;
         reader
             .open_application(&reader.bed.subscriber_url)
