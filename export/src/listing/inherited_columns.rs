@@ -18,6 +18,9 @@ use crate::state::{ExportState, InheritedColumn};
 
 const HINT: &str = "Add a pattern for the new name, or remove the one for the earlier name.";
 
+/// Stands for a partitioned table without partitions, of which an inventory has only the name.
+const UNKNOWN_OID: u32 = 0;
+
 /// Records the hidden columns of `former` in the state for the new server.
 pub(super) fn inherit_hidden_columns(
     state: &mut ExportState,
@@ -25,7 +28,7 @@ pub(super) fn inherit_hidden_columns(
     former: &ExportState,
     tables: &ServerTables<'_>,
 ) {
-    for (table, column) in list_hidden_columns(former, config, tables) {
+    for (table, mut column) in list_hidden_columns(former, config, tables) {
         let namesake = tables.new.get(&table).copied();
         let is_lost = namesake.is_none() && tables.old.contains_key(&table);
         for &added in &tables.added {
@@ -35,6 +38,13 @@ pub(super) fn inherit_hidden_columns(
         }
         if let Some(now) = namesake {
             place_column(state, column, now, tables.is_late);
+        } else if state
+            .inventory()
+            .is_some_and(|one| one.bare_roots.contains(&table))
+        {
+            column.oid = UNKNOWN_OID;
+            column.last_column = column.last_column.or(Some(i16::MAX));
+            state.change_table(&table).inherited_columns.push(column);
         }
     }
 }
@@ -102,6 +112,7 @@ fn describe_column(
         name: name.to_owned(),
         former_table: table.clone(),
         former_column: name.to_owned(),
+        last_column: number,
         ..InheritedColumn::default()
     };
     let Some(member) = find_source(former, oid) else {
@@ -159,6 +170,7 @@ pub(crate) fn follow_inherited_columns(
     config: &ExportConfig,
     (table, facts): (&Table, &TableFacts),
 ) -> Result<(), Stop> {
+    identify_bare_root(state, table, facts.oid);
     let mut owners = Vec::new();
     for (owner, entry) in state.tables() {
         let columns = entry.inherited_columns.iter();
@@ -185,6 +197,23 @@ pub(crate) fn follow_inherited_columns(
         });
     }
     Ok(())
+}
+
+/// Gives the table's OID to the columns that it inherited while it had no partition.
+fn identify_bare_root(state: &mut ExportState, table: &Table, oid: u32) {
+    let name = TableName::new(&table.schema, &table.name);
+    let entry = state.tables().get(&name);
+    if entry.is_some_and(|one| {
+        one.inherited_columns
+            .iter()
+            .any(|one| one.oid == UNKNOWN_OID)
+    }) {
+        for column in &mut state.change_table(&name).inherited_columns {
+            if column.oid == UNKNOWN_OID {
+                column.oid = oid;
+            }
+        }
+    }
 }
 
 fn check_column(

@@ -107,6 +107,26 @@ fn a_hidden_column_stays_hidden_after_a_migration_on_the_new_server() {
 }
 
 #[test]
+fn a_table_without_partitions_keeps_its_hidden_columns() {
+    const BEFORE: &[&str] = &["id", "v"];
+    for (after, expected) in [(BEFORE, true), (&["id", "w"][..], false)] {
+        let mut export = TestExport::with_table();
+        export
+            .config
+            .events
+            .exclude_columns
+            .push(parse_pattern("public.t.v"));
+        assert!(accepts_row(&mut export, (OID, "t"), BEFORE, BEFORE));
+        let mut bare = build_inventory(20, Vec::new());
+        bare.bare_roots.push(name_table("t"));
+        export.state.set_inventory(bare.clone());
+        export.state = rebase_state(&export.state, &export.config, &bare, START, false);
+        let is_accepted = accepts_row(&mut export, (MOVED_OID, "t"), after, after);
+        assert_eq!(is_accepted, expected, "{after:?}");
+    }
+}
+
+#[test]
 fn only_a_table_that_changed_on_the_new_server_gets_rows_or_a_mark() {
     let cases: &[(&str, Edit<Member>, Decision)] = &[
         ("t", |_| {}, Nothing),
