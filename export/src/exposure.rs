@@ -2,7 +2,7 @@
 
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
-use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::table::facts::{ColumnFacts, TableFacts};
 use walbraid_schemas::{Column, Stop, StopKind, Table, quote};
 
 use crate::config::ExportConfig;
@@ -70,7 +70,8 @@ fn find_hidden_source<'a>(
     (table, facts): (&'a Table, &'a TableFacts),
     column: &Column,
 ) -> Option<&'a String> {
-    let sources = &facts.find_column(&column.name)?.generated_from;
+    let candidates = list_possible_facts((table, facts), column);
+    let sources = Vec::from_iter(candidates.into_iter().flat_map(|one| &one.generated_from));
     // The catalog can be ahead of the stream. A source that was renamed since then may be any
     // column that has no facts.
     let is_renamed = sources.iter().any(|one| facts.find_column(one).is_none());
@@ -81,6 +82,24 @@ fn find_hidden_source<'a>(
         config.is_masked(&name, source)
             || !(config.events).includes_column(&table.schema, &table.name, source)
     })
+}
+
+/// The column's facts. One that was renamed since its change may be any between its neighbors.
+fn list_possible_facts<'a>(
+    (table, facts): (&Table, &'a TableFacts),
+    column: &Column,
+) -> Vec<&'a ColumnFacts> {
+    if let Some(own) = facts.find_column(&column.name) {
+        return vec![own];
+    }
+    let find_number = |one: &Column| facts.find_column(&one.name)?.number;
+    let is_other = |one: &&Column| one.name != column.name;
+    let columns = || table.columns.iter();
+    let before = columns().take_while(is_other).filter_map(find_number).max();
+    let after = columns().skip_while(is_other).find_map(find_number);
+    let is_between =
+        |one: &&ColumnFacts| one.number > before && (after.is_none() || one.number < after);
+    facts.columns.iter().filter(is_between).collect()
 }
 
 /// The hint for a column that is generated from a hidden one.

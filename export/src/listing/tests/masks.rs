@@ -213,6 +213,25 @@ fn a_column_that_is_generated_from_a_hidden_one_needs_a_decision() {
     }
 }
 
+#[test]
+fn a_generated_column_is_recognized_under_its_former_name() {
+    let mut export = TestExport::new();
+    add_mask(&mut export, "public.t.v");
+    let mut facts = TableFacts::default();
+    for (number, name) in [(1, "id"), (3, "v"), (4, "renamed")] {
+        let mut one = ColumnFacts::default();
+        one.name = name.to_owned();
+        one.number = Some(number);
+        facts.columns.push(one);
+    }
+    facts.columns[2].generated_from.push("v".to_owned());
+    for (columns, is_refused) in [(["id", "v", "g"], true), (["id", "other", "v"], false)] {
+        let table = define_table("t", &columns);
+        let result = export.config.check_patterns((&table, &facts));
+        assert_eq!(result.is_err(), is_refused, "{columns:?}");
+    }
+}
+
 /// Prepares events of the table with `OID`, whose second column has this name.
 fn follow_names(export: &mut TestExport, table: &str, column: &str) -> Result<(), Stop> {
     follow_columns(export, table, &["id", column])
