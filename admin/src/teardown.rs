@@ -85,6 +85,9 @@ pub async fn tear_down(
         }
     }
     report.keeps_export = fate == ExportFate::Kept;
+    if report.keeps_export {
+        Box::pin(ending::forget_way_back(config)).await?;
+    }
     match export {
         Some(export) => Box::pin(export.remove(options, report)).await,
         None => Ok(()),

@@ -113,7 +113,7 @@ impl ScriptScopes {
     }
 
     /// The undo. It fails while the stream or its reverse exists, which need the privileges and
-    /// the publications. A reverse stream with an export counts as a [`RemainingExport`] instead.
+    /// the publications. A slot that teardown has left to the export is a [`RemainingExport`].
     pub(super) fn undo(
         &self,
         server: SqlServer,
@@ -126,10 +126,13 @@ impl ScriptScopes {
         let mut last = String::new();
         let export = RemainingExport::find(server, config);
         let may_keep_slot = export.is_some() && matches!(server, SqlServer::Subscriber);
+        let forward = &config.stream;
         for (server, config) in parts {
-            if !(may_keep_slot && matches!(server, SqlServer::Publisher)) {
-                refusals.extend(["\n", &refuse_stream(server, config)]);
+            let mut refusal = refuse_stream(server, config);
+            if may_keep_slot && matches!(server, SqlServer::Publisher) {
+                refusal = ended_streams::build_if_replaced(forward, &refusal);
             }
+            refusals.extend(["\n", &refusal]);
             if let SqlServer::Publisher = server {
                 first += &if_capture_is_unused(DROP_CAPTURE_TRIGGERS);
                 let removal = if_capture_is_unused(&capture::drop_schema());

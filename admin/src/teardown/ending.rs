@@ -82,6 +82,12 @@ pub(super) async fn forget_predecessor(
     Ok(())
 }
 
+/// Tells init's undo on the publisher that the reverse stream's slot now serves only the export.
+pub(super) async fn forget_way_back(config: &Config) -> Result<(), Stop> {
+    let publisher = session::primary(config, "walbraid teardown").await?;
+    Ok(ended_streams::forget_successor(&publisher, &reverse_name(&config.stream)).await?)
+}
+
 fn describe_record(stream: &str) -> String {
     format!("the record that stream \"{stream}\" has ended; setup no longer refuses it")
 }

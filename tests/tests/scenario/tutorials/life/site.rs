@@ -326,6 +326,11 @@ impl LivingSite {
         } else {
             FIRST_FILE
         };
+        if plan.has_way_back {
+            let undo = find_command(MIGRATION, "subscriber --undo");
+            let refused = self.operator.try_command(&undo).await;
+            assert_has(&refused.stderr, &["still exists"]);
+        }
         let report = self.tear_down(file).await;
         self.is_replica_fed = plan.goes_back;
         if plan.has_way_back && !plan.goes_back {
