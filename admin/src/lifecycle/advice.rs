@@ -156,7 +156,7 @@ impl StreamEnding {
     fn describe_removed(&self, stream: &str) -> Stop {
         let event = match (&self.record.successor, self.record.end) {
             (Some(_), StreamEnd::Switched) => "has been reversed by a switch",
-            (Some(_), _) => "has been reversed",
+            (Some(_), _) | (None, StreamEnd::Reversed) => "has been reversed",
             (None, _) => "has been switched and removed",
         };
         let mut stop = Stop::new(StopKind::NotSetUp, format!("stream \"{stream}\" {event}"));

@@ -150,8 +150,14 @@ pub(crate) async fn read_all(
 async fn query_facts(sql: &Sql, oids: &[u32]) -> Result<HashMap<u32, TableFacts>, Error> {
     let mut found = HashMap::<u32, TableFacts>::new();
     for row in sql.query(QUERY, &[&oids]).await? {
-        let facts = serde_json::from_str(row.try_get(1)?);
-        found.insert(row.try_get(0)?, facts.unwrap_or_default());
+        let mut facts: TableFacts = serde_json::from_str(row.try_get(1)?).unwrap_or_default();
+        // Those versions publish no generated column.
+        if sql.server_version().major < 18 {
+            for column in &mut facts.columns {
+                column.generated_from.clear();
+            }
+        }
+        found.insert(row.try_get(0)?, facts);
     }
     Ok(found)
 }
@@ -160,7 +166,14 @@ fn keep_published(found: Option<&TableFacts>, oid: u32, table: &Table) -> TableF
     let mut facts = found.cloned().unwrap_or_default();
     facts.oid = oid;
     let is_published = |name: &str| table.columns.iter().any(|column| column.name == name);
-    facts.columns.retain(|column| is_published(&column.name));
+    // A published column without facts may be a generated one that has been renamed since.
+    let lacks_column = table
+        .columns
+        .iter()
+        .any(|one| facts.find_column(&one.name).is_none());
+    facts
+        .columns
+        .retain(|one| is_published(&one.name) || lacks_column && !one.generated_from.is_empty());
     facts
 }
 

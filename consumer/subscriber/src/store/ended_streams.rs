@@ -37,7 +37,7 @@ pub struct EndRecord {
     pub ended_at: Option<SystemTime>,
     /// The publisher's position up to which a removed stream was applied.
     pub last_lsn: Option<Lsn>,
-    /// The stream in the other direction that has replaced it.
+    /// The stream in the other direction that has replaced it, unless only its export remains.
     pub successor: Option<String>,
 }
 
@@ -106,6 +106,29 @@ pub async fn delete(client: &Client, stream: &str) -> Result<bool, Failure> {
     Ok(is_readable(client).await?
         && read(client, stream).await?.is_some()
         && client.execute(delete, &[&stream]).await? > 0)
+}
+
+/// Records that only the export remains of the stream's successor.
+#[doc(hidden)]
+pub async fn forget_successor(client: &Client, stream: &str) -> Result<(), Failure> {
+    if is_readable(client).await? && read(client, stream).await?.is_some() {
+        let update = "UPDATE walbraid.ended_streams SET successor = NULL WHERE stream = $1";
+        client.execute(update, &[&stream]).await?;
+    }
+    Ok(())
+}
+
+/// A PL/pgSQL statement that runs `statement` if the stream's record names a successor.
+#[doc(hidden)]
+pub fn build_if_replaced(stream: &str, statement: &str) -> String {
+    format!(
+        "IF to_regclass('walbraid.ended_streams') IS NULL THEN
+    NULL;
+ELSIF EXISTS (SELECT FROM walbraid.ended_streams WHERE stream = {} AND successor IS NOT NULL) THEN
+{statement}
+END IF;",
+        literal(stream)
+    )
 }
 
 /// Whether the database remembers any stream.
