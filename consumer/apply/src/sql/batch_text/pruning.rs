@@ -19,7 +19,7 @@ pub(crate) fn limit_rows(map: &ColumnMap) -> Option<usize> {
     map.relation().hindrances.many_partitions.then(limit)
 }
 
-/// What to append to a join's condition. `arrays` are the parameter numbers of the key's columns.
+/// The end of a join's condition. `arrays` are the parameter numbers of the key's columns.
 pub(super) fn write_condition(map: &ColumnMap, arrays: &[usize]) -> String {
     if !map.relation().hindrances.many_partitions {
         return String::new();
