@@ -50,8 +50,9 @@ pub(super) async fn is_producer_finished(config: &Config) -> bool {
 }
 
 async fn may_have_subscribers(config: &Config) -> bool {
-    let entries = fan_out::roster(config).read().await;
-    !entries.is_ok_and(|entries| entries.iter().all(|one| one.has_left))
+    // A read does not end if the cutover deletes the list meanwhile.
+    let read = timeout(PATIENCE, fan_out::roster(config).read()).await;
+    !matches!(read, Ok(Ok(entries)) if entries.iter().all(|one| one.has_left))
 }
 
 async fn has_ended(config: &Config, publisher: &Session) -> Result<bool, Stop> {
