@@ -1,7 +1,8 @@
 """Prints the committed Avro records of all topics of a prefix, as Confluent's client reads them.
 
-    read_records.py BROKERS REGISTRY PREFIX
+    read_records.py BROKERS REGISTRY PREFIX START
 
+It reads only the topics whose names continue with START.
 The JSON object has the records of each topic. A key is its bytes, one character for each.
 """
 
@@ -17,13 +18,13 @@ PATIENCE_S = 60
 
 
 def main() -> None:
-    brokers, registry, prefix = sys.argv[1:]
+    brokers, registry, prefix, start = sys.argv[1:]
     decode = AvroDeserializer(SchemaRegistryClient({"url": registry, "timeout": PATIENCE_S}))
     consumer = Consumer({"bootstrap.servers": brokers, "group.id": "reader",
                          "enable.auto.commit": False, "enable.partition.eof": True,
                          "fetch.wait.max.ms": 10, "isolation.level": "read_committed"})
     topics = consumer.list_topics(timeout=PATIENCE_S).topics
-    unread = {(name, number) for name, topic in topics.items() if name.startswith(prefix)
+    unread = {(name, number) for name, topic in topics.items() if name.startswith(prefix + start)
               for number in topic.partitions}
     records: dict[str, list[object]] = {}
     consumer.assign([TopicPartition(*partition, OFFSET_BEGINNING) for partition in unread])

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::moment;
 
-const SALE_INTERVAL_MS: u64 = 100;
+const SALE_INTERVAL_MS: u64 = 400;
 
 /// Replaces the tutorials' application. Only PostgreSQL 18 publishes `folded`.
 pub(super) const SCHEMA: &str = "

@@ -405,7 +405,7 @@ impl LivingSite {
             self.await_health(file).await;
             // Kafka makes a transaction readable in one partition after another.
             until("the export has the probe", PATIENCE, async || {
-                let topics = ExportedTopics::read(&self.operator.reader.bed).await;
+                let topics = ExportedTopics::read(&self.operator.reader.bed, "public.probes").await;
                 let probes = topics.fold_rows("probes");
                 probes.iter().any(|row| row["id"] == release).then_some(())
             })
@@ -422,7 +422,7 @@ impl LivingSite {
         let server = Session::open(&self.live_url).await;
         assert_eq!(shop::count_sales(&server).await, self.acknowledged_sales);
         self.await_health(self.export_file.as_ref().unwrap()).await;
-        let topics = ExportedTopics::read(&self.operator.reader.bed).await;
+        let topics = ExportedTopics::read(&self.operator.reader.bed, "").await;
         topics.assert_sales(self.first_exported_sale.unwrap(), self.acknowledged_sales);
         topics.assert_tables(&server).await;
         if self.is_replica_fed {

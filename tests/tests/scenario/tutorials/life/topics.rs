@@ -1,4 +1,4 @@
-//! What Confluent's client reads from the export, and what must hold for it.
+//! The records that Confluent's client reads from the export, and their checks.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use super::shop::list_tables;
 pub(super) struct ExportedTopics(BTreeMap<String, Vec<Value>>);
 
 impl ExportedTopics {
-    /// Fails if any record has a hidden value.
-    pub(super) async fn read(bed: &Bed) -> Self {
+    /// Reads the topics whose names begin with `start`. Fails if any record has a hidden value.
+    pub(super) async fn read(bed: &Bed, start: &str) -> Self {
         let script = root().join("tests/tests/scenario/tutorials/life/read_records.py");
         let prefix = format!("{}.", bed.name);
         let arguments = [
@@ -24,6 +24,7 @@ impl ExportedTopics {
             bed.topic.kafka.as_str(),
             bed.stack.addresses.registry_url.as_str(),
             prefix.as_str(),
+            start,
         ];
         let output = run_module("stack.tools", &arguments).await;
         let topics = Self(serde_json::from_str(&output).unwrap());
