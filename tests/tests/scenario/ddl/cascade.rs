@@ -3,8 +3,9 @@
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::config::Config;
+    use walbraid_tests::oracle::differences;
 
-    use crate::ddl::{assert_same, migrate, replicating, reports};
+    use crate::ddl::{migrate, replicating, reports};
     use crate::ddl_commands::as_role;
 
     const MIGRATION: &str = include_str!("cascade.sql");
@@ -91,7 +92,16 @@ mod long {
         assert_eq!(reports(&next).await, "");
         let last = next.subscriber().await;
         assert_eq!(last.value("SELECT m FROM shop.moods").await, "glad");
-        assert_same(&next, &second).await;
+        let mut found = differences(&next.publisher().await, &last, PUBLICATION).await;
+        // The middle server also publishes its own stream's state, which is never replicated.
+        found.retain(|table| !table.starts_with("walbraid."));
+        assert_eq!(found, Vec::<String>::new());
+        assert_eq!(
+            last.value("SELECT count(*) FROM walbraid.out_of_sync")
+                .await,
+            "0"
+        );
+        second.run(&["schema", "diff"]).await.expect(0);
         second.terminate().await;
         first.terminate().await;
     }

@@ -326,7 +326,8 @@ impl LivingSite {
         } else {
             FIRST_FILE
         };
-        if plan.has_way_back {
+        // A switch back has removed the reverse stream already.
+        if plan.has_way_back && !(plan.goes_back && plan.is_switch) {
             let undo = find_command(MIGRATION, "subscriber --undo");
             let refused = self.operator.try_command(&undo).await;
             assert_has(&refused.stderr, &["still exists"]);

@@ -56,6 +56,8 @@ mod long {
             &report,
             &["removed section [subscriber]", "slot \"left_behind\""],
         );
+        // Reopening the database has ended its sessions.
+        let old = bed.publisher().await;
         old.run("SELECT pg_drop_replication_slot('left_behind')")
             .await;
         assert!(is_open(&bed.publisher_url).await);
