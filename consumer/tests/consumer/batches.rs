@@ -28,6 +28,16 @@ pub(crate) fn singly(table: &str) -> String {
     )
 }
 
+/// Makes the statements of a table with the key `id` take the ordered key scan, whatever its
+/// statistics. A plan does not show whether it uses the key or an unfit index of the same name.
+pub(crate) fn force_key_scan(table: &str) -> String {
+    format!(
+        "CREATE INDEX ON {table} (id);
+         CREATE SCHEMA beside_{table} CREATE TABLE t (x int)
+             CREATE INDEX {table}_pkey ON t (x, x) CREATE INDEX {table}_id_idx ON t (x, x);"
+    )
+}
+
 /// A consumer, and what it counts.
 pub(crate) fn consume(bed: &Bed, config: Config) -> (Consumer, LaneMetrics) {
     let metrics = Metrics::new(&bed.name, &mut Registry::default());
@@ -283,7 +293,12 @@ impl World {
 async fn random_changes_end_alike_in_batches_and_one_by_one() {
     let seed: u64 = rand::random();
     println!("seed {seed}");
-    for (workers, memory_bytes) in [(1, 64 << 20), (1, 256 << 10), (4, 1 << 20)] {
+    for (workers, memory_bytes, scans_key) in [
+        (1, 64 << 20, false),
+        (1, 256 << 10, false),
+        (4, 1 << 20, false),
+        (2, 64 << 20, true),
+    ] {
         let create = |name| {
             format!(
                 "CREATE TABLE {name} (id int8 PRIMARY KEY, own int DEFAULT 7, t text, n numeric);"
@@ -291,6 +306,9 @@ async fn random_changes_end_alike_in_batches_and_one_by_one() {
         };
         let tables = [create("a"), create("b"), SINGLY.to_owned(), singly("b")].concat();
         let bed = Bed::new("random", &tables).await;
+        if scans_key {
+            bed.sql.batch_execute(&force_key_scan("a")).await.unwrap();
+        }
         let shape = |name| table(name, &["id int8*", "t text", "n numeric"]);
         let mut world = World {
             random: Random::new(seed),

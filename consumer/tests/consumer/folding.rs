@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use walbraid_schemas::{Change, StopKind, Table, Value};
 
-use crate::batches::{SINGLY, consume, differences, singly};
+use crate::batches::{SINGLY, consume, differences, force_key_scan, singly};
 use crate::bed::Bed;
 use crate::log::{delete, insert, table, update};
 use crate::values::Random;
@@ -74,10 +74,12 @@ fn history(seed: u64, (keys, codes): (u64, u64), index: u32, shape: &Table) -> V
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_histories_end_equal_folded_and_row_by_row() {
+    const KEY_SCAN_SEED: u64 = 11;
     // Scarce codes make folded statements collide. A subscriber-only column prevents folding.
     let cases = [
         (3, (5, 1 << 30), "", true),
         (5, (150, 1 << 30), "", true),
+        (KEY_SCAN_SEED, (150, 1 << 30), "", true),
         (7, (60, 70), "", false),
         (9, (60, 1 << 30), ", own serial", false),
     ];
@@ -92,6 +94,9 @@ async fn random_histories_end_equal_folded_and_row_by_row() {
             .batch_execute(&[create(&one), create(&twin), singly(&twin)].concat())
             .await
             .unwrap();
+        if seed == KEY_SCAN_SEED {
+            bed.sql.batch_execute(&force_key_scan(&one)).await.unwrap();
+        }
         let shapes = [shape(&one), shape(&twin)];
         let tables = [
             bed.log.table(&shapes[0]).await,

@@ -2,10 +2,18 @@
 
 use walbraid_schemas::{Change, Identity, OldKind, OldTuple, Table, Value};
 
-use crate::batches::{SINGLY, consume, differences, singly};
+use super::{COLUMNS, history};
+use crate::batches::{SINGLY, consume, differences, force_key_scan, singly};
 use crate::bed::{Bed, connect};
 use crate::log::{delete, encode, insert, table, update};
 use crate::values::Random;
+
+async fn await_row_lock(bed: &Bed) {
+    let waits = "SELECT count(*) > 0 FROM pg_stat_activity
+                 WHERE datname = current_database() AND wait_event = 'transactionid'";
+    bed.until("it waits", async || bed.value(waits).await == "true")
+        .await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joins_on_many_partitions_pass_a_locked_partition() {
@@ -98,10 +106,7 @@ async fn keyless_rows_end_equal_folded_and_beside_a_local_writer() {
         }
         let (consumer, metrics) = consume(&bed, bed.config());
         if has_writer {
-            let waits = "SELECT count(*) > 0 FROM pg_stat_activity
-                         WHERE datname = current_database() AND wait_event = 'transactionid'";
-            bed.until("it waits", async || bed.value(waits).await == "true")
-                .await;
+            await_row_lock(&bed).await;
             local.batch_execute("COMMIT").await.unwrap();
         }
         bed.drained().await;
@@ -144,4 +149,45 @@ async fn a_check_ends_batches_only_if_it_uses_their_tables() {
         consumer.stop().await;
         bed.done().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_scans_end_equal_beside_a_local_writer() {
+    let create = |name| format!("CREATE TABLE {name} ({COLUMNS});");
+    let schema = [
+        create("a"),
+        create("b"),
+        force_key_scan("a"),
+        SINGLY.to_owned(),
+        singly("b"),
+    ];
+    let bed = Bed::new("key_scans", &schema.concat()).await;
+    let shapes = ["a", "b"].map(super::shape);
+    let tables = [
+        bed.log.table(&shapes[0]).await,
+        bed.log.table(&shapes[1]).await,
+    ];
+    let scanned = history(5, (150, 1 << 30), 0, &shapes[0]);
+    let twin = history(5, (150, 1 << 30), 1, &shapes[1]);
+    let local = connect(&bed.url).await;
+    let (consumer, metrics) = consume(&bed, bed.config());
+    // The writer meets a fold in the second round, and single statements after that has failed.
+    for (round, (one, other)) in scanned.into_iter().zip(twin).take(3).enumerate() {
+        let write = "BEGIN; UPDATE a SET body = 'local'; UPDATE b SET body = 'local'";
+        local.batch_execute(write).await.unwrap();
+        bed.log.transaction(&tables, [one, other].concat()).await;
+        if round > 0 {
+            await_row_lock(&bed).await;
+        }
+        local.batch_execute("COMMIT").await.unwrap();
+        bed.drained().await;
+        assert_eq!(differences(&bed, "a", "b").await, [""; 0], "round {round}");
+    }
+    assert_eq!(
+        metrics.missing_updates.get() + metrics.missing_deletes.get(),
+        0
+    );
+    consumer.stop().await;
+    let _ = local.close().await;
+    bed.done().await;
 }
