@@ -166,6 +166,7 @@ pub(crate) struct BatchCache {
     pub(crate) allowed: Allowed,
     copy: OnceLock<Arc<Statement>>,
     delete: OnceLock<Arc<Statement>>,
+    absence: OnceLock<Box<Statement>>,
     update: Mutex<HashMap<Mask, Arc<Statement>>>,
 }
 
@@ -175,6 +176,12 @@ impl BatchCache {
             allowed,
             ..Self::default()
         }
+    }
+
+    /// The statement that fails unless all of its keys are absent.
+    pub(crate) fn check_absence(&self, map: &ColumnMap) -> &Statement {
+        let build = || Box::new(batch_text::check_absence(map));
+        self.absence.get_or_init(build).as_ref()
     }
 
     /// The statement of that form, for rows these columns of which are not sent.

@@ -92,19 +92,41 @@ pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
     if matches!(mapped.lookup(), Lookup::Row(_)) {
         return keyless::delete(mapped);
     }
+    let target = mapped.relation().target_sql();
+    match_keys(mapped, |from, condition| match from {
+        Some(from) => format!("DELETE FROM {target} AS t USING {from} WHERE {condition}"),
+        None => format!("DELETE FROM {target} AS t WHERE {condition}"),
+    })
+}
+
+/// Fails like a wrong row count if a row has one of the keys. It takes the parameters of
+/// [`delete`], whose key scan would skip a row that another session updates.
+pub(crate) fn check_absence(mapped: &ColumnMap) -> Statement {
+    let target = mapped.relation().target_sql();
+    match_keys(mapped, |from, condition| {
+        let joined = from.map(|from| format!(", {from}")).unwrap_or_default();
+        format!(
+            "SELECT FROM {target} AS t{joined} WHERE {condition} \
+             HAVING CASE WHEN pg_catalog.count(t.ctid) <> 0 \
+             THEN (SELECT true FROM pg_catalog.generate_series(1, 2) AS rerun_row_by_row) END"
+        )
+    })
+}
+
+/// A statement on the rows with given keys. `write` gets the rows to join with, and the condition.
+fn match_keys(mapped: &ColumnMap, write: impl Fn(Option<&str>, &str) -> String) -> Statement {
     let relation = mapped.relation();
     let mut arrays = JoinArrays::default();
     let mut values = vec![String::new(); mapped.columns().len()];
     for found in mapped.lookup().columns() {
         values[found.source] = arrays.add(relation.columns[found.column].array_oid);
     }
-    let target = relation.target_sql();
     // One index scan for all keys costs less than half of the join.
     if let [found] = mapped.lookup().columns()
         && relation.kind != RelationKind::Partitioned
         && let Some(condition) = equal_any(mapped, found, "t", "$1")
     {
-        let sql = format!("DELETE FROM {target} AS t WHERE {condition}");
+        let sql = write(None, &condition);
         return Statement::new(
             StatementText::of_types(sql, arrays.types),
             Expect::DeletedRow,
@@ -112,7 +134,7 @@ pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
     }
     let pruned = pruning::write_condition(mapped, &Vec::from_iter(1..=arrays.count()));
     arrays.statement(Expect::DeletedRow, |from| {
-        delete_sql(mapped, &values, from) + &pruned
+        write(Some(from), &(condition(mapped, &values) + &pruned))
     })
 }
 

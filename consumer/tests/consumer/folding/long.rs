@@ -1,8 +1,8 @@
 //! Folds of tables that need statements of their own.
 
-use walbraid_schemas::{Change, Identity, OldKind, OldTuple, Table, Value};
+use walbraid_schemas::{Change, Identity, OldKind, OldTuple, StopKind, Table, Value};
 
-use super::{COLUMNS, history};
+use super::{COLUMNS, history, remove};
 use crate::batches::{SINGLY, consume, differences, force_key_scan, singly};
 use crate::bed::{Bed, connect};
 use crate::log::{delete, encode, insert, table, update};
@@ -188,6 +188,29 @@ async fn key_scans_end_equal_beside_a_local_writer() {
         0
     );
     consumer.stop().await;
+    let _ = local.close().await;
+    bed.done().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_scan_hides_no_existing_key_that_a_local_writer_updates() {
+    let create = format!("CREATE TABLE a ({COLUMNS}); INSERT INTO a VALUES (1);");
+    let bed = Bed::new("transient", &(create + &force_key_scan("a"))).await;
+    let shape = super::shape("a");
+    let changes = (0..500).flat_map(|id| {
+        let row = [Value::Int(id), Value::Null, Value::Null, Value::Null];
+        [insert(0, &shape, &row), remove(0, &shape, id)]
+    });
+    let local = connect(&bed.url).await;
+    let write = "BEGIN; UPDATE a SET body = 'local'";
+    local.batch_execute(write).await.unwrap();
+    let tables = [bed.log.table(&shape).await];
+    bed.log.transaction(&tables, changes.collect()).await;
+    let consumer = bed.consume();
+    await_row_lock(&bed).await;
+    local.batch_execute("COMMIT").await.unwrap();
+    let stop = consumer.stopped().await;
+    assert_eq!(stop.kind, StopKind::RowRefused, "{stop}");
     let _ = local.close().await;
     bed.done().await;
 }

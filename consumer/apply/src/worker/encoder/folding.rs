@@ -156,8 +156,13 @@ impl ChangeEncoder {
                 Some(_) => ExpectedCount::Array,
                 None => ExpectedCount::One,
             };
+            let map = mapped.column_map();
             let (statement, is_checked) =
-                self.choose_check(batch.as_ref().unwrap_or(run.single()), run.form(), expected);
+                if expects_no_rows && batch.is_some() && map.checks_plans() {
+                    (mapped.batch().check_absence(map), true)
+                } else {
+                    self.choose_check(batch.as_ref().unwrap_or(run.single()), run.form(), expected)
+                };
             let prepared = self.cache.prepare(statement, out);
             let mut step = |rows: usize| ExpectedReply::Net {
                 rows: if expects_no_rows { 0 } else { rows as u64 },
