@@ -90,3 +90,83 @@ impl StatementCache {
 fn name_of(id: u64) -> String {
     format!("w{id}")
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+    use crate::change::batch::Run;
+    use crate::change::failure::Place;
+    use crate::protocol::event::Event;
+    use crate::sql::parameters::{Parameters, Values};
+    use crate::sql::statement::{Expect, StatementText};
+    use crate::transaction::unit::{Ending, UnitId};
+    use crate::worker::pending::PendingReplies;
+    use crate::worker::sink::StoreRequest;
+    use crate::worker::summary::Summary;
+
+    #[derive(Default)]
+    struct NameSink {
+        prepared: HashSet<String>,
+        parses: usize,
+    }
+
+    impl Sink for NameSink {
+        fn parse(&mut self, prepared: Prepared<'_>) {
+            self.parses += 1;
+            assert!(self.prepared.insert(prepared.name.to_owned()));
+        }
+        fn close(&mut self, name: &str) {
+            assert!(self.prepared.remove(name));
+        }
+        fn is_full(&self) -> bool {
+            false
+        }
+        fn begin(&mut self, _: UnitId) {}
+        fn set_timeout(&mut self, _: &'static str, _: u64) {}
+        fn force_custom_plans(&mut self) {}
+        fn locate<'a>(
+            &mut self,
+            _: Prepared<'_>,
+            _: impl Iterator<Item = Option<&'a [u8]>>,
+            _: &'a Parameters,
+        ) {
+        }
+        fn change(&mut self, _: Prepared<'_>, _: &Parameters, _: Place) {}
+        fn text_change(&mut self, _: Prepared<'_>, _: Values<'_>, _: Place) {}
+        fn truncate(&mut self, _: &Statement, _: Place) {}
+        fn batch(&mut self, _: Prepared<'_>, _: &Run) {}
+        fn store(&mut self, _: StoreRequest<'_>) {}
+        fn progress(&mut self, _: &Ending) {}
+        fn commit(&mut self) {}
+        fn flush(&mut self) {}
+        fn event(&mut self, _: Event) {}
+        fn applied(&mut self, _: &Summary) {}
+    }
+
+    #[test]
+    fn plans_are_bounded_by_size_and_a_used_one_stays() {
+        for (sql_bytes, capacity) in [(384, 4_096), (16_256, 128)] {
+            let build =
+                || Statement::new(StatementText::new("x".repeat(sql_bytes)), Expect::Anything);
+            let mut cache = StatementCache::default();
+            let mut pending = PendingReplies::default();
+            let mut sink = NameSink::default();
+            let used = build();
+            let mut peak = 0;
+            for _ in 0..2 * capacity {
+                cache.prepare(&used, &mut pending.output(&mut sink));
+                cache.prepare(&build(), &mut pending.output(&mut sink));
+                peak = sink.prepared.len().max(peak);
+            }
+            assert_eq!(peak, capacity);
+            assert_eq!(sink.parses, 1 + 2 * capacity);
+            // After an error, an evicted statement can be forgotten a second time.
+            for id in pending.clear() {
+                cache.forget(id);
+            }
+            assert_eq!(cache.plans_bytes, 0);
+        }
+    }
+}
