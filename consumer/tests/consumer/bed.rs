@@ -19,6 +19,7 @@ use walbraid_consumer::metrics::Metrics;
 use walbraid_consumer::status::LaneStatus;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_consumer::{Config, schema, status};
+use walbraid_reader::config::Options;
 use walbraid_schemas::{Incarnation, Lsn, Stop};
 use walbraid_tests::stack::{Addresses, shared_servers};
 use walbraid_wire::{ConnectOptions, Environment, Sql, sql};
@@ -176,18 +177,7 @@ impl Bed {
 
     /// A consumer that runs, and counts here.
     pub(crate) fn consume_counted(&self, config: Config, metrics: Metrics) -> Consumer {
-        let stop = CancellationToken::new();
-        let task = tokio::spawn({
-            let stop = stop.clone();
-            async move {
-                let end = walbraid_consumer::run_with(config, metrics, stop).await;
-                if let Err(stop) = &end {
-                    println!("{stop}");
-                }
-                end
-            }
-        });
-        Consumer { stop, task }
+        Consumer::start(config, Options::default(), metrics)
     }
 
     pub(crate) async fn lane(&self) -> LaneStatus {
@@ -333,6 +323,21 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
+    pub(crate) fn start(config: Config, options: Options, metrics: Metrics) -> Self {
+        let stop = CancellationToken::new();
+        let task = tokio::spawn({
+            let stop = stop.clone();
+            async move {
+                let end = walbraid_consumer::run_with_options(config, options, metrics, stop).await;
+                if let Err(stop) = &end {
+                    println!("{stop}");
+                }
+                end
+            }
+        });
+        Self { stop, task }
+    }
+
     /// Tells it to stop, and waits for the end.
     pub(crate) async fn stop(self) {
         self.stop.cancel();

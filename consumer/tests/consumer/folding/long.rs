@@ -1,10 +1,13 @@
 //! Folds of tables that need statements of their own.
 
+use prometheus_client::registry::Registry;
+use walbraid_consumer::metrics::Metrics;
+use walbraid_reader::config::{ConflictType, Options, Pattern, Resolution, Rules};
 use walbraid_schemas::{Change, Identity, OldKind, OldTuple, StopKind, Table, Value};
 
 use super::{COLUMNS, history, remove};
 use crate::batches::{SINGLY, consume, differences, force_key_scan, singly};
-use crate::bed::{Bed, connect};
+use crate::bed::{Bed, Consumer, connect};
 use crate::log::{delete, encode, insert, table, update};
 use crate::values::Random;
 
@@ -212,5 +215,33 @@ async fn a_key_scan_hides_no_existing_key_that_a_local_writer_updates() {
     let stop = consumer.stopped().await;
     assert_eq!(stop.kind, StopKind::RowRefused, "{stop}");
     let _ = local.close().await;
+    bed.done().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_default_sees_the_batched_rows_of_a_table_with_conflict_rules() {
+    let create = "CREATE TABLE ruled (id int PRIMARY KEY); CREATE TABLE plain (id int PRIMARY KEY);
+        CREATE FUNCTION tally() RETURNS int8 LANGUAGE plpgsql AS
+            'BEGIN RETURN (SELECT count(*) FROM public.ruled); END';
+        CREATE TABLE tallied (id int PRIMARY KEY, seen int8 DEFAULT tally())";
+    let bed = Bed::new("ruled", create).await;
+    let mut tables = Vec::new();
+    let mut changes = Vec::new();
+    for (index, name, rows) in [(0, "ruled", 500), (1, "plain", 500), (2, "tallied", 1)] {
+        let shape = table(name, &["id int4*"]);
+        tables.push(bed.log.table(&shape).await);
+        changes.extend((0..rows).map(|id| insert(index, &shape, &[Value::Int(id)])));
+    }
+    bed.log.transaction(&tables, changes).await;
+    let mut rules = Rules::default();
+    rules.choose(ConflictType::UpdateMissing, Resolution::Skip);
+    let mut options = Options::default();
+    let pattern = Pattern::of_tables("public.ruled").unwrap();
+    options.conflicts.tables.push((pattern, rules));
+    let metrics = Metrics::new(&bed.name, &mut Registry::default());
+    let consumer = Consumer::start(bed.config(), options, metrics);
+    bed.drained().await;
+    assert_eq!(bed.value("SELECT seen FROM tallied").await, "500");
+    consumer.stop().await;
     bed.done().await;
 }

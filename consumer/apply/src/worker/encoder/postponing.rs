@@ -107,6 +107,11 @@ impl ChangeEncoder {
         }
         self.write_postponed(out);
         self.postponed.successive_left = 0;
+        // Some changes of a guarded table are batched too.
+        let batched = table_of(change, targets).filter(|one| one.reach() != BatchReach::Anything);
+        self.postponed
+            .other_tables
+            .extend(batched.map(|one| one.relation().oid));
         false
     }
 

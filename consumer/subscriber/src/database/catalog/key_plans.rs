@@ -9,7 +9,7 @@ use super::session::Session;
 
 /// Another index has a column of the key. Before PostgreSQL 17, a join can also use only the first
 /// column of the key's own index. The remedy needs a key in its default order, whose operators have
-/// the usual names, and a function of schema version 7.
+/// the usual names, a function of schema version 7, and the privileges to read `ctid` and to lock.
 const MAY_MISPLAN: &str = concat!(
     "
 WITH candidate AS (
@@ -42,6 +42,8 @@ SELECT (EXISTS (SELECT FROM candidate WHERE NOT is_key) OR pg_catalog.cardinalit
     AND EXISTS (
         SELECT FROM pg_catalog.pg_proc
         WHERE proname = 'plans_by_key' AND pronamespace = pg_catalog.to_regnamespace('walbraid')
+            AND pg_catalog.has_table_privilege($1::pg_catalog.oid, 'SELECT')
+            AND pg_catalog.has_table_privilege($1::pg_catalog.oid, 'UPDATE')
     ) AS may_misplan"
 );
 
