@@ -5,7 +5,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use crate::sql::batch_text::{self, pruning};
+use walbraid_schemas::table::Identity;
+
+use crate::sql::batch_text::{self, keyless, pruning};
 use crate::sql::statement::{Mask, Statement};
 use crate::table::column::{MappedColumn, Operation};
 use crate::table::column_map::ColumnMap;
@@ -34,8 +36,10 @@ pub struct Allowed {
     delete: bool,
     /// Nothing on the subscriber can observe a row's intermediate versions.
     pub(crate) fold: bool,
-    /// The table has an index but no key, and a fold compares its whole rows.
+    /// The table has no key, and a fold compares its whole rows.
     pub(crate) is_keyless: bool,
+    /// The table is keyless, and no index can find its rows.
+    pub(crate) needs_scan: bool,
     /// Only a function in a CHECK or a default keeps other tables' changes from passing its own.
     pub(crate) postpone: bool,
     pub(crate) reach: BatchReach,
@@ -119,11 +123,11 @@ impl Allowed {
         let is_keyless = matches!(lookup, Lookup::Row(_))
             && !is_partitioned
             && !hindrances.several_unique
-            // Only an indexed column under REPLICA IDENTITY FULL has this flag.
-            && columns.iter().any(|mapped| mapped.nulls_apart)
+            && map.table().identity == Identity::Full
             && columns.iter().all(|one| one.compared && in_array(one));
         Self {
             is_keyless,
+            needs_scan: is_keyless && !columns.iter().any(|mapped| mapped.nulls_apart),
             postpone: looks(true) && !generates,
             fold: !generates
                 && assigns
@@ -166,6 +170,7 @@ pub(crate) struct BatchCache {
     pub(crate) allowed: Allowed,
     copy: OnceLock<Arc<Statement>>,
     delete: OnceLock<Arc<Statement>>,
+    scanning_delete: OnceLock<Arc<Statement>>,
     absence: OnceLock<Box<Statement>>,
     update: Mutex<HashMap<Mask, Arc<Statement>>>,
 }
@@ -182,6 +187,12 @@ impl BatchCache {
     pub(crate) fn check_absence(&self, map: &ColumnMap) -> &Statement {
         let build = || Box::new(batch_text::check_absence(map));
         self.absence.get_or_init(build).as_ref()
+    }
+
+    /// The DELETE whose rows share one scan of a keyless table.
+    pub(crate) fn delete_by_scan(&self, map: &ColumnMap) -> Arc<Statement> {
+        let build = || Arc::new(keyless::delete(map, true));
+        Arc::clone(self.scanning_delete.get_or_init(build))
     }
 
     /// The statement of that form, for rows these columns of which are not sent.

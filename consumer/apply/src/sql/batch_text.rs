@@ -10,7 +10,7 @@
 //! the next ANALYZE, whatever it has grown to.
 
 pub(crate) mod access;
-mod keyless;
+pub(crate) mod keyless;
 pub(crate) mod pruning;
 
 use crate::sql::condition::{equal_any, join_condition};
@@ -90,7 +90,7 @@ pub(super) fn update_sql(mapped: &ColumnMap, values: &[String], from: &str) -> S
 /// DELETE of rows that are found by their old key.
 pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
     if matches!(mapped.lookup(), Lookup::Row(_)) {
-        return keyless::delete(mapped);
+        return keyless::delete(mapped, false);
     }
     let target = mapped.relation().target_sql();
     match_keys(mapped, |from, condition| match from {

@@ -122,6 +122,57 @@ async fn keyless_rows_end_equal_folded_and_beside_a_local_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deletes_that_share_a_scan_end_equal_also_beside_a_local_writer() {
+    for has_writer in [false, true] {
+        // Each row is there twice, so that the shared scan ends before it has seen all of them.
+        let create = |name| {
+            format!(
+                "CREATE TABLE {name} (k int, v numeric);
+                 INSERT INTO {name} SELECT g / 6, (ARRAY[NULL, 1.0, 1.00])[g % 3 + 1]
+                 FROM generate_series(0, 1199) g;"
+            )
+        };
+        let schema = [create("a"), create("b"), SINGLY.to_owned(), singly("b")].concat();
+        let bed = Bed::new("shared_scan", &schema).await;
+        let mut tables = Vec::new();
+        let mut changes = Vec::new();
+        for (index, name) in [(0, "a"), (1, "b")] {
+            let shape = Table {
+                identity: Identity::Full,
+                ..table(name, &["k int4*", "v numeric*"])
+            };
+            tables.push(bed.log.table(&shape).await);
+            for value in [Value::Null, Value::Text("1.00"), Value::Null] {
+                changes.extend((0..200).map(|number| {
+                    let old = OldTuple {
+                        kind: OldKind::Full,
+                        row: encode(&shape, &[Value::Int(number), value]),
+                    };
+                    Change::Delete { table: index, old }
+                }));
+            }
+        }
+        let local = connect(&bed.url).await;
+        if has_writer {
+            let write = "BEGIN; UPDATE a SET v = 7 WHERE k = 5; UPDATE b SET v = 7 WHERE k = 5";
+            local.batch_execute(write).await.unwrap();
+        }
+        bed.log.transaction(&tables, changes).await;
+        let (consumer, metrics) = consume(&bed, bed.config());
+        if has_writer {
+            await_row_lock(&bed).await;
+            local.batch_execute("COMMIT").await.unwrap();
+        }
+        bed.drained().await;
+        assert_eq!(differences(&bed, "a", "b").await, [""; 0]);
+        assert_eq!(metrics.batched_rows.get(), if has_writer { 0 } else { 600 });
+        consumer.stop().await;
+        let _ = local.close().await;
+        bed.done().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_check_ends_batches_only_if_it_uses_their_tables() {
     let read = "(SELECT v FROM public.counter)";
     // What the function logs and returns, and the changes that are batched.

@@ -27,6 +27,9 @@ const RUN_BYTES_MAX: usize = 256 * 1024;
 const JOIN_ROW_BYTES_MAX: usize = 2 * 1024;
 const JOIN_COLUMN_BYTES: usize = 64;
 
+/// A shared scan costs several times as much as the search for one row.
+const SCAN_ROWS_MIN: usize = 16;
+
 /// Bytes of all runs that wait.
 const WAITING_BYTES_MAX: usize = 2 * 1024 * 1024;
 
@@ -65,10 +68,15 @@ impl Run {
 
     /// The statement for all of them; none if they are too few or too large for it to be cheaper.
     pub fn statement(&self) -> Option<Arc<Statement>> {
+        let batch = self.mapped.batch();
+        if self.form == Form::Delete && batch.allowed.needs_scan && self.rows.len() >= SCAN_ROWS_MIN
+        {
+            return Some(batch.delete_by_scan(self.mapped.column_map()));
+        }
         let least = match self.form {
             Form::Copy => COPY_ROWS_MIN,
             // The statement for one row would need its locator.
-            Form::Delete if self.mapped.batch().allowed.is_keyless => 1,
+            Form::Delete if batch.allowed.is_keyless => 1,
             Form::Update | Form::Delete => JOIN_ROWS_MIN,
         };
         let row_bytes_max = JOIN_ROW_BYTES_MAX + JOIN_COLUMN_BYTES * self.mapped.columns().len();
