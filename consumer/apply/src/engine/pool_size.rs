@@ -90,7 +90,8 @@ impl Engine {
         let extra_us = if self.trial.is_backlog_long() {
             0.0
         } else {
-            self.crew.cpu.estimate_extra_us(unit, changes)
+            let is_small = Sharing::of(unit, false) != Sharing::All;
+            self.crew.cpu.estimate_extra_us(unit, changes, is_small)
         };
         let work = UnitWork {
             transactions: unit.transactions.len(),

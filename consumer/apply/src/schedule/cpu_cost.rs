@@ -2,12 +2,14 @@
 //!
 //! Large rows, many tables and first plans make a unit slow although it waits for nothing. The
 //! estimate affects only when further workers are tried.
+//!
+//! Some lookups are slow only until units are large enough to fold, which more workers prevent.
 
 use std::collections::HashMap;
 
 use walbraid_schemas::envelope::Change;
 
-use crate::mapping::table_of;
+use crate::mapping::{Mapped, table_of};
 use crate::transaction::unit::Unit;
 
 /// Parsing, compressing and writing a row.
@@ -21,6 +23,11 @@ const FEW_TABLES: usize = 8;
 /// Planning a table's statements, in each of its first units.
 const PLAN_US: f64 = 1_000.0;
 const PLANNED_UNITS: u64 = 4;
+/// The additional planning of statements that check their plans.
+const PLAN_CHECK_US: f64 = 10_000.0;
+/// Finding one row outside a fold: by an ordered scan of its key's index, and without any index.
+const KEY_SCAN_US: f64 = 100.0;
+const TABLE_SCAN_US: f64 = 2_000.0;
 /// Above this number, all tables are forgotten.
 const TABLES_MAX: usize = 16_384;
 
@@ -41,7 +48,8 @@ pub(crate) struct CpuEstimator {
 
 impl CpuEstimator {
     /// The extra time of a unit. `changes` includes those that followed while it was open.
-    pub(crate) fn estimate_extra_us(&mut self, unit: &Unit, changes: usize) -> f64 {
+    /// `is_small` says that it has too few of them to fold.
+    pub(crate) fn estimate_extra_us(&mut self, unit: &Unit, changes: usize, is_small: bool) -> f64 {
         if self.tables.len() > TABLES_MAX {
             self.tables.clear();
         }
@@ -51,6 +59,9 @@ impl CpuEstimator {
         let mut tables = 0_usize;
         for piece in unit.transactions.iter().flat_map(|one| &one.pieces) {
             for change in piece.changes() {
+                if is_small && let Some(mapped) = table_of(change, piece.targets()) {
+                    rows_us += estimate_lookup_us(change, mapped);
+                }
                 if let Change::Insert { new, .. } | Change::Update { new, .. } = change
                     && let Some(mapped) = table_of(change, piece.targets())
                 {
@@ -69,6 +80,9 @@ impl CpuEstimator {
                 tables += 1;
                 if table.units <= PLANNED_UNITS {
                     plans_us += PLAN_US;
+                    if mapped.column_map().checks_plans() {
+                        plans_us += PLAN_CHECK_US;
+                    }
                 }
             }
         }
@@ -79,5 +93,19 @@ impl CpuEstimator {
     /// The time that another session needs to plan the statements of all tables.
     pub(crate) fn estimate_planning_us(&self) -> f64 {
         PLAN_US * self.tables.len() as f64
+    }
+}
+
+/// The time that a fold would save in finding the change's row.
+fn estimate_lookup_us(change: &Change, mapped: &Mapped) -> f64 {
+    let allowed = mapped.batch().allowed;
+    if !allowed.fold || matches!(change, Change::Insert { .. }) {
+        0.0
+    } else if allowed.needs_scan && matches!(change, Change::Delete { .. }) {
+        TABLE_SCAN_US
+    } else if mapped.column_map().checks_plans() {
+        KEY_SCAN_US
+    } else {
+        0.0
     }
 }

@@ -9,7 +9,7 @@ use walbraid_apply::event::{CommitTag, Event};
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::pace::Workers;
 use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
-use walbraid_schemas::{Body, Change};
+use walbraid_schemas::{Body, Change, Identity, OldKind, OldTuple, Table};
 
 use crate::lane::{Lane, WORKER, config, mapped, part};
 use crate::tables;
@@ -101,6 +101,10 @@ fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<
         }];
         lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
     }
+    commit_backlog(lane, change_us)
+}
+
+fn commit_backlog(mut lane: Lane, change_us: u64) -> (Option<u64>, usize) {
     let mut largest = 0;
     while !lane.runs.is_empty() {
         let (run, unit) = lane.runs.remove(0);
@@ -137,6 +141,32 @@ fn large_rows_and_many_tables_get_more_workers_only_after_a_long_backlog() {
             "{row_bytes} bytes, {table_count} tables, {change_us} µs"
         );
     }
+}
+
+#[test]
+fn units_of_slow_keyless_deletes_grow_on_one_worker() {
+    let mut lane = Lane::new(Config {
+        workers: Workers::Auto { most: 8 },
+        ..Config::default()
+    });
+    let mut relation = tables::relation("t", &["id"], &[]);
+    relation.primary_key = None;
+    relation.columns[0].array_oid = Some(1007);
+    let mut table = Table::clone(&tables::table("t", &["id"]));
+    table.identity = Identity::Full;
+    let keyless = Mapped::new(Arc::new(table), Some(Arc::new(relation)));
+    let target: Target = Ok(Arc::new(keyless.unwrap()));
+    for _ in 0..2_000 {
+        let (previous, end) = lane.next_end();
+        let mut part = part(end, 0, true);
+        let old = OldTuple {
+            kind: OldKind::Full,
+            row: Bytes::from(vec![0_u8; 2]),
+        };
+        part.changes = vec![Change::Delete { table: 0, old }];
+        lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
+    }
+    assert_eq!(commit_backlog(lane, 1_000), (None, 256));
 }
 
 /// A lane that compares commit times. Its next unit is the first that can be a group.
