@@ -214,8 +214,12 @@ pub async fn unidentified(client: &Client, names: &[String]) -> Result<Vec<Strin
     list_by_identity(client, UNIDENTIFIED, names).await
 }
 
+/// The server evaluates the first term once, and lists no table if it is false.
 const HIDDEN: &str = "\
-i.kind <> 'p' and exists (
+exists (select from pg_catalog.pg_publication_rel r
+         where pg_catalog.to_jsonb(r) ->> 'prattrs' is not null
+        union all select from pg_catalog.pg_attribute where attgenerated <> '')
+and (i.kind <> 'p' and exists (
     select 1 from pg_catalog.pg_attribute a
      where a.attrelid = i.oid and a.attnum > 0 and not a.attisdropped
        and (a.attname::pg_catalog.text = any (i.key)
@@ -227,7 +231,7 @@ or i.is_full and exists (
     select 1 from pg_catalog.pg_publication_rel r
       join pg_catalog.pg_publication l on l.oid = r.prpubid
      where r.prrelid = p.oid and l.pubname = any ($1)
-       and pg_catalog.to_jsonb(r) ->> 'prattrs' is not null)";
+       and pg_catalog.to_jsonb(r) ->> 'prattrs' is not null))";
 
 /// Published tables with an identity of which columns are not published: generated ones, or others
 /// than those listed (under REPLICA IDENTITY FULL any list will do). The publisher refuses their
@@ -237,8 +241,10 @@ pub async fn identified_by_hidden(client: &Client, names: &[String]) -> Result<V
     list_by_identity(client, HIDDEN, names).await
 }
 
+/// The first term is a shortcut, as in [`HIDDEN`].
 const OTHERWISE: &str = "\
-i.oid <> p.oid and not i.is_full and i.key <> '{}'
+exists (select from pg_catalog.pg_publication where pubviaroot)
+and i.oid <> p.oid and not i.is_full and i.key <> '{}'
 and (select root.is_full or root.key <> i.key from %s root)";
 
 /// Partitioned tables that are published as one, and have partitions whose rows are logged under
