@@ -22,6 +22,8 @@ use crate::subscriber::progress::request_heartbeat;
 pub(crate) const DDL_SCHEMA_VERSION: i32 = 5;
 
 const POLL: Duration = Duration::from_millis(100);
+/// Each poll plans several queries on a busy subscriber, so a long wait adds a pause up to this.
+const EXTRA_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// The commit LSN of the last schema change that the subscriber has applied.
 pub(crate) async fn read_last_change(
@@ -87,7 +89,9 @@ pub(crate) async fn catch_up(
     let earlier = StreamState::read_lanes(subscriber, stream).await?;
     let target = WalTarget::read(publisher, &earlier).await?;
     request_heartbeat(config, publisher).await;
+    let began = Instant::now();
     poll_within(timeout, POLL, async || {
+        tokio::time::sleep((began.elapsed() / 4).min(EXTRA_PAUSE_MAX)).await;
         let state = StreamState::read_consumers(subscriber, stream).await?;
         if state.has_reached(&target) == StreamAnswer::Yes {
             // A running consumer has yet to build the indexes of concurrent commands.

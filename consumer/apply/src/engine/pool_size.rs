@@ -115,7 +115,7 @@ impl Engine {
         self.pace
             .worked(work.transactions, work.changes, work.busy_us, behind);
         if !work.is_slow() {
-            self.pace.keep_unit_size();
+            self.pace.keep_unit_size(self.crew.cpu.extra_tables);
         }
         if matches!(self.config.workers, Workers::Auto { .. }) && !self.trial.is_open(now_ms) {
             self.pace.at_most(1);

@@ -1,7 +1,7 @@
 //! Estimates the CPU time that a unit needs beyond that of narrow rows in a few tables.
 //!
 //! Large rows, many tables and first plans make a unit slow although it waits for nothing. The
-//! estimate affects only when further workers are tried.
+//! estimate affects only the size of units, and when further workers are tried.
 //!
 //! Some lookups are slow only until units are large enough to fold, which more workers prevent.
 
@@ -28,6 +28,8 @@ const PLAN_CHECK_US: f64 = 10_000.0;
 /// Finding one row outside a fold: by an ordered scan of its key's index, and without any index.
 const KEY_SCAN_US: f64 = 100.0;
 const TABLE_SCAN_US: f64 = 2_000.0;
+/// Planning for a row of a table with many partitions, whose plans are not kept.
+const CUSTOM_PLAN_US: f64 = 150.0;
 /// Above this number, all tables are forgotten.
 const TABLES_MAX: usize = 16_384;
 
@@ -44,6 +46,8 @@ pub(crate) struct CpuEstimator {
     /// By the relation's OID.
     tables: HashMap<u32, TableUse>,
     units: u64,
+    /// The tables of the last estimated unit, beyond the first few.
+    pub(crate) extra_tables: usize,
 }
 
 impl CpuEstimator {
@@ -61,6 +65,12 @@ impl CpuEstimator {
             for change in piece.changes() {
                 if is_small && let Some(mapped) = table_of(change, piece.targets()) {
                     rows_us += estimate_lookup_us(change, mapped);
+                }
+                if !matches!(change, Change::Insert { .. })
+                    && let Some(mapped) = table_of(change, piece.targets())
+                    && mapped.relation().hindrances.many_partitions
+                {
+                    rows_us += CUSTOM_PLAN_US;
                 }
                 if let Change::Insert { new, .. } | Change::Update { new, .. } = change
                     && let Some(mapped) = table_of(change, piece.targets())
@@ -87,7 +97,8 @@ impl CpuEstimator {
             }
         }
         let scale = changes as f64 / unit.change_count().max(1) as f64;
-        rows_us * scale + plans_us + TABLE_US * tables.saturating_sub(FEW_TABLES) as f64
+        self.extra_tables = tables.saturating_sub(FEW_TABLES);
+        rows_us * scale + plans_us + TABLE_US * self.extra_tables as f64
     }
 
     /// The time that another session needs to plan the statements of all tables.

@@ -66,6 +66,11 @@ const CHEAP_UNITS: u32 = 64;
 const SERIAL_UNIT: (f64, usize) = (200_000.0, 256);
 const SHORT_UNIT: (f64, usize) = (15_000.0, 4);
 
+/// A unit of many tables may take this much longer for each, up to a limit. Otherwise no table
+/// would have enough rows for a batch.
+const TABLE_ALLOWANCE_US: f64 = 1_000.0;
+const ALLOWANCE_MAX_US: f64 = 600_000.0;
+
 /// How fast units may grow. One cheap transaction says little about the next two thousand.
 const GROWTH: usize = 8;
 
@@ -89,6 +94,8 @@ pub struct Pace {
     /// Time per transaction of the newest unit, and whether that unit was slow.
     latest_us: f64,
     is_latest_slow: bool,
+    /// The time that a single worker's next unit gets for its many tables.
+    allowance_us: f64,
     /// How long a unit on several connections should take.
     unit_us: f64,
     /// The size of the largest recent unit.
@@ -106,6 +113,7 @@ impl Pace {
             cheap_us: 0.0,
             latest_us: 0.0,
             is_latest_slow: false,
+            allowance_us: 0.0,
             unit_us: UNIT_US.0,
             largest: 0,
             effective: workers.initial(),
@@ -127,6 +135,7 @@ impl Pace {
         self.transaction_us = Some(us_before + (us - us_before) * WEIGHT);
         self.cheap_us = cheap_before + (cheap - cheap_before) * WEIGHT;
         (self.latest_us, self.is_latest_slow) = (us, is_slow(us, cheap));
+        self.allowance_us = 0.0;
         let Workers::Auto { most } = self.workers else {
             return;
         };
@@ -146,7 +155,8 @@ impl Pace {
     }
 
     /// Follows [`Self::worked`] for a unit that did not wait, so that units stay large.
-    pub(crate) fn keep_unit_size(&mut self) {
+    pub(crate) fn keep_unit_size(&mut self, extra_tables: usize) {
+        self.allowance_us = (TABLE_ALLOWANCE_US * extra_tables as f64).min(ALLOWANCE_MAX_US);
         self.is_latest_slow = false;
     }
 
@@ -185,7 +195,8 @@ impl Pace {
     pub(crate) fn serial_group(&self, may_grow: bool) -> usize {
         let is_short = may_grow && self.is_latest_slow;
         let (unit_us, least) = if is_short { SHORT_UNIT } else { SERIAL_UNIT };
-        let fitting = ((unit_us / self.latest_us.max(1.0)) as usize).max(least);
+        let limit_us = unit_us + self.allowance_us;
+        let fitting = ((limit_us / self.latest_us.max(1.0)) as usize).max(least);
         match may_grow {
             true => fitting.min(self.largest.max(2) * GROWTH),
             false => fitting,
@@ -239,6 +250,17 @@ mod tests {
             pace.serial_group(true)
         });
         assert_eq!(next, [16, 128, 1_024, 4_000, 5]);
+    }
+
+    #[test]
+    fn units_of_many_tables_take_longer_unless_they_wait() {
+        let mut pace = Pace::new(AUTO);
+        for (extra_tables, expected) in [(0, 400), (300, 1_000), (5_000, 1_600)] {
+            pace.worked(400, 4_000, 200_000, true);
+            assert_eq!(pace.serial_group(false), 400);
+            pace.keep_unit_size(extra_tables);
+            assert_eq!(pace.serial_group(false), expected);
+        }
     }
 
     #[test]

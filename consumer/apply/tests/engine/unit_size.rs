@@ -169,6 +169,29 @@ fn units_of_slow_keyless_deletes_grow_on_one_worker() {
     assert_eq!(commit_backlog(lane, 1_000), (None, 256));
 }
 
+#[test]
+fn planning_for_many_partitions_adds_no_worker() {
+    let mut lane = Lane::new(Config {
+        workers: Workers::Auto { most: 8 },
+        ..Config::default()
+    });
+    let mut relation = tables::relation("t", &["id"], &[("t_pkey", 0)]);
+    relation.hindrances.many_partitions = true;
+    let root = Mapped::new(tables::table("t", &["id"]), Some(Arc::new(relation)));
+    let target: Target = Ok(Arc::new(root.unwrap()));
+    for _ in 0..4_000 {
+        let (previous, end) = lane.next_end();
+        let mut part = part(end, 0, true);
+        part.changes = vec![Change::Update {
+            table: 0,
+            old: None,
+            new: Bytes::from(vec![0_u8; 2]),
+        }];
+        lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
+    }
+    assert_eq!(commit_backlog(lane, 250), (None, 256));
+}
+
 /// A lane that compares commit times. Its next unit is the first that can be a group.
 fn lagging_lane(refuses_groups: bool) -> Lane {
     let (mut lane, target) = (Lane::new(config()), mapped());

@@ -2,6 +2,7 @@
 
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::table::lookup::Lookup;
+use walbraid_apply::table::relation::RelationKind;
 use walbraid_reader::error::Failure;
 
 use super::fragments::tree;
@@ -47,6 +48,14 @@ SELECT (EXISTS (SELECT FROM candidate WHERE NOT is_key) OR pg_catalog.cardinalit
     ) AS may_misplan"
 );
 
+/// The indexes that contain column `$2`, except unique ones of one column. Most tables have none,
+/// and this costs a fraction of [`MAY_MISPLAN`].
+const RIVAL_INDEXES: &str = "
+SELECT indexrelid FROM pg_catalog.pg_index
+WHERE indrelid = $1 AND NOT (indisunique AND indnkeyatts = 1)
+  AND (SELECT attnum FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attname = $2)
+      = ANY (indkey)";
+
 /// Whether the table's statements should check their plans.
 pub(crate) async fn may_misplan(session: &Session, mapped: &Mapped) -> Result<bool, Failure> {
     let relation = mapped.relation();
@@ -56,6 +65,14 @@ pub(crate) async fn may_misplan(session: &Session, mapped: &Mapped) -> Result<bo
     };
     let columns = &relation.columns;
     let names = Vec::from_iter(key.iter().map(|one| columns[one.column].name.as_str()));
+    if let [name] = names.as_slice()
+        && relation.kind != RelationKind::Partitioned
+    {
+        let rivals = session.query(RIVAL_INDEXES, &[&relation.oid, name]).await?;
+        if rivals.is_empty() {
+            return Ok(false);
+        }
+    }
     let row = session
         .query_one(MAY_MISPLAN, &[&relation.oid, &names])
         .await?;
