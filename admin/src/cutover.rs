@@ -36,7 +36,7 @@ use tokio_postgres::error::SqlState;
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
 use walbraid_subscriber::inspect::Published;
-use walbraid_subscriber::store::streams::{self, StreamEnd};
+use walbraid_subscriber::store::streams::StreamEnd;
 
 use self::exports::ExportMove;
 use self::materialized_views::ViewList;
@@ -51,7 +51,7 @@ use crate::config::Config;
 use crate::ddl::pending::PendingProbe;
 use crate::ddl::reports;
 use crate::extensions::jobs::resume_paused;
-use crate::lifecycle::{self, StreamCommand};
+use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::published::describe_search_path;
@@ -166,8 +166,9 @@ impl<'a> CutoverProcedure<'a> {
         if let Err(refusal) = lifecycle::require_stream(config, &subscriber, command).await {
             // A reversal may have been killed between its fence and the export's hand-over.
             if let Some(reverse) = reverse.as_ref().filter(|_| !options.check)
-                && let Ok(Some(StreamEnd::Reversed)) =
-                    streams::read_end(&subscriber, &config.stream).await
+                && let Ok(StreamPhase::Ended(ending)) =
+                    lifecycle::read_stored_phase(config, &subscriber).await
+                && ending.record.end == StreamEnd::Reversed
             {
                 Box::pin(reverse.continue_export(config)).await?;
             }

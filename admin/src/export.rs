@@ -86,7 +86,7 @@ pub(crate) fn describe_end(status: &ExportStatus) -> Option<Stop> {
 }
 
 /// Refuses the setup of a new stream whose export is sealed, and would end at once.
-pub(crate) async fn refuse_ended_export(config: &Config) -> Result<(), Stop> {
+pub(crate) async fn refuse_sealed_export(config: &Config) -> Result<(), Stop> {
     // Setup itself reports a Kafka that is unavailable.
     if let Some(export) = &config.export
         && let Ok(Some(status)) = read_status(export).await

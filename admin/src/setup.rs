@@ -60,7 +60,7 @@ use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copied;
-use crate::export::refuse_ended_export;
+use crate::export::refuse_sealed_export;
 use crate::extensions::{self, jobs};
 use crate::lifecycle::{PhaseInquiry, StreamCommand};
 use crate::operator::Operator;
@@ -84,7 +84,7 @@ pub async fn set_up_stream(
     operator: &'static dyn Operator,
 ) -> Result<Vec<Finding>, Stop> {
     if !options.is_reversal && config.lone_export().is_some() {
-        Box::pin(refuse_ended_export(config)).await?;
+        Box::pin(refuse_sealed_export(config)).await?;
     }
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
@@ -119,7 +119,7 @@ async fn set_up(
         let inquiry = PhaseInquiry::new(config, StreamCommand::SetupForClone);
         let phase = inquiry.with_publisher(publisher).connect_and_read().await;
         phase.admit(&config.stream, StreamCommand::SetupForClone)?;
-        Box::pin(refuse_ended_export(config)).await?;
+        Box::pin(refuse_sealed_export(config)).await?;
         return Box::pin(source.set_up_for_clone(operator)).await;
     }
     if let Some(export) = config.lone_export() {
@@ -141,7 +141,7 @@ async fn set_up(
     }
     if !options.is_reversal {
         if config.export.is_some() && !setup.is_stream_ready().await? {
-            Box::pin(refuse_ended_export(config)).await?;
+            Box::pin(refuse_sealed_export(config)).await?;
         }
         for warning in extensions::check(publisher, &subscriber).await {
             before::report_warning(operator, &warning);

@@ -168,7 +168,8 @@ fn judge_ended(ending: &StreamEnding, command: StreamCommand) -> CommandAdmissio
         StreamEnd::Switching | StreamEnd::Switched
     );
     match command {
-        Consume | Run if ending.is_handover() => Finish,
+        Run if ending.is_handover() => Finish,
+        Consume if ending.record.end == StreamEnd::Switched => Finish,
         Setup => Finish,
         // With both streams, every change would come back to its server.
         Resync { is_whole: true } | Cutover { reverse: true } if ending.has_reverse_slot => {
@@ -187,7 +188,7 @@ fn judge_removed(ending: &StreamEnding, command: StreamCommand) -> CommandAdmiss
     match command {
         Switch | Run => Finish,
         // A stream that an earlier release has removed keeps that release's exit code.
-        Consume if !ending.is_inferred => Finish,
+        Consume if ending.record.end == StreamEnd::Switched && !ending.is_inferred => Finish,
         Setup | SetupForClone | ApplySchema => CONTRADICTS,
         Cutover { reverse: true } if ending.has_reverse_slot => CONTRADICTS,
         _ => judge_before_setup(command),

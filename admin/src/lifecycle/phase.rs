@@ -197,6 +197,11 @@ impl StreamPhase {
         }
     }
 
+    /// Whether the stream still exists, but no consumer may apply it any more.
+    pub(crate) fn is_fenced(&self) -> bool {
+        matches!(self, Self::Ended(_)) || self.find_lasting_end().is_some()
+    }
+
     /// The end to remember when the stream is removed, if a cutover has fenced it.
     pub(crate) fn find_lasting_end(&self) -> Option<StreamEnd> {
         match self {

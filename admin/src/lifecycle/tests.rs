@@ -70,13 +70,13 @@ ready resumed switched         | switching        | C. C. CCCFF CC. CC F... .00
 ready promoted                 | ended            | 0. .. F..FF ..F .. .... .FF
 ready pausing promoted         | ended            | 0. .. F..FF ..F .. .... .FF
 ready reversing slot           | ended            | 0. .. FC.FF .CF .. .... .FF
-ready reversed slot            | ended            | 0. .. FC.FF .CF .. .... .00
+ready reversed slot            | ended            | 0. .. FC.FF .CF .. .... .F0
 ready failed                   | ended            | 0. .. F..FF ..F .. .... .FF
 ready switched                 | ended            | 0. .. FF.FF ..F .. F... .00
 switched                       | removed          | CC .. NNNCN NN0 NN NNN. N00
 switched inferred              | removed          | CC .. NNNCN NN0 NN NNN. NN0
 switched no-publisher no-kafka | removed          | CC .. NNNCN NN0 NN NNN. N00
-reversed slot                  | removed          | CC .. NNNCN NC0 NN NNN. N00
+reversed slot                  | removed          | CC .. NNNCN NC0 NN NNN. NN0
 no-subscriber                  | unknown          | U. UU UUUUU UUU UU UU.. ...
 no-publisher                   | unknown          | U. U. NNNUN NNN NN NNN. ...
 no-kafka                       | unknown          | U. U. NNNUN NNN NN NNN. ...

@@ -15,6 +15,7 @@ use walbraid_subscriber::store::streams;
 use super::open_subscriber;
 use crate::config::Config;
 use crate::export::{read_status, roster_id};
+use crate::lifecycle::read_stored_phase;
 use crate::options::{TeardownArgs, TeardownCause};
 use crate::subscriber::fan_out;
 
@@ -44,9 +45,7 @@ pub(super) async fn decide_fate(
     {
         let is_way_back = is_ready
             && streams::is_reversal(&subscriber, &config.stream).await?
-            && streams::read_end(&subscriber, &config.stream)
-                .await?
-                .is_none();
+            && !read_stored_phase(config, &subscriber).await?.is_fenced();
         (is_way_back, ExportFate::FollowsStream)
     } else {
         let id = roster_id(export);

@@ -1,13 +1,14 @@
 //! Names the readers of the subscriber's database, which a removed stream no longer feeds.
 
 use walbraid_schemas::Stop;
-use walbraid_subscriber::store::streams::{self, Stream};
+use walbraid_subscriber::store::streams::Stream;
 
 use super::report::TeardownReport;
 use super::shared::name_member;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
 use crate::copies::copy_targets::list;
+use crate::lifecycle::read_stored_phase;
 use crate::session::Session;
 use crate::subscriber::fan_out;
 use crate::text::printable;
@@ -28,7 +29,7 @@ pub(super) async fn note_readers(
     let rows = subscriber.fetch_all(READING_SLOTS, &[&NAME_PREFIX]).await?;
     if rows.is_empty()
         || config.consumer_options.may_be_two_way()
-        || streams::read_end(subscriber, &stream.name).await?.is_some()
+        || read_stored_phase(config, subscriber).await?.is_fenced()
     {
         return Ok(());
     }

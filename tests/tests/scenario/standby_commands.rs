@@ -137,7 +137,7 @@ mod long {
         ];
         let forward = pipeline.config.clone();
         run(&forward, &cutover).await.expect(0);
-        assert_eq!(pipeline.consumer().end().await, 0);
+        pipeline.consumer().stops(31).await;
         assert_eq!(pipeline.producer().end().await, 0);
         let file = forward.with_extension("reverse.toml");
         assert!(!std::fs::read_to_string(&file).unwrap().contains("standby"));

@@ -14,7 +14,7 @@ use crate::cutover::exports::handover::await_export;
 use crate::cutover::jobs::JobMover;
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::reverse::{self, ReverseStream};
-use crate::cutover::{APPLICATION, is_clear, writes};
+use crate::cutover::{APPLICATION, is_clear, readers, writes};
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
 use crate::write_gate::{self, WriteGate};
@@ -108,7 +108,7 @@ impl SwitchProcedure<'_> {
         };
         jobs.finish(&mut self.progress.obstacles).await;
         write_gate::departure::unmark_subscriber(config, &subscriber, operator).await;
-        crate::cutover::readers::record_departure(config, &publisher, true, operator).await;
+        readers::record_departure(config, &publisher, true, operator).await;
         // The watch must overlap with the following check.
         if let Some(reverse) = reverse {
             write_watches::begin(&publisher, reverse.name()).await?;

@@ -288,7 +288,8 @@ mod long {
             .await;
         let report = pipeline.run(&cutover).await.expect(0).stdout;
         assert_has(&report, &["removed   stream", "It is safe to switch"]);
-        assert_eq!(pipeline.consumer().expect_in_log("").end().await, 0);
+        let fenced = pipeline.consumer().expect_in_log("").stops(31).await;
+        assert_has(&fenced, &["has been reversed"]);
         assert_eq!(pipeline.producer().end().await, 0);
 
         let file = pipeline.config.with_extension("reverse.toml");
@@ -297,7 +298,7 @@ mod long {
         new.run("ALTER TABLE t ADD note text; INSERT INTO log VALUES (1)")
             .await;
         run(&file, &["wait"]).await.expect(0);
-        pipeline.run(&["consume"]).await.expect(0);
+        pipeline.run(&["consume"]).await.expect(37);
         let resync = pipeline.run(&["resync", "--all", "--yes"]).await;
         assert_has(&resync.stops(37), &["the other way"]);
         for server in [&bed.publisher().await, &new] {

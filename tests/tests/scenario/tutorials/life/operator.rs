@@ -98,12 +98,12 @@ impl SiteOperator {
     }
 
     /// Those of these processes that were started must end by themselves.
-    pub(super) async fn await_exits(&mut self, file: &str, commands: &[&'static str]) {
+    pub(super) async fn await_exits(&mut self, file: &str, commands: &[&'static str], code: i32) {
         self.begin_step(&format!("{commands:?} of {file} end"));
         for &command in commands {
             let key = (file.to_owned(), command);
             if let Some(process) = self.processes.get_mut(&key) {
-                assert_eq!(process.end().await, 0, "{command} of {file}");
+                assert_eq!(process.end().await, code, "{command} of {file}");
             }
             self.processes.remove(&key);
         }

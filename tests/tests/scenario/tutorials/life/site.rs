@@ -19,6 +19,8 @@ use crate::tutorials::reader::{CREATE_ADMIN, TutorialReader};
 
 const OLD_MAJOR: u32 = 15;
 const NEW_MAJOR: u32 = 18;
+/// A consumer's exit code after a reversal without a switch.
+const FENCED: i32 = 31;
 const KILL_DELAY_MAX_MS: u32 = 1500;
 
 const GUIDE: &str = "guides/other-readers.md";
@@ -283,14 +285,16 @@ impl LivingSite {
             self.start_lone_export(&former_export.replace(".toml", ".moved.toml"));
         }
         if self.plan.has_own_export {
-            self.operator.await_exits(file, &["export"]).await;
+            self.operator.await_exits(file, &["export"], 0).await;
         } else {
             self.operator
-                .await_exits(&former_export, &ALL_PROCESSES)
+                .await_exits(&former_export, &ALL_PROCESSES, 0)
                 .await;
         }
         if self.plan.is_switch || is_reversed {
-            self.operator.await_exits(file, &ALL_PROCESSES).await;
+            let code = if self.plan.is_switch { 0 } else { FENCED };
+            self.operator.await_exits(file, &["consume"], code).await;
+            self.operator.await_exits(file, &ALL_PROCESSES, 0).await;
         } else {
             self.operator.stop_processes(file).await;
         }
