@@ -77,6 +77,10 @@ mod long {
             subscriber.holds(ready).await.then_some(())
         })
         .await;
+        // The comparison needs types of the same kind.
+        let convert = "ALTER TYPE kind RENAME TO former_kind; CREATE TYPE kind AS (n int);
+                       ALTER TABLE other_kind ALTER v TYPE kind USING v::text::kind";
+        subscriber.run(convert).await;
         bed.assert_equal().await;
         assert_eq!(find_control_messages(&bed, "is_binary").await.len(), 3);
         pipeline.terminate().await;

@@ -3,6 +3,7 @@
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::config::Config;
+    use walbraid_tests::log::event;
     use walbraid_tests::oracle::differences;
 
     use crate::ddl::{migrate, replicating, reports};
@@ -79,6 +80,9 @@ mod long {
         let mut config = configure_trust(&bed, &owner);
         config.text("subscriber", "url", &as_role(&bed.subscriber_url, name));
         let mut first = bed.pipeline_with(&config).await;
+        first
+            .consumer()
+            .expect_in_log(event("origins_not_permitted"));
         first.catch_up().await;
         assert_only_a_slot_ends_folding(&bed, &first).await;
 
