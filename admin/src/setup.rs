@@ -88,7 +88,7 @@ pub async fn set_up_stream(
     }
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
-    export::check_tables(config, &publisher).await?;
+    export::check_tables(config, options, &publisher).await?;
     Box::pin(before::report_gaps(config, &publisher, operator)).await?;
     Box::pin(set_up(config, options, &publisher, identity, operator)).await?;
     // The stream is set up, whether or not its protection can be assessed.

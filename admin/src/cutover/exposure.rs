@@ -3,6 +3,7 @@
 //! The new server can publish generated columns that the old one does not. Accepting the obstacle
 //! reveals nothing, because the exporter makes the same check before a table's first event.
 
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::{ColumnFacts, QUERY, TableFacts};
 use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table, quote};
@@ -66,6 +67,24 @@ pub(super) async fn find_obstacles(
         }
     }
     Ok(found)
+}
+
+/// Removes the errors of the successor's `check` that [`find_obstacles`] has reported already.
+pub(super) async fn omit_reported(
+    successor: &Config,
+    findings: &mut Vec<Finding>,
+) -> Result<(), Stop> {
+    let Some(export) = successor.export.as_ref().filter(|one| one.hides_values()) else {
+        return Ok(());
+    };
+    let tables = list_tables(successor, export).await?;
+    let described = walbraid_producer::describe_tables(&successor.producer.publisher, &tables);
+    for (table, facts) in Box::pin(described).await? {
+        if let Err(refusal) = export.check_generated_columns((&table, &facts)) {
+            findings.retain(|one| one.stop() != Some(&refusal));
+        }
+    }
+    Ok(())
 }
 
 async fn read_facts(session: &Session, oid: u32) -> Result<TableFacts, Stop> {

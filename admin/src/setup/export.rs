@@ -20,7 +20,11 @@ use crate::session::Session;
 use crate::subscriber::fan_out;
 
 /// Fails if the export could not start. Changes nothing.
-pub(super) async fn check_tables(config: &Config, publisher: &Session) -> Result<(), Stop> {
+pub(super) async fn check_tables(
+    config: &Config,
+    options: &SetupArgs,
+    publisher: &Session,
+) -> Result<(), Stop> {
     let Some(export) = &config.export else {
         return Ok(());
     };
@@ -28,7 +32,8 @@ pub(super) async fn check_tables(config: &Config, publisher: &Session) -> Result
     if export.exports_existing_rows {
         copy_targets::require_readable(publisher, &OnPublisher::new(tables.clone())).await?;
     }
-    if export.hides_values() {
+    // A cutover has an obstacle for the new server's columns, which the user may have accepted.
+    if export.hides_values() && !options.is_reversal {
         let described = walbraid_producer::describe_tables(&config.producer.publisher, &tables);
         for (table, facts) in Box::pin(described).await? {
             export.check_patterns((&table, &facts))?;

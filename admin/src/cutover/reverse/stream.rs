@@ -18,6 +18,7 @@ use crate::check::ddl::MissingDdlPrivileges;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, list};
 use crate::cutover::exports::handover;
+use crate::cutover::exposure;
 use crate::cutover::obstacle::{CutoverObstacle, describe_whole};
 use crate::cutover::successor_file::{SuccessorFile, spell_absolute};
 use crate::cutover::writes::LateWrites;
@@ -219,7 +220,8 @@ impl ReverseStream {
             let writer = session::subscriber(config, APPLICATION).await?;
             streams::record_reversal_file(&writer, &config.stream, &path).await?;
         }
-        let (findings, _) = Box::pin(check::examine(config)).await;
+        let mut findings = Box::pin(check::examine(config)).await.0;
+        Box::pin(exposure::omit_reported(config, &mut findings)).await?;
         Ok(list_problems(&findings, None))
     }
 

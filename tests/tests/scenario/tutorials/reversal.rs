@@ -192,6 +192,32 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_column_that_only_the_new_server_would_expose_is_an_obstacle_that_can_be_accepted() {
+        let mut reader = TutorialReader::open_between("migration.md", 15, 18).await;
+        let create = "CREATE TABLE people (id int PRIMARY KEY, secret text,
+                          folded text GENERATED ALWAYS AS (lower(secret)) STORED)";
+        let application = reader.open_application(&reader.bed.publisher_url).await;
+        application.run(create).await;
+        let goals = "--goal migration,export --whole-rows \
+                     --set export.mask_columns=public.people.secret=4";
+        reader.adapt("--goal migration", goals);
+        reader.follow_until("walbraid wait").await;
+        let cutover = "walbraid cutover --quiet-period 0 --reverse";
+        let waiver = "--accept reader:public.people";
+        let refused = reader.type_command(cutover).await.expect(8);
+        assert_has(&refused.stdout, &[waiver]);
+        reader
+            .type_command(&format!("{cutover} {waiver}"))
+            .await
+            .expect(0);
+        await_exit(&mut reader).await;
+        let check = reader
+            .type_command("walbraid --config walbraid.reverse.toml check")
+            .await;
+        assert_has(&check.expect(26).stdout, &["generated from masked"]);
+    }
+
+    #[tokio::test]
     async fn the_own_export_moves_without_a_way_back() {
         let mut reader = TutorialReader::open("migration.md", None).await;
         reader.adapt("--goal migration", "--goal migration,export");
