@@ -150,8 +150,10 @@ pub(crate) fn refuse_unused_mask(table: &Table, pattern: &Pattern) -> Stop {
             "It has no column that matches the mask '{pattern}'. A renamed or misspelled column \
              would be exported unmasked."
         ))
-        .hint("Correct or remove the pattern. If the column may be absent, end the pattern with *. \
-             After a rename, mask both names in that way, because earlier changes have the old one.")
+        .hint(
+            "Correct or remove the pattern. If the column may be absent, end the pattern with *. \
+             After a rename, mask both names in that way, because older changes have the old one.",
+        )
 }
 
 pub(crate) fn refuse_salt(table: &Table, cause: &str) -> Stop {
