@@ -1,6 +1,8 @@
 //! The export's tables, state and errors, for the commands that cover it.
 
-use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, MARK_HINT, check_topic_names};
+use walbraid_export::{
+    ExportConfig, ExportEnd, ExportStatus, ExportWatch, MARK_HINT, check_topic_names,
+};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -69,6 +71,14 @@ pub(crate) fn describe_marks(status: &ExportStatus) -> impl Iterator<Item = (&Ta
 pub(crate) async fn read_status(export: &ExportConfig) -> Result<Option<ExportStatus>, Stop> {
     let watch = ExportWatch::open(export).await?;
     watch.map(|mut watch| watch.read_status()).transpose()
+}
+
+/// The seal of the stream's export, if it has one.
+pub(crate) async fn read_seal(config: &Config) -> Result<Option<ExportEnd>, Stop> {
+    match &config.export {
+        Some(export) => Ok(read_status(export).await?.and_then(|status| status.end)),
+        None => Ok(None),
+    }
 }
 
 /// Says what has become of an export that a cutover has sealed.

@@ -92,14 +92,19 @@ fn list_possible_facts<'a>(
     if let Some(own) = facts.find_column(&column.name) {
         return vec![own];
     }
-    let find_number = |one: &Column| facts.find_column(&one.name)?.number;
+    let number = |one: &Column| find_number(facts, &one.name);
     let is_other = |one: &&Column| one.name != column.name;
     let columns = || table.columns.iter();
-    let before = columns().take_while(is_other).filter_map(find_number).max();
-    let after = columns().skip_while(is_other).find_map(find_number);
+    let before = columns().take_while(is_other).filter_map(number).max();
+    let after = columns().skip_while(is_other).find_map(number);
     let is_between =
         |one: &&ColumnFacts| one.number > before && (after.is_none() || one.number < after);
     facts.columns.iter().filter(is_between).collect()
+}
+
+/// The number of the column that has this name in the catalog.
+pub(crate) fn find_number(facts: &TableFacts, name: &str) -> Option<i16> {
+    facts.find_column(name)?.number
 }
 
 /// The hint for a column that is generated from a hidden one.

@@ -30,7 +30,7 @@ pub(super) struct SuccessorFile {
     pub(super) forward_path: Option<PathBuf>,
     text: String,
     header: &'static str,
-    /// What the user must know before starting the stream, such as an omitted password.
+    /// Notes for the user who starts the stream, such as an omitted password.
     pub(super) notes: Vec<String>,
     /// Whether the file of an earlier round trip, with the same settings, was there at first.
     pub(super) replaces_earlier: bool,

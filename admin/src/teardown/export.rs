@@ -14,7 +14,7 @@ use super::report::TeardownReport;
 use super::shared::StreamSharing;
 use super::{OnLoss, ending, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::config::Config;
-use crate::export::{read_status, require_export, roster_id};
+use crate::export::{read_seal, require_export, roster_id};
 use crate::options::{TeardownArgs, TeardownCause};
 use crate::session::Session;
 use crate::startup::refusal;
@@ -45,10 +45,8 @@ impl<'a> ExportTeardown<'a> {
             return Ok(None);
         }
         let export = require_export(config)?;
-        let keeps_seal = options.cause != TeardownCause::Command
-            && read_status(export)
-                .await?
-                .is_some_and(|status| status.end.is_some());
+        let keeps_seal =
+            options.cause != TeardownCause::Command && read_seal(config).await?.is_some();
         let is_alone = config.lone_export().is_some() || fate == ExportFate::RemovedLast;
         let leaves_stream = !options.export_only && !is_alone && !keeps_seal;
         if leaves_stream && !options.all_subscribers && serves_others(config, export).await? {

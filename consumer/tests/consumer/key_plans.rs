@@ -13,7 +13,7 @@ mod long {
     const NO_VACUUM: &str = "WITH (autovacuum_enabled = off)";
     const UUID_PREFIX: &str = "00000000-0000-0000-0000-";
 
-    /// What a table held at its last VACUUM ANALYZE.
+    /// A table's contents at its last VACUUM ANALYZE.
     #[derive(Clone, Copy, Debug)]
     enum TableHistory {
         NeverAnalyzed,

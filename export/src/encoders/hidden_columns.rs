@@ -5,7 +5,7 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Stop, Table};
 
 use crate::config::ExportConfig;
-use crate::exposure::{require_exclusion, require_masks};
+use crate::exposure::{find_number, require_exclusion, require_masks};
 use crate::listing::{check_former_name, follow_inherited_columns, trace_root_exclusions};
 use crate::state::ExportState;
 
@@ -28,7 +28,7 @@ pub(crate) fn follow_hidden_columns(
     let mut masked = Vec::new();
     for column in &table.columns {
         if config.is_masked(&name, &column.name)
-            && let Some(number) = find_number(facts, column)
+            && let Some(number) = find_number(facts, &column.name)
         {
             masked.push((facts.oid, number, column.name.clone()));
         }
@@ -37,7 +37,12 @@ pub(crate) fn follow_hidden_columns(
     let has_masks = !masked.is_empty();
     // A producer that is behind finds no number, or another one, for a column that is renamed in
     // later rows.
-    let numbers = Vec::from_iter(table.columns.iter().map(|one| find_number(facts, one)));
+    let numbers = Vec::from_iter(
+        table
+            .columns
+            .iter()
+            .map(|one| find_number(facts, &one.name)),
+    );
     let may_be_renamed = |number: i16, former: &str| {
         let has_name = table.columns.iter().any(|one| one.name == former);
         !numbers.contains(&Some(number)) && (has_name || numbers.contains(&None))
@@ -80,7 +85,7 @@ fn follow_exclusions(
     // The catalog has no number for a column that has since been renamed, or dropped.
     let numbers = Vec::from_iter(table.columns.iter().map(|column| {
         let find_listed = || Some(listed().find(|one| one.name == column.name)?.number);
-        find_number(facts, column).or_else(find_listed)
+        find_number(facts, &column.name).or_else(find_listed)
     }));
     let recorded = state
         .tables()
@@ -164,7 +169,7 @@ fn check_earlier_columns(
     }
     let explain_need = |column: &Column| {
         // The catalog has no number for a column that has since been renamed again, or dropped.
-        let number = find_number(facts, column);
+        let number = find_number(facts, &column.name);
         let is_absent = |former: &str| table.columns.iter().all(|one| one.name != former);
         let mut candidates = earlier.iter();
         let (_, former_table, former) = candidates
@@ -175,10 +180,6 @@ fn check_earlier_columns(
     };
     let hint = "Add a mask for the new name, or remove the one for the earlier name.";
     require_masks(config, (table, facts), explain_need, hint)
-}
-
-fn find_number(facts: &TableFacts, column: &Column) -> Option<i16> {
-    facts.find_column(&column.name)?.number
 }
 
 /// Fails if a mask names a table that the stream has never had, and this table has an unmasked

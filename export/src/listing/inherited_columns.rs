@@ -13,7 +13,7 @@ use walbraid_schemas::{Column, Stop, Table};
 use super::former_names::find_source;
 use super::rebase::{ServerTables, find_column};
 use crate::config::ExportConfig;
-use crate::exposure::{require_exclusion, require_masks};
+use crate::exposure::{find_number, require_exclusion, require_masks};
 use crate::state::{ExportState, InheritedColumn};
 
 const HINT: &str = "Add a pattern for the new name, or remove the one for the earlier name.";
@@ -265,8 +265,4 @@ fn may_be_hidden(
             hidden.last_column.is_none() || find_number(facts, name) <= hidden.last_column
         }
     }
-}
-
-fn find_number(facts: &TableFacts, name: &str) -> Option<i16> {
-    facts.find_column(name)?.number
 }

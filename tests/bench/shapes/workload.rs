@@ -9,7 +9,7 @@ const SHARED_SCHEMA: &str = "
     CREATE TABLE marker (n int PRIMARY KEY);
     CREATE FUNCTION pick(n int) RETURNS int LANGUAGE sql RETURN 1 + floor(random() * n)::int;";
 
-/// What a shape needs besides its SQL.
+/// The preparation that a shape needs besides its SQL.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ShapeKind {
     Ordinary,

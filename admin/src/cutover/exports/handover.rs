@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use walbraid_export::{ExportEnd, end_export, hand_over_export, record_export_baseline};
+use walbraid_export::{end_export, hand_over_export, record_export_baseline};
 use walbraid_schemas::{Lsn, Stop};
 
 use crate::config::Config;
 use crate::cutover::writes::LateWrites;
-use crate::export::{read_status, require_export, require_state};
+use crate::export::{read_seal, read_status, require_export, require_state};
 use crate::operator::Operator;
 use crate::session::Session;
 use crate::subscriber::out_of_sync;
@@ -17,14 +17,6 @@ use crate::wait::export::ExportWait;
 
 const LATE_WRITES: &str = "the old server may have taken writes after the switch, which were \
     exported although the new server lacks them";
-
-/// The seal of the stream's export, if it has one.
-pub(in crate::cutover) async fn read_seal(config: &Config) -> Result<Option<ExportEnd>, Stop> {
-    match &config.export {
-        Some(export) => Ok(read_status(export).await?.and_then(|status| status.end)),
-        None => Ok(None),
-    }
-}
 
 /// Whether the export has a position, and has not ended.
 pub(super) async fn is_live(config: &Config) -> Result<bool, Stop> {

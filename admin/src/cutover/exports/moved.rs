@@ -3,12 +3,13 @@
 use walbraid_schemas::{Lsn, Stop};
 
 use super::ExportMove;
-use super::handover::{hand_over, is_live, read_seal, record_baseline};
+use super::handover::{hand_over, is_live, record_baseline};
 use crate::cutover::obstacle::CutoverObstacle;
 use crate::cutover::reverse::publication::ReversePublication;
 use crate::cutover::reverse::removal::{remove_ended, tear_down_when_idle};
 use crate::cutover::writes::LateWrites;
 use crate::cutover::{APPLICATION, CutoverProcedure};
+use crate::export::read_seal;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
 use crate::session::{self, Session};

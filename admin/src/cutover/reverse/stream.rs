@@ -22,7 +22,7 @@ use crate::cutover::exposure;
 use crate::cutover::obstacle::{CutoverObstacle, describe_whole};
 use crate::cutover::successor_file::{SuccessorFile, spell_absolute};
 use crate::cutover::writes::LateWrites;
-use crate::export::read_status;
+use crate::export::{read_seal, read_status};
 use crate::init::reverse;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
@@ -125,7 +125,7 @@ impl ReverseStream {
     ) -> Result<(), Stop> {
         let config = &self.config;
         let new = session::primary(config, APPLICATION).await?;
-        if handover::read_seal(forward).await?.is_some() {
+        if read_seal(forward).await?.is_some() {
             let stop = Stop::new(StopKind::Usage, "the stream's export has moved already");
             return Err(stop.hint("Remove the [export] section from this stream's file."));
         }

@@ -63,18 +63,18 @@ impl CpuEstimator {
         let mut tables = 0_usize;
         for piece in unit.transactions.iter().flat_map(|one| &one.pieces) {
             for change in piece.changes() {
-                if is_small && let Some(mapped) = table_of(change, piece.targets()) {
+                let Some(mapped) = table_of(change, piece.targets()) else {
+                    continue;
+                };
+                if is_small {
                     rows_us += estimate_lookup_us(change, mapped);
                 }
                 if !matches!(change, Change::Insert { .. })
-                    && let Some(mapped) = table_of(change, piece.targets())
                     && mapped.relation().hindrances.many_partitions
                 {
                     rows_us += CUSTOM_PLAN_US;
                 }
-                if let Change::Insert { new, .. } | Change::Update { new, .. } = change
-                    && let Some(mapped) = table_of(change, piece.targets())
-                {
+                if let Change::Insert { new, .. } | Change::Update { new, .. } = change {
                     let columns_us = COLUMN_US * mapped.columns().len() as f64;
                     let bytes_us = BYTE_US * new.len() as f64;
                     rows_us += (bytes_us + columns_us - NARROW_ROW_US).max(0.0);

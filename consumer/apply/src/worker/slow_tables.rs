@@ -44,7 +44,7 @@ pub struct TableSlowness {
     pub change_us: u64,
     /// The likely cause, or `None` if the catalog shows none.
     pub cause: Option<&'static str>,
-    /// What to do about it.
+    /// Advice on making the table faster.
     pub remedy: String,
 }
 

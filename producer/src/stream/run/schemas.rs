@@ -26,7 +26,7 @@ const TABLES_PER_TOPIC_READ: usize = 16;
 /// Neither step reports errors, so a registry that hangs must not hold it for longer.
 const PREPARATION_TIME: Duration = Duration::from_secs(10);
 
-/// What one claim knows of the tables before and after its position.
+/// The schema ids before a claim's position, and the tables after it.
 pub(super) struct SchemaState {
     earlier_ids: Option<EarlierIdReader>,
     /// The tables of the buffered messages with their OIDs, in the order of their first changes.

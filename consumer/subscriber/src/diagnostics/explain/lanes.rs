@@ -46,7 +46,7 @@ pub struct SlowTable {
     pub change_us: u64,
     /// The likely cause.
     pub cause: String,
-    /// What to do about it.
+    /// Advice on making the table faster.
     pub remedy: String,
 }
 
