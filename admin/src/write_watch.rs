@@ -59,7 +59,7 @@ const WRITTEN: &str = "it took writes on the old server after the clients were s
 const UNNAMED: &str = "a table that has since been renamed or dropped took writes on the old \
     server after the clients were switched away, and it may be this one";
 const UNWATCHED: &str = "it may have taken writes on the old server, because the slot that \
-    watches for them was lost or unreadable (`walbraid help switch late-writes`)";
+    watches for them was lost or unreadable (`walbraid help obstacles late-writes`)";
 
 /// Checks for writes regularly. Returns if the stream has no watch.
 pub async fn monitor_writes(config: &Config) {

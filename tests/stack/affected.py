@@ -288,6 +288,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "guides/two-way": "recipes/node",
         "operations/backups": "recipes/by_hand recipes/node backups",
         "operations/upgrading": "capture.rs",
+        "reference/privileges": "recipes/by_hand",
         "start/events": "tutorials.rs export.rs",
         "start/major-upgrade": "tutorials/major_upgrade",
         "start/migration": "tutorials.rs tutorials/extensions",

@@ -2,7 +2,7 @@
 
 use super::inventory::RecipeName;
 
-const PRIVILEGES: &str = "docs/start/privileges.md";
+const PRIVILEGES: &str = "docs/reference/privileges.md";
 
 pub(super) const RECIPES: &[RecipeName] = &[
     ("docs/guides/manual-migrations.md", "REPLICA IDENTITY FULL"),
