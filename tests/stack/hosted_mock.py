@@ -54,6 +54,13 @@ class State:
             for schemas in self.schemas.values():
                 schemas[:] = ['"string"'] * len(schemas) if reuse_ids else []
 
+    def forget(self, subject: str) -> None:
+        """Forgets one subject. Its ids lead to an unrelated schema."""
+        with self.lock:
+            schemas = self.schemas[context_of(subject)]
+            for text in self.versions.pop(subject):
+                schemas[schemas.index(text)] = '"string"'
+
     def issue(self, authorization: str, body: str) -> Response:
         if authorization != CLIENT:
             return 401, {"error": "invalid_client"}
@@ -146,7 +153,8 @@ def main() -> None:
     tls = Path(sys.argv[1]) / "tls"
     addresses = {"registry": listen(tls, ssl.CERT_REQUIRED),
                  "token": listen(tls, ssl.CERT_NONE) + "/token"}
-    service.serve(addresses, STATE.accept, STATE.tokens, STATE.throttle, STATE.subjects, STATE.wipe)
+    service.serve(addresses, STATE.accept, STATE.tokens, STATE.throttle, STATE.subjects, STATE.wipe,
+                  STATE.forget)
 
 
 if __name__ == "__main__":

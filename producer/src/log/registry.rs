@@ -5,7 +5,7 @@
 
 mod reuse;
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -41,9 +41,9 @@ struct RegistryState {
     registered: HashMap<String, Arc<str>>,
     /// By the fingerprint of the whole schema, including its facts.
     ids: HashMap<i64, i32>,
-    /// The entries of `ids` that come from an earlier claim, until their first use.
-    adopted: HashSet<i64>,
-    /// The same from their first use until they are registered.
+    /// The unchecked ids of earlier claims, with the same keys.
+    earlier_ids: HashMap<i64, i32>,
+    /// The schemas that are in use with such an id, until they are registered.
     reused: VecDeque<ReusedSchema>,
     has_stale_ids: bool,
 }
@@ -116,20 +116,16 @@ impl SchemaRegistry {
         let subject = names::table_subject(self.client.topic(), &table.schema, &table.name);
         let schema: Arc<str> = write_schema(table, facts).into();
         let key = fingerprint::of(&schema);
-        let known = self.state().ids.get(&key).copied();
+        let mut known = self.state().ids.get(&key).copied();
+        if known.is_none() {
+            known = self.reuse_id(&subject, &schema, table).await;
+        }
         let schema_id = match known {
             Some(id) => id,
             None => self.request_id(&subject, &schema, table, facts).await?,
         };
         let mut state = self.state();
         state.ids.insert(key, schema_id);
-        if state.adopted.remove(&key) {
-            state.reused.push_back(ReusedSchema {
-                subject: subject.clone(),
-                text: Arc::clone(&schema),
-                id: schema_id,
-            });
-        }
         state.registered.insert(subject, schema);
         Ok(TableRef {
             schema_id,

@@ -313,8 +313,13 @@ mod long {
         let inserts = String::from_iter((0..40).map(insert));
         let mut pipeline = bed.set_up(&config).await;
         // Without `reuse_ids` the mock counts from 1 again, so the envelope gets its old id.
-        for reuse_ids in [false, false, true] {
-            registry.call(json!(["wipe", reuse_ids])).await;
+        for loss in [
+            json!(["wipe", false]),
+            json!(["wipe", false]),
+            json!(["wipe", true]),
+            json!(["forget", format!("{}.public.t36", bed.topic.name)]),
+        ] {
+            registry.call(loss).await;
             start_producer(&mut pipeline);
             publish(&bed, &inserts).await;
             pipeline.terminate().await;

@@ -1,52 +1,57 @@
 //! Lets a claim write the schema ids of earlier claims, and registers those schemas afterwards.
 //!
-//! One claim has its ids from one registry, so a sample shows whether that registry has been wiped,
-//! restored or replaced. If a later registration returns another id all the same, the claim ends,
-//! as it does after a wipe.
+//! The registry may have been wiped, restored or edited since, so each id is read from it before
+//! its first use. The later registration restores a deleted subject. If it returns another id, the
+//! claim ends, as it does after a wipe.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use walbraid_schemas::{Table, TableRef, fingerprint};
 
-use super::{SchemaRegistry, WATCH_INTERVAL};
+use super::{ReusedSchema, SchemaRegistry, WATCH_INTERVAL};
 
-/// How many of a claim's ids are compared with the registry before any of them is used.
-const SAMPLE_IDS: usize = 6;
 /// The pause between the registrations of schemas that are in use already.
 const AUDIT_PAUSE: Duration = Duration::from_millis(50);
 
 impl SchemaRegistry {
-    /// Accepts the ids of one earlier claim, if the registry confirms a sample of them.
-    pub(crate) async fn adopt_ids(&self, tables: HashSet<TableRef>) {
-        let mut tables = Vec::from_iter(tables);
-        // After a wipe, this claim's own registrations can have got their old ids by chance.
-        tables.retain(|table| !self.state().ids.contains_key(&table.fingerprint));
-        tables.sort_unstable_by_key(|table| table.schema_id);
-        let mut checks = Vec::new();
-        for index in choose_sample(tables.len()) {
-            checks.push(self.has_plain_schema(tables[index]));
-        }
-        if join_all(checks).await.contains(&false) {
-            return;
-        }
+    /// Remembers the ids of one earlier claim. Newer claims must come first.
+    pub(crate) fn note_earlier_ids(&self, tables: HashSet<TableRef>) {
         let mut state = self.state();
         for table in tables {
-            state.ids.insert(table.fingerprint, table.schema_id);
-            state.adopted.insert(table.fingerprint);
+            let entry = state.earlier_ids.entry(table.fingerprint);
+            entry.or_insert(table.schema_id);
         }
     }
 
-    /// A schema with facts has the same fingerprint, but its facts may be out of date.
-    async fn has_plain_schema(&self, reference: TableRef) -> bool {
-        let Ok(Some(text)) = self.client.schema(reference.schema_id).await else {
-            return false;
-        };
-        Table::from_avro(&text).is_ok_and(|table| {
-            fingerprint::of(&table.to_avro_with_defaults()) == reference.fingerprint
-                && table.find_facts(&text).is_none()
-        })
+    /// Whether the topic has shown an id for this table.
+    pub(crate) fn has_earlier_id(&self, table: &Table) -> bool {
+        let key = fingerprint::of(&table.to_avro_with_defaults());
+        self.state().earlier_ids.contains_key(&key)
+    }
+
+    /// The earlier id of the schema, if the registry still has the schema under it. After a failed
+    /// request, the caller's registration reports the error.
+    pub(super) async fn reuse_id(
+        &self,
+        subject: &str,
+        schema: &Arc<str>,
+        table: &Table,
+    ) -> Option<i32> {
+        let key = fingerprint::of(schema);
+        let id = self.state().earlier_ids.remove(&key)?;
+        let stored = self.client.schema(id).await.ok()??;
+        // A schema with facts has the same fingerprint, but its facts may be out of date.
+        if Table::from_avro(&stored).as_ref() != Ok(table) || table.find_facts(&stored).is_some() {
+            return None;
+        }
+        self.state().reused.push_back(ReusedSchema {
+            subject: subject.to_owned(),
+            text: Arc::clone(schema),
+            id,
+        });
+        Some(id)
     }
 
     /// Registers the schemas whose ids were reused. Returns when one of them gets another id.
@@ -67,27 +72,5 @@ impl SchemaRegistry {
                 Err(_) => self.state().reused.push_back(reused),
             }
         }
-    }
-}
-
-/// Evenly spaced positions among `count` sorted ids. They include the highest id, which a restored
-/// backup is the most likely to lack.
-fn choose_sample(count: usize) -> Vec<usize> {
-    if count <= SAMPLE_IDS {
-        return Vec::from_iter(0..count);
-    }
-    Vec::from_iter((0..SAMPLE_IDS).map(|step| step * (count - 1) / (SAMPLE_IDS - 1)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_sample_has_the_lowest_and_the_highest_id() {
-        assert!(choose_sample(0).is_empty());
-        assert_eq!(choose_sample(2), [0, 1]);
-        assert_eq!(choose_sample(7), [0, 1, 2, 3, 4, 6]);
-        assert_eq!(choose_sample(601), [0, 120, 240, 360, 480, 600]);
     }
 }

@@ -71,7 +71,7 @@ impl ReplicationLoop<'_> {
     ) -> Result<(), ProducerFailure> {
         self.schemas.pass_table(&relation.table);
         if !self.registry.has_id(&relation.table, facts) {
-            Box::pin(self.adopt_earlier_ids()).await?;
+            Box::pin(self.read_earlier_ids()).await?;
             Box::pin(self.register_upcoming(&relation.table, facts)).await?;
         }
         let registry = Arc::clone(&self.registry);
@@ -93,19 +93,19 @@ impl ReplicationLoop<'_> {
         Ok(())
     }
 
-    async fn adopt_earlier_ids(&mut self) -> Result<(), ProducerFailure> {
-        let wanted = self.schemas.registrations + self.list_unregistered().len();
+    async fn read_earlier_ids(&mut self) -> Result<(), ProducerFailure> {
+        let wanted = self.schemas.registrations + self.count_new(&self.list_unregistered());
         let is_due = wanted >= TABLES_PER_TOPIC_READ;
         let Some(mut earlier_ids) = self.schemas.earlier_ids.take_if(|_| is_due) else {
             return Ok(());
         };
         let registry = Arc::clone(&self.registry);
-        let adopting = async {
+        let reading = async {
             for tables in earlier_ids.read_window().await {
-                registry.adopt_ids(tables).await;
+                registry.note_earlier_ids(tables);
             }
         };
-        self.await_preparation(adopting).await?;
+        self.await_preparation(reading).await?;
         self.schemas.earlier_ids = Some(earlier_ids);
         self.schemas.registrations = 0;
         Ok(())
@@ -117,14 +117,22 @@ impl ReplicationLoop<'_> {
         facts: Option<&TableFacts>,
     ) -> Result<(), ProducerFailure> {
         let mut tables = self.list_unregistered();
-        self.schemas.registrations += 1 + tables.len();
-        if tables.is_empty() {
+        tables.insert(0, (table.clone(), facts.cloned()));
+        self.schemas.registrations += self.count_new(&tables);
+        if tables.len() == 1 {
             return Ok(());
         }
-        tables.insert(0, (table.clone(), facts.cloned()));
         let registry = Arc::clone(&self.registry);
         self.await_preparation(registry.register_ahead(&tables))
             .await
+    }
+
+    /// For how many of `tables` the topic has shown no id.
+    fn count_new(&self, tables: &[(Table, Option<TableFacts>)]) -> usize {
+        tables
+            .iter()
+            .filter(|(table, _)| !self.registry.has_earlier_id(table))
+            .count()
     }
 
     /// Those of the next tables that lack an id. For an export, their facts must have been read.
