@@ -215,6 +215,40 @@ async fn a_version_changes_only_with_what_the_mapping_of_rows_needs() {
     bed.done().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_check_reads_a_mapped_relation_once_unless_it_has_changed() {
+    const READS: &str = "SELECT generic_plans + custom_plans AS reads FROM pg_prepared_statements
+                         WHERE statement LIKE '_SELECT r.oid, facts%'";
+    let bed = Bed::new("first_check", VERSIONED_TABLES).await;
+    let row = bed
+        .sql
+        .query_one("SELECT 'orders'::regclass::oid", &[])
+        .await
+        .unwrap();
+    let oids = BTreeSet::from([row.get::<_, u32>(0)]);
+    for (before_check, expected, after_check) in [
+        ("SELECT", 1, "ALTER TABLE o1 ADD CHECK (v > 0)"),
+        (
+            "CREATE TABLE o3 PARTITION OF orders FOR VALUES IN (3)",
+            2,
+            "ALTER TABLE o3 ADD CHECK (v > 0)",
+        ),
+    ] {
+        let session = catalogue::Session::for_lookups(connect(&bed.url).await)
+            .await
+            .unwrap();
+        find_version(&session, "public", "orders").await.unwrap();
+        bed.sql.batch_execute(before_check).await.unwrap();
+        let first = read_versions(&session, &oids).await.unwrap();
+        let counted = session.query_one(READS, &[]).await.unwrap();
+        assert_eq!(counted.get::<_, i64>("reads"), expected, "{before_check}");
+        bed.sql.batch_execute(after_check).await.unwrap();
+        let second = read_versions(&session, &oids).await.unwrap();
+        assert_ne!(first, second, "{after_check}");
+    }
+    bed.done().await;
+}
+
 /// VACUUM cannot run with others in one message.
 fn statement_list(statement: &str) -> Vec<&str> {
     match statement.contains("$$") {

@@ -23,6 +23,9 @@ use super::session::Session;
 /// Each group has a prepared statement on the server.
 const GROUPS_MAX: usize = 512;
 
+/// More than are mapped between two checks.
+const NOTED_RELATIONS_MAX: usize = 4_096;
+
 /// Bounds the delay for changes that invalidate no table, such as granting BYPASSRLS.
 const AGE_MAX: Duration = Duration::from_secs(600);
 
@@ -54,6 +57,14 @@ impl DefinitionDigest {
 /// The relations, types and functions on which some results depend.
 type CatalogSources = [BTreeSet<Oid>; 3];
 
+fn add_sources(sources: &mut CatalogSources, row: &Row) -> Result<(), Failure> {
+    for (place, list) in sources.iter_mut().enumerate() {
+        let oids: Option<Vec<Oid>> = row.try_get(place + 2)?;
+        list.extend(oids.unwrap_or_default());
+    }
+    Ok(())
+}
+
 /// Results by relation. A relation that does not exist has none.
 pub(super) type DefinitionDigests = HashMap<Oid, Option<DefinitionDigest>>;
 
@@ -65,6 +76,8 @@ pub(super) struct DigestCache {
     /// The group of each relation.
     places: HashMap<Oid, u64>,
     last_id: u64,
+    /// The sources that relations had when they were mapped. They may be outdated.
+    noted: RecentMap<Oid, CatalogSources>,
 }
 
 struct SentinelGroup {
@@ -81,6 +94,7 @@ impl DigestCache {
             groups: RecentMap::new(GROUPS_MAX),
             places: HashMap::new(),
             last_id: 0,
+            noted: RecentMap::new(NOTED_RELATIONS_MAX),
         }
     }
 
@@ -93,8 +107,11 @@ impl DigestCache {
     ) -> Result<DefinitionDigests, Failure> {
         // After an error or a cancellation, these groups are missing from the cache.
         let mut groups = self.take_groups(relations);
-        let query = self.query;
-        let refreshes = Vec::from_iter(groups.iter_mut().map(|one| one.refresh(session, query)));
+        let mut refreshes = Vec::new();
+        for group in &mut groups {
+            let expected = self.predict_sources(group);
+            refreshes.push(group.refresh(session, self.query, expected));
+        }
         try_join_all(refreshes).await?;
         let mut digests = HashMap::new();
         for mut group in groups {
@@ -122,6 +139,29 @@ impl DigestCache {
         {
             group.sentinel = None;
         }
+    }
+
+    /// Keeps the sources in a row that was read elsewhere, which saves its group one of two reads.
+    pub(super) fn note_sources(&mut self, relation: Oid, row: &Row) -> Result<(), Failure> {
+        let mut sources = CatalogSources::default();
+        add_sources(&mut sources, row)?;
+        self.noted.insert(relation, sources);
+        self.noted.trim();
+        Ok(())
+    }
+
+    /// The likely sources of a group without a sentinel, if all its relations were noted.
+    fn predict_sources(&self, group: &SentinelGroup) -> Option<CatalogSources> {
+        if group.sentinel.is_some() {
+            return None;
+        }
+        let mut sources = CatalogSources::default();
+        for oid in group.digests.keys() {
+            for (list, noted) in sources.iter_mut().zip(self.noted.peek(oid)?) {
+                list.extend(noted);
+            }
+        }
+        Some(sources)
     }
 
     /// Removes the groups of `relations` from the cache, and makes groups of those that have none.
@@ -165,9 +205,17 @@ impl DigestCache {
 }
 
 impl SentinelGroup {
-    /// A sentinel protects the digests that were read after its last execution.
-    async fn refresh(&mut self, session: &Session, query: &'static str) -> Result<(), Failure> {
-        if let Some(sentinel) = &mut self.sentinel
+    /// A sentinel protects the digests that were read after its last execution. One for the
+    /// `expected` sources is kept only if the read finds exactly those.
+    async fn refresh(
+        &mut self,
+        session: &Session,
+        query: &'static str,
+        expected: Option<CatalogSources>,
+    ) -> Result<(), Failure> {
+        if let Some(expected) = expected {
+            self.sentinel = Some(CatalogSentinel::new(session, expected).await?);
+        } else if let Some(sentinel) = &mut self.sentinel
             && !sentinel.has_changed(session).await?
         {
             return Ok(());
@@ -194,10 +242,7 @@ impl SentinelGroup {
         for row in rows {
             let (oid, digest) = DefinitionDigest::from_row(&row)?;
             self.digests.insert(oid, Some(digest));
-            for (place, list) in sources.iter_mut().enumerate() {
-                let oids: Option<Vec<Oid>> = row.try_get(place + 2)?;
-                list.extend(oids.unwrap_or_default());
-            }
+            add_sources(&mut sources, &row)?;
         }
         Ok(sources)
     }

@@ -102,12 +102,15 @@ pub async fn find_versions(
     let mut oids = Vec::new();
     let mut digests = DefinitionDigests::new();
     for rows in found {
-        let digest = rows.first().map(DefinitionDigest::from_row).transpose()?;
-        oids.push(digest.as_ref().map(|(oid, _)| *oid));
-        if let Some((oid, own)) = digest {
-            cache.own.expire_older(oid, &own);
-            digests.insert(oid, Some(own));
-        }
+        let Some(row) = rows.first() else {
+            oids.push(None);
+            continue;
+        };
+        let (oid, own) = DefinitionDigest::from_row(row)?;
+        oids.push(Some(oid));
+        cache.own.expire_older(oid, &own);
+        cache.own.note_sources(oid, row)?;
+        digests.insert(oid, Some(own));
     }
     let versions = cache.complete(session, digests).await?;
     let find = |oid: Option<Oid>| versions.get(&oid?).cloned().flatten();
