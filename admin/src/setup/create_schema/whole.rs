@@ -85,9 +85,7 @@ impl WholeSchemaPlan {
         for _ in 0..ROUNDS_MAX {
             // No extra object is dropped, and none counts as the old name of a new one.
             let SchemaComparison { source, target, .. } = &mut comparison;
-            target.objects.retain(|id, object| {
-                source.get(id).is_some() || !object.note("inherited").is_empty()
-            });
+            let mut extra = take_extra_objects(source, target);
             let mut steps = comparison.plan(false).steps;
             let source = &comparison.source;
             steps.retain(|step| {
@@ -102,6 +100,8 @@ impl WholeSchemaPlan {
             if steps.is_empty() || steps == previous {
                 self.defer_steps(config, servers, source, &later).await?;
                 deferred.extend(later.into_iter().map(|step| step.object));
+                // The schema has not changed since this comparison, so it is also the final one.
+                comparison.target.objects.append(&mut extra);
                 break;
             }
             let executor = StepExecutor {
@@ -120,7 +120,6 @@ impl WholeSchemaPlan {
             previous = steps;
             comparison = servers.compare(config).await?;
         }
-        let comparison = servers.compare_once(config).await?;
         warn_of_owners(&comparison);
         let created = comparison
             .target
@@ -226,6 +225,22 @@ impl WholeSchemaPlan {
         }
         Ok(subscriber.batch_execute("COMMIT").await?)
     }
+}
+
+/// Removes and returns the objects that only `target` has, except inherited ones.
+fn take_extra_objects(
+    source: &CatalogSchema,
+    target: &mut CatalogSchema,
+) -> BTreeMap<ObjectId, CatalogObject> {
+    let mut extra = BTreeMap::new();
+    for (id, object) in std::mem::take(&mut target.objects) {
+        if source.get(&id).is_none() && object.note("inherited").is_empty() {
+            extra.insert(id, object);
+        } else {
+            target.objects.insert(id, object);
+        }
+    }
+    extra
 }
 
 fn warn_of_owners(comparison: &SchemaComparison) {
