@@ -18,10 +18,10 @@ mod undrained;
 pub(crate) mod writers;
 
 pub use barrier::PeerBarrier;
-#[doc(hidden)]
-pub use deferred::defer_statement;
 pub(crate) use deferred::read_statement;
 pub use deferred::{Deferred, clear_deferred, defer, defer_until, deferred};
+#[doc(hidden)]
+pub use deferred::{defer_statement, defer_statements};
 pub use holders::settled_holders;
 pub use joining::mark_copied_earlier;
 #[doc(hidden)]

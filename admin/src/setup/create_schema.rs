@@ -294,10 +294,7 @@ impl SetupRun<'_> {
             let created = subscriber.batch_execute(sql).await;
             created.map_err(|error| not_created(object, error))?;
         }
-        for (table, statement) in &batch.deferred {
-            let stream = &self.config.stream;
-            table_sync::defer_statement(subscriber, stream, table.as_ref(), statement).await?;
-        }
+        table_sync::defer_statements(subscriber, &self.config.stream, &batch.deferred).await?;
         guard.restrict(subscriber).await?;
         if self.copies_through_kafka() {
             self.request_new_tables(subscriber, &batch.tables).await?;

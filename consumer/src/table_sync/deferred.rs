@@ -9,6 +9,9 @@ use walbraid_subscriber::store::deferred::{
 };
 use walbraid_wire::Sql;
 
+/// The most statements that one INSERT stores.
+const INSERT_ROWS_MAX: usize = 500;
+
 /// A statement that has not succeeded yet.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
@@ -47,6 +50,23 @@ pub async fn defer_statement(
 ) -> Result<(), Failure> {
     let (text, facts) = (statement.encode(), describe_statement(statement));
     store::insert(sql, stream, table, &text, Some(&facts)).await
+}
+
+/// Like [`defer_statement`] for each table and statement, in order.
+pub async fn defer_statements(
+    sql: &Sql,
+    stream: &str,
+    statements: &[(Option<TableName>, DeferredStatement)],
+) -> Result<(), Failure> {
+    for batch in statements.chunks(INSERT_ROWS_MAX) {
+        let mut rows = Vec::new();
+        for (table, statement) in batch {
+            let facts = describe_statement(statement);
+            rows.push((table.as_ref(), statement.encode(), facts));
+        }
+        store::insert_all(sql, stream, &rows).await?;
+    }
+    Ok(())
 }
 
 /// Stores statements to run once all tables are ready and every lane has reached `lsn`. They must

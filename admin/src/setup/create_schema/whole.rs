@@ -217,12 +217,13 @@ impl WholeSchemaPlan {
         let (subscriber, stream) = (&servers.subscriber, &config.stream);
         let stored = table_sync::deferred(subscriber, stream).await?;
         let stored = BTreeSet::from_iter(stored.into_iter().map(|one| one.statement));
-        subscriber.batch_execute("BEGIN").await?;
+        let mut statements = Vec::new();
         for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
             let table = self.loaded_table(servers, source, step);
-            let statement = DeferredStatement::new(step, source);
-            table_sync::defer_statement(subscriber, stream, table.as_ref(), &statement).await?;
+            statements.push((table, DeferredStatement::new(step, source)));
         }
+        subscriber.batch_execute("BEGIN").await?;
+        table_sync::defer_statements(subscriber, stream, &statements).await?;
         Ok(subscriber.batch_execute("COMMIT").await?)
     }
 }

@@ -186,23 +186,48 @@ pub async fn insert(
     statement: &str,
     facts: Option<&DeferredFacts>,
 ) -> Result<(), Failure> {
-    let (schema, name) = escape_table(sql, table);
     let Some(facts) = facts else {
+        let (schema, name) = escape_table(sql, table);
         let insert = "INSERT INTO walbraid.deferred_ddl_writer
                           (stream, table_schema, table_name, statement) VALUES ($1, $2, $3, $4)";
         sql.execute(insert, &[&stream, &schema, &name, &statement])
             .await?;
         return Ok(());
     };
+    insert_all(sql, stream, &[(table, statement.to_owned(), facts.clone())]).await
+}
+
+/// Like [`insert`] for each table, statement and facts. The ids follow their order.
+pub async fn insert_all(
+    sql: &Sql,
+    stream: &str,
+    rows: &[(Option<&TableName>, String, DeferredFacts)],
+) -> Result<(), Failure> {
+    let mut schemas = Vec::new();
+    let mut names = Vec::new();
+    let mut statements = Vec::new();
+    let mut documents = Vec::new();
+    for (table, statement, facts) in rows {
+        let (schema, name) = escape_table(sql, *table);
+        schemas.push(schema);
+        names.push(name);
+        statements.push(statement.as_str());
+        documents.push(serde_json::json!(facts).to_string());
+    }
     let insert = format!(
         "INSERT INTO walbraid.deferred_ddl_writer
              (stream, table_schema, table_name, statement, {FACT_COLUMNS})
-         SELECT $1::text, $2::text, $3::text, $4::text, {FACT_COLUMNS} FROM {}",
-        facts_sql(5)
+         SELECT $1::text, u.table_schema, u.table_name, u.statement, {FACT_COLUMNS}
+         FROM unnest($2::text[], $3::text[], $4::text[], $5::text[])
+                  WITH ORDINALITY u (table_schema, table_name, statement, facts, place),
+              jsonb_populate_record(NULL::walbraid.deferred_ddl, u.facts::jsonb)
+         ORDER BY u.place"
     );
-    let facts = serde_json::json!(facts).to_string();
-    sql.execute(&insert, &[&stream, &schema, &name, &statement, &facts])
-        .await?;
+    sql.execute(
+        &insert,
+        &[&stream, &schemas, &names, &statements, &documents],
+    )
+    .await?;
     Ok(())
 }
 
