@@ -115,6 +115,11 @@ fn changes_that_are_alike_share_a_statement() {
     let document = "x".repeat(4_000);
     let large = Vec::from_iter((0..9).map(|id| update(&table, None, &[Int(id), Text(&document)])));
     check(&large, &[(Form::Update, 9, false)]);
+    for (bytes, is_shared) in [(4_000, true), (15_000, false)] {
+        let value = "x".repeat(bytes);
+        let rows = Vec::from_iter((0..9).map(|id| insert(&table, &[Int(id), Text(&value)])));
+        check(&rows, &[(Form::Copy, 9, is_shared)]);
+    }
     // Another operation ends what was gathered, and so does a key that is there already.
     let mixed = [inserts(&table, 9), updates(&table, 9), updates(&table, 9)].concat();
     check(

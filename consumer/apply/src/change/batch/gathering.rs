@@ -27,6 +27,9 @@ const RUN_BYTES_MAX: usize = 256 * 1024;
 const JOIN_ROW_BYTES_MAX: usize = 2 * 1024;
 const JOIN_COLUMN_BYTES: usize = 64;
 
+/// The same limit for COPY, which scans each byte for the end of its line and then of its field.
+const COPY_ROW_BYTES_MAX: usize = 8 * 1024;
+
 /// A shared scan costs several times as much as the search for one row.
 const SCAN_ROWS_MIN: usize = 16;
 
@@ -79,9 +82,15 @@ impl Run {
             Form::Delete if batch.allowed.is_keyless => 1,
             Form::Update | Form::Delete => JOIN_ROWS_MIN,
         };
-        let row_bytes_max = JOIN_ROW_BYTES_MAX + JOIN_COLUMN_BYTES * self.mapped.columns().len();
-        let is_bulky =
-            self.form == Form::Update && self.rows.size_bytes() > self.rows.len() * row_bytes_max;
+        let columns_bytes = JOIN_COLUMN_BYTES * self.mapped.columns().len();
+        let exceeds = |row_bytes: usize| {
+            self.rows.size_bytes() > self.rows.len() * (row_bytes + columns_bytes)
+        };
+        let is_bulky = match self.form {
+            Form::Copy => exceeds(COPY_ROW_BYTES_MAX),
+            Form::Update => exceeds(JOIN_ROW_BYTES_MAX),
+            Form::Delete => false,
+        };
         let is_worth_it = self.rows.len() >= least && !is_bulky;
         is_worth_it.then(|| self.mapped.batch_statement(self.form, &self.absent))
     }
