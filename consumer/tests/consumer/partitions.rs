@@ -10,7 +10,8 @@ use crate::log::{delete, insert, table, update};
 #[tokio::test(flavor = "multi_thread")]
 async fn of_many_partitions_only_that_of_the_row_is_locked() {
     let tables = "
-        CREATE TABLE plain (id int PRIMARY KEY, note text);
+        CREATE TABLE plain (id int PRIMARY KEY, note text,
+                            plans text DEFAULT current_setting('plan_cache_mode'));
         CREATE TABLE many (id int PRIMARY KEY, v int) PARTITION BY RANGE (id);
         DO $$ BEGIN
             FOR i IN 0..79 LOOP
@@ -28,8 +29,19 @@ async fn of_many_partitions_only_that_of_the_row_is_locked() {
     let locked = "BEGIN; LOCK TABLE many_79 IN ACCESS EXCLUSIVE MODE";
     bed.sql.batch_execute(locked).await.unwrap();
     let row = |id, v| [Value::Int(id), Value::Int(v)];
-    let changes = vec![
+    // An INSERT needs no custom plan for that.
+    let inserts = vec![
         insert(0, &many, &row(1, 1)),
+        insert(1, &plain, &[Value::Int(-1), Value::Null]),
+    ];
+    bed.log.transaction(&[many_ref, plain_ref], inserts).await;
+    bed.drained().await;
+    assert_eq!(
+        bed.value("SELECT plans FROM plain").await,
+        "force_generic_plan"
+    );
+
+    let changes = vec![
         insert(0, &many, &row(2, 1)),
         update(0, &many, &row(1, 2)),
         delete(0, &many, &[Value::Int(2), Value::NotSent]),

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use walbraid_schemas::envelope::Change;
 use walbraid_schemas::lsn::Lsn;
 
 use super::encoder::ChangeEncoder;
@@ -16,8 +17,10 @@ use super::sink::Sink;
 use super::store::StoreWriter;
 use crate::change::batch::Sharing;
 use crate::change::failure::{Failure, Place};
+use crate::mapping::table_of;
 use crate::protocol::event::Event;
 use crate::schedule::commit_order::Commit;
+use crate::sql::batch_form::BatchReach;
 use crate::transaction::unit::{Ending, Extension, Piece, Unit, UnitId};
 
 /// How far the current unit has been written.
@@ -147,7 +150,7 @@ impl UnitWriter {
         piece: Arc<Piece>,
         out: &mut StatementOutput<'_, impl Sink>,
     ) {
-        if !self.uses_custom_plans && needs_custom_plans(&piece) {
+        if !self.uses_custom_plans && needs_custom_plans(&piece, &self.encoder) {
             self.uses_custom_plans = true;
             out.expecting(ExpectedReply::Control).force_custom_plans();
         }
@@ -245,7 +248,20 @@ fn set_lock_timeout(limit_ms: Option<u64>, out: &mut StatementOutput<'_, impl Si
 
 /// A generic plan locks every partition each time it runs. With thousands of partitions that takes
 /// seconds and can exhaust the lock table, whereas a custom plan locks only the row's partition.
-fn needs_custom_plans(piece: &Piece) -> bool {
+///
+/// A plain INSERT locks only its partition under any plan, so the other tables keep their plans.
+fn needs_custom_plans(piece: &Piece, encoder: &ChangeEncoder) -> bool {
     let mut targets = piece.targets().iter().flatten();
-    targets.any(|mapped| mapped.relation().hindrances.many_partitions)
+    if !targets.any(|mapped| mapped.relation().hindrances.many_partitions) {
+        return false;
+    }
+    let may_search = |change: &Change| {
+        table_of(change, piece.targets()).is_some_and(|mapped| {
+            let is_routed =
+                matches!(change, Change::Insert { .. }) && !encoder.guards.apply_to(mapped);
+            mapped.reach() == BatchReach::Anything
+                || mapped.relation().hindrances.many_partitions && !is_routed
+        })
+    };
+    piece.truncates() || piece.changes().iter().any(may_search)
 }

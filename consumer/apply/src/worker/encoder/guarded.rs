@@ -112,7 +112,7 @@ impl Guards {
     }
 
     /// Whether some change of this table may need a guarded statement.
-    pub(super) fn apply_to(&self, mapped: &Mapped) -> bool {
+    pub(in crate::worker) fn apply_to(&self, mapped: &Mapped) -> bool {
         mapped.handling().is_some_and(|handling| {
             self.examines || handling.guards_inserts || handling.guards_lookups
         })
