@@ -38,7 +38,7 @@ use walbraid_schemas::row::{Reader, Value};
 pub use self::gathering::{Gathering, Run};
 pub use self::rows::{Rows, copy_row};
 
-use crate::mapping::{Mapped, Target, target};
+use crate::mapping::{Mapped, Target, table_of, target};
 pub use crate::sql::batch_form::{Allowed, Form};
 use crate::table::relation::RelationKind;
 use crate::transaction::unit::Unit;
@@ -57,6 +57,9 @@ const JOIN_UNIT_CHANGES_MIN: usize = 1_000;
 
 /// A unit of wide rows reaches its size limit first. From this size on it has joins too.
 const JOIN_UNIT_BYTES_MIN: usize = 200 * 1024;
+
+/// So does a unit with this many changes that the server would otherwise plan one by one.
+const JOIN_UNIT_PLANS_MIN: usize = 128;
 
 /// UPDATEs or DELETEs in one statement; behind that there is nothing to be gained.
 pub const JOIN_ROWS_MAX: usize = 1_000;
@@ -89,9 +92,27 @@ impl Sharing {
             (true, _) | (_, JOIN_UNIT_CHANGES_MIN..) => Self::All,
             (_, ..COPY_ROWS_MIN) => Self::Nothing,
             _ if unit.size_bytes() >= JOIN_UNIT_BYTES_MIN => Self::All,
+            _ if count_custom_plans(unit) >= JOIN_UNIT_PLANS_MIN => Self::All,
             _ => Self::Inserts,
         }
     }
+}
+
+/// The unit's UPDATEs and DELETEs of foldable tables with many partitions.
+fn count_custom_plans(unit: &Unit) -> usize {
+    let mut count = 0;
+    for piece in unit.transactions.iter().flat_map(|one| &one.pieces) {
+        for change in piece.changes() {
+            if !matches!(change, Change::Insert { .. })
+                && let Some(mapped) = table_of(change, piece.targets())
+                && mapped.relation().hindrances.many_partitions
+                && mapped.batch().allowed.fold
+            {
+                count += 1;
+            }
+        }
+    }
+    count
 }
 
 /// An UPDATE under REPLICA IDENTITY FULL without its old row, if it keeps the row's key. That is

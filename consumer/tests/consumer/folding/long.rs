@@ -48,6 +48,14 @@ async fn joins_on_many_partitions_pass_a_locked_partition() {
         let counts = "SELECT count(*) || ' ' || count(*) FILTER (WHERE v = id) FROM p";
         assert_eq!(bed.value(counts).await, "710 690");
         assert_eq!(metrics.batched_rows.get(), 1_380);
+        // A much smaller unit is joined too.
+        let few = (0..400_i64)
+            .step_by(2)
+            .map(|id| update(0, &shape, &[-1, id, -id].map(Value::Int)));
+        bed.log.transaction(&tables, few.collect()).await;
+        bed.drained().await;
+        assert_eq!(bed.value(counts).await, "710 490");
+        assert_eq!(metrics.batched_rows.get(), 1_580);
         consumer.stop().await;
         bed.done().await;
     }
