@@ -33,6 +33,8 @@ const PARTITIONS: &str = "If both sides have the same partitions, publish them i
     root (publish_via_partition_root = false). Otherwise use fewer partitions on the subscriber.";
 const OTHER: &str = "Look for large values, costly indexes, disk reads and lock waits on the \
     subscriber. Drop the indexes that it does not need.";
+const STATISTICS: &str = "Also run ANALYZE on the subscriber's table, because stale statistics \
+    can favor the wrong index.";
 
 /// A table that is slow to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,12 +101,19 @@ impl TimedTable {
             return None;
         }
         let (cause, remedy) = find_cause(&self.mapped, kind).unzip();
+        let mut remedy = remedy.unwrap_or_else(|| OTHER.to_owned());
+        // Plans are not checked for some keys, such as arrays, nor for many partitions.
+        if kind.operation != Some(CountedOperation::Insert)
+            && matches!(self.mapped.lookup(), Lookup::Unique(_))
+        {
+            remedy = format!("{remedy} {STATISTICS}");
+        }
         let relation = self.mapped.relation();
         (cause.is_some() || change_us >= OTHER_CAUSE_US).then(|| TableSlowness {
             table: format!("{}.{}", relation.schema, relation.name),
             change_us,
             cause,
-            remedy: remedy.unwrap_or_else(|| OTHER.to_owned()),
+            remedy,
         })
     }
 }
@@ -237,7 +246,7 @@ mod tests {
 
     use super::*;
     use crate::table::column_map::ColumnMap;
-    use crate::table::relation::Relation;
+    use crate::table::relation::{Relation, UniqueIndex};
 
     /// A table without an index. Its trigger fires for INSERT.
     fn map_table(feature: &str) -> Arc<Mapped> {
@@ -261,12 +270,38 @@ mod tests {
                 default_of: None,
                 may_look: true,
             }),
+            "key" => {
+                relation.primary_key = Some(UniqueIndex {
+                    columns: Vec::new(),
+                })
+            }
             "reference" => relation.hindrances.trigger = true,
             "policy" => relation.hindrances.row_security = true,
             "root" => relation.hindrances.many_partitions = true,
             _ => {}
         }
         Arc::new(Mapped::new(Arc::new(table), Some(Arc::new(relation))).unwrap())
+    }
+
+    #[test]
+    fn slow_lookups_by_key_get_the_advice_to_analyze() {
+        for (feature, operation, expected) in [
+            ("key", CountedOperation::Update, true),
+            ("key", CountedOperation::Insert, false),
+            ("", CountedOperation::Update, false),
+        ] {
+            let mapped = map_table(feature);
+            let kind = StatementKind {
+                operation: Some(operation),
+                finds_rows: operation == CountedOperation::Update,
+            };
+            let mut times = TableTimes::default();
+            for _ in 0..100 {
+                times.add_sample(&mapped, kind, (2_000, 1));
+            }
+            let remedy = times.list_slow().pop().unwrap().remedy;
+            assert_eq!(remedy.contains("ANALYZE"), expected, "{remedy}");
+        }
     }
 
     #[test]
