@@ -47,9 +47,7 @@ impl ExportConfig {
         let name = TableName::new(&table.schema, &table.name);
         for column in &table.columns {
             if let Some(source) = find_hidden_source(self, (table, facts), column)
-                && self.may_export((table, facts), column)
-                && !self.is_masked(&name, &column.name)
-                && !is_included_by_name(self, table, &column.name)
+                && is_undecided(self, (table, facts), column)
             {
                 let message = format!(
                     "cannot export column \"{}\" of table {name}, because it is generated from \
@@ -77,11 +75,49 @@ fn find_hidden_source<'a>(
     let is_renamed = sources.iter().any(|one| facts.find_column(one).is_none());
     let names = table.columns.iter().map(|one| &one.name);
     let former = names.filter(|one| is_renamed && facts.find_column(one).is_none());
-    former.chain(sources).find(|source| {
-        let name = TableName::new(&table.schema, &table.name);
-        config.is_masked(&name, source)
-            || !(config.events).includes_column(&table.schema, &table.name, source)
-    })
+    former
+        .chain(sources)
+        .find(|source| is_hidden(config, table, source))
+}
+
+fn is_hidden(config: &ExportConfig, table: &Table, column: &str) -> bool {
+    config.is_masked(&TableName::new(&table.schema, &table.name), column)
+        || !(config.events).includes_column(&table.schema, &table.name, column)
+}
+
+/// Whether events would have the column in clear, although no pattern asks for it by name.
+fn is_undecided(
+    config: &ExportConfig,
+    (table, facts): (&Table, &TableFacts),
+    column: &Column,
+) -> bool {
+    config.may_export((table, facts), column)
+        && !config.is_masked(&TableName::new(&table.schema, &table.name), &column.name)
+        && !is_included_by_name(config, table, &column.name)
+}
+
+/// Fails if the table hides a column, and events would have in clear this one, whose definition is
+/// lost.
+pub(crate) fn require_decision(
+    config: &ExportConfig,
+    (table, facts): (&Table, &TableFacts),
+    column: &Column,
+) -> Result<(), Stop> {
+    let mut others = table.columns.iter().filter(|one| one.name != column.name);
+    if !others.any(|one| is_hidden(config, table, &one.name))
+        || !is_undecided(config, (table, facts), column)
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot export column \"{}\" of table {}, because it may be generated from a masked or \
+         excluded column",
+        column.name,
+        TableName::new(&table.schema, &table.name)
+    );
+    Err(Stop::new(StopKind::SubscriberShape, message)
+        .detail("The catalog no longer had the column when the producer read its changes.")
+        .hint(describe_choices(config, table, column)))
 }
 
 /// The column's facts. One that was renamed since its change may be any between its neighbors.
@@ -92,14 +128,22 @@ fn list_possible_facts<'a>(
     if let Some(own) = facts.find_column(&column.name) {
         return vec![own];
     }
+    let is_between = |one: &&ColumnFacts| is_between_neighbors((table, facts), column, one.number);
+    facts.columns.iter().filter(is_between).collect()
+}
+
+/// Whether a column without facts can have had the number `candidate`.
+pub(crate) fn is_between_neighbors(
+    (table, facts): (&Table, &TableFacts),
+    column: &Column,
+    candidate: Option<i16>,
+) -> bool {
     let number = |one: &Column| find_number(facts, &one.name);
     let is_other = |one: &&Column| one.name != column.name;
     let columns = || table.columns.iter();
     let before = columns().take_while(is_other).filter_map(number).max();
     let after = columns().skip_while(is_other).find_map(number);
-    let is_between =
-        |one: &&ColumnFacts| one.number > before && (after.is_none() || one.number < after);
-    facts.columns.iter().filter(is_between).collect()
+    candidate > before && (after.is_none() || candidate < after)
 }
 
 /// The number of the column that has this name in the catalog.

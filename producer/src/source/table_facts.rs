@@ -153,6 +153,7 @@ async fn query_facts(sql: &Sql, oids: &[u32]) -> Result<HashMap<u32, TableFacts>
         let mut facts: TableFacts = serde_json::from_str(row.try_get(1)?).unwrap_or_default();
         // Those versions publish no generated column.
         if sql.server_version().major < 18 {
+            facts.may_publish_generated = false;
             for column in &mut facts.columns {
                 column.generated_from.clear();
             }
@@ -166,7 +167,7 @@ fn keep_published(found: Option<&TableFacts>, oid: u32, table: &Table) -> TableF
     let mut facts = found.cloned().unwrap_or_default();
     facts.oid = oid;
     let is_published = |name: &str| table.columns.iter().any(|column| column.name == name);
-    // A published column without facts may be a generated one that has been renamed since.
+    // A published column without facts may be a generated one that was renamed or dropped since.
     let lacks_column = table
         .columns
         .iter()
@@ -174,6 +175,10 @@ fn keep_published(found: Option<&TableFacts>, oid: u32, table: &Table) -> TableF
     facts
         .columns
         .retain(|one| is_published(&one.name) || lacks_column && !one.generated_from.is_empty());
+    facts.may_publish_generated &= lacks_column;
+    if !facts.may_publish_generated {
+        facts.dropped_numbers.clear();
+    }
     facts
 }
 

@@ -24,6 +24,11 @@ pub struct TableFacts {
     pub database: String,
     /// The table's OID, which the producer adds to the result of [`QUERY`].
     pub oid: u32,
+    /// Whether a publication can have its generated columns. The producer writes this and
+    /// `dropped_numbers` only if a published column has no facts.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_publish_generated: bool,
     /// False if the table was no longer in the catalog. The members below are then empty.
     pub is_known: bool,
     /// The columns of the primary key, in the key's order, unless it is deferrable.
@@ -46,6 +51,10 @@ pub struct TableFacts {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<(String, String)>,
+    /// The `attnum` of each dropped column.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dropped_numbers: Vec<i16>,
     /// All columns, published or not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<ColumnFacts>,

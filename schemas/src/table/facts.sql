@@ -109,6 +109,14 @@ SELECT wanted.oid, json_strip_nulls(json_build_object(
         FROM pg_partition_ancestors(wanted.oid) a
         JOIN pg_class c ON c.oid = a.relid AND c.oid <> wanted.oid
         JOIN pg_namespace n ON n.oid = c.relnamespace),
+    -- Only PostgreSQL 18 has both of these catalog columns.
+    'may_publish_generated',
+        EXISTS (SELECT FROM pg_publication p WHERE to_jsonb(p) ->> 'pubgencols' = 's') OR EXISTS (
+            SELECT FROM pg_publication_rel r
+            WHERE r.prrelid = wanted.oid AND (to_jsonb(r) ->> 'prattrs') IS NOT NULL OFFSET 0),
+    'dropped_numbers', (
+        SELECT json_agg(a.attnum ORDER BY a.attnum) FROM pg_attribute a
+        WHERE a.attrelid = wanted.oid AND a.attisdropped),
     'columns', described.facts
 ))::text AS facts
 FROM unnest($1::oid[]) AS wanted (oid)

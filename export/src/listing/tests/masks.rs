@@ -232,6 +232,53 @@ fn a_generated_column_is_recognized_under_its_former_name() {
     }
 }
 
+#[test]
+fn a_dropped_column_that_may_have_been_generated_needs_a_decision() {
+    // Rows have `id` and `v`, as the inventory does, and `g`. The catalog has only `kept`.
+    for (case, settings, kept, dropped, is_refused) in [
+        ("masked source", "#t.v", "id v", vec![3], true),
+        ("excluded source", "-t.v", "id v", vec![3], true),
+        ("dropped source", "#t.v", "id", vec![2, 3], true),
+        ("dropped table", "#t.v", "", vec![], true),
+        ("nothing hidden", "-u.v", "id v", vec![3], false),
+        ("masked", "#t.v #t.g", "id v", vec![3], false),
+        ("excluded", "#t.v -t.g", "id v", vec![3], false),
+        ("included", "#t.v +t.* +t.g", "id v", vec![3], false),
+        ("ordinary drop", "#t.id", "id g", vec![2], false),
+        ("rename", "#t.v", "id v", vec![], false),
+        ("drop and rename", "#t.id", "id", vec![2], false),
+        ("later column", "#t.v", "id v g", vec![4], false),
+    ] {
+        let table = define_table("t", &["id", "v", "g"]);
+        let mut facts = TableFacts::default();
+        facts.oid = OID;
+        facts.is_known = !kept.is_empty();
+        facts.dropped_numbers = dropped;
+        for (number, column) in (1..).zip(&table.columns) {
+            if kept.split(' ').any(|name| name == column.name) {
+                let mut one = ColumnFacts::default();
+                one.name.clone_from(&column.name);
+                one.number = Some(number);
+                facts.columns.push(one);
+            }
+        }
+        for may_publish in [false, true] {
+            let mut export = TestExport::with_table();
+            set_filters(&mut export.config, settings);
+            for mask in settings.split(' ').filter_map(|one| one.strip_prefix('#')) {
+                add_mask(&mut export, &format!("public.{mask}"));
+            }
+            facts.may_publish_generated = may_publish;
+            let result = follow_hidden_columns(&mut export.state, &export.config, (&table, &facts));
+            assert_eq!(
+                result.is_err(),
+                is_refused && may_publish,
+                "{case}: {result:?}"
+            );
+        }
+    }
+}
+
 /// Prepares events of the table with `OID`, whose second column has this name.
 fn follow_names(export: &mut TestExport, table: &str, column: &str) -> Result<(), Stop> {
     follow_columns(export, table, &["id", column])

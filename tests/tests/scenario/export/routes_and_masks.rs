@@ -314,6 +314,33 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_dropped_generated_column_needs_a_decision_and_an_ordinary_one_does_not() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let create = format!(
+            "CREATE TABLE t (id int PRIMARY KEY, v text, w int);
+             ALTER PUBLICATION {PUBLICATION} SET (publish_generated_columns = stored)"
+        );
+        publisher.run(&create).await;
+        let mut config = alone(&bed);
+        config.text("export", "mask_columns", "public.t.v=1");
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        let mut exporter = start_marking(&pipeline, "export");
+        wait(&pipeline).await;
+        // Each is one transaction, so the producer reads its row after the drop.
+        let ordinary = "INSERT INTO t VALUES (1, 'Secret', 7); ALTER TABLE t DROP w";
+        let generated = "ALTER TABLE t ADD x text GENERATED ALWAYS AS (lower(v)) STORED;
+            INSERT INTO t VALUES (2, 'Secret'); ALTER TABLE t DROP x";
+        publisher.run(ordinary).await;
+        wait(&pipeline).await;
+        publisher.run(generated).await;
+        assert!(exporter.stops(26).await.contains("may be generated"));
+        assert_eq!(crate::export::events(&bed, "t").await, ["c 1 * 7"]);
+        pipeline.producer.take().unwrap().kill().await;
+    }
+
+    #[tokio::test]
     async fn a_hashed_key_that_values_leave_out_does_not_escape_its_mask() {
         for rename in ["RENAME email TO address", "RENAME TO u"] {
             let bed = Bed::new().await;
