@@ -74,11 +74,14 @@ impl SalesClient {
     }
 }
 
-/// Adds a column and a table, widens a key, and changes the rows of all widened keys.
+/// Adds a column, a table, and code that needs a trusted owner. Widens a key, and changes the rows
+/// of all widened keys.
 pub(super) async fn migrate(application: &Session, release: u32) {
     for statement in [
         format!("ALTER TABLE orders ADD extra_{release} text"),
         format!("CREATE TABLE notes_{release} (id int PRIMARY KEY, edition int)"),
+        format!("CREATE FUNCTION edition_{release}() RETURNS int LANGUAGE sql AS 'SELECT 1'"),
+        format!("CREATE VIEW shown_{release} AS SELECT id, edition_{release}() FROM probes"),
         format!("ALTER TABLE notes_{} ALTER id TYPE bigint", release - 1),
     ] {
         application.run(&statement).await;

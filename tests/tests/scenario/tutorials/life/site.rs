@@ -403,7 +403,9 @@ impl LivingSite {
             }
             self.await_health(file).await;
             let subscriber = Session::open(url).await;
-            let has_probe = format!("SELECT EXISTS (SELECT FROM probes WHERE id = {release})");
+            // After a cutover, the replica gets this view and its function through the way back.
+            let has_probe =
+                format!("SELECT EXISTS (SELECT FROM shown_{release} WHERE id = {release})");
             assert!(subscriber.holds(&has_probe).await, "{file} lacks the probe");
         }
         if let Some(file) = &self.export_file {
