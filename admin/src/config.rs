@@ -8,6 +8,7 @@
 //! Invariants: a [`Config`] exists only if every key is valid, and no message shows a password.
 
 pub(crate) mod draft;
+pub(crate) mod file;
 pub(crate) mod init_comment;
 mod kafka;
 mod key;

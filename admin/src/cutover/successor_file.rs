@@ -3,15 +3,14 @@
 //! Its first line shows that a cutover wrote it. No other file is ever changed or removed, and a
 //! file that someone has edited is never replaced.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use uuid::Uuid;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
+use crate::config::file::{create_file, replace_file};
 use crate::init::request::SqlRequest;
 use crate::text::{printable, shell_word};
 
@@ -148,7 +147,7 @@ impl SuccessorFile {
         if self.replaces_earlier {
             self.remove();
         }
-        write_new(&self.path, &self.text).map_err(|error| {
+        create_file(&self.path, &self.text, None).map_err(|error| {
             self.describe_error(&error).hint(match self.header {
                 REVERSE_HEADER => "Name another file with --reverse=FILE.",
                 _ => "Give --move-export a copy of the export's file in a writable directory.",
@@ -166,12 +165,7 @@ impl SuccessorFile {
             return Err(Stop::new(StopKind::Usage, message)
                 .hint("Move it away, and repeat the command, which writes the file again."));
         }
-        let draft = self.path.with_extension(Uuid::new_v4().to_string());
-        let written = write_new(&draft, &self.text).and_then(|()| fs::rename(&draft, &self.path));
-        written.map_err(|error| {
-            let _ = fs::remove_file(&draft);
-            self.describe_error(&error)
-        })
+        replace_file(&self.path, &self.text, None).map_err(|error| self.describe_error(&error))
     }
 
     /// Returns whether it removed the file. An empty one is from a run that was killed.
@@ -208,16 +202,10 @@ fn read_regular(path: &Path) -> Option<String> {
     is_regular.then(|| fs::read_to_string(path).ok())?
 }
 
-fn write_new(path: &Path, text: &str) -> io::Result<()> {
-    let mut options = File::options();
-    options.write(true).create_new(true).mode(0o600);
-    let mut file = options.open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
+    use uuid::Uuid;
+
     use super::*;
 
     #[test]

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use walbraid_export::ExportWatch;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::streams;
 
@@ -15,6 +14,7 @@ use super::facts::PhaseInquiry;
 use super::phase::StreamPhase;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
+use crate::export::read_seal;
 use crate::session::{self, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::subscriber::fan_out;
@@ -79,10 +79,5 @@ async fn has_ended(config: &Config, publisher: &Session) -> Result<bool, Stop> {
     {
         return Ok(true);
     }
-    if let Some(export) = &config.export
-        && let Some(mut watch) = ExportWatch::open(export).await?
-    {
-        return Ok(watch.read_status()?.end.is_some());
-    }
-    Ok(false)
+    Ok(read_seal(config).await?.is_some())
 }

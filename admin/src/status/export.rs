@@ -146,15 +146,8 @@ impl ExportReport {
 
     /// Why the export is stopped, retrying, down or stalled.
     pub fn explain(&self) -> Option<Reason> {
-        if let Some(end) = &self.status.end {
-            let message = match &end.successor_topic {
-                Some(topic) => format!("a cutover has moved it to the stream of topic \"{topic}\""),
-                None => "a cutover has ended it".to_owned(),
-            };
-            return Some(Reason {
-                hint: Some("See \"walbraid help other-readers\".".to_owned()),
-                ..Reason::of(message)
-            });
+        if let Some(end) = self.describe_end() {
+            return Some(Reason::from(&end));
         }
         let absent = || Reason {
             hint: Some("Start \"walbraid export\" or \"walbraid run\".".to_owned()),

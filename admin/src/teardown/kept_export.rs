@@ -3,17 +3,15 @@
 //! The export enters the list of subscribers, and so keeps the slot, the topics and the capture.
 //! Its entry is marked, so that a repeated teardown keeps it too.
 
-use std::fs::{self, File, Metadata};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::fs::{self, Metadata};
 use std::path::Path;
 
-use uuid::Uuid;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::streams;
 
 use super::open_subscriber;
 use crate::config::Config;
+use crate::config::file::replace_file;
 use crate::export::{read_status, roster_id};
 use crate::lifecycle::read_stored_phase;
 use crate::options::{TeardownArgs, TeardownCause};
@@ -76,25 +74,8 @@ pub fn remove_subscriber_section(path: &Path) -> bool {
     else {
         return false;
     };
-    let draft = path.with_extension(Uuid::new_v4().to_string());
-    let written = write_draft(&draft, &text, &metadata).and_then(|()| fs::rename(&draft, path));
-    if written.is_err() {
-        let _ = fs::remove_file(&draft);
-    }
-    written.is_ok()
-}
-
-/// The draft gets the original's owner and mode, so that a service can still read it.
-fn write_draft(path: &Path, text: &str, original: &Metadata) -> io::Result<()> {
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    fchown(&file, Some(original.uid()), Some(original.gid()))?;
-    file.set_permissions(original.permissions())?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
+    // It keeps its owner and mode, so that a service can still read it.
+    replace_file(path, &text, Some(&metadata)).is_ok()
 }
 
 /// `None` for a user's file, and if the result would differ in anything but the subscriber.

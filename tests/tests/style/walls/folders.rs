@@ -45,8 +45,8 @@ const LAYERS: &[(&str, &str)] = &[
         "admin/src",
         "text < config shell signals < options < operator < session < published write_gate \
          < copies script startup subscriber < extensions pending_clone stream_slot write_watch \
-         < lifecycle \
-         < export publisher recovery < schema_diff stream_state < ddl schema_map writers < drift \
+         < export < lifecycle \
+         < publisher recovery < schema_diff stream_state < ddl schema_map writers < drift \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
     ),
