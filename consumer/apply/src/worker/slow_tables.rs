@@ -273,7 +273,7 @@ mod tests {
             "key" => {
                 relation.primary_key = Some(UniqueIndex {
                     columns: Vec::new(),
-                })
+                });
             }
             "reference" => relation.hindrances.trigger = true,
             "policy" => relation.hindrances.row_security = true,
