@@ -66,7 +66,8 @@ async fn rows_raise_every_kind_of_sequence_that_feeds_them() {
         ("always_id_seq", 1_010),
         ("falling_id_seq", -3_028),
         (r#""it's""#, 1_020),
-        ("parted_id_seq", 1_010),
+        // The key of range partitions gets no gap.
+        ("parted_id_seq", 10),
         ("small_id_seq", 14),
         ("sentinel_id_seq", 1_010),
         ("ahead_id_seq", 900_000),
