@@ -81,6 +81,8 @@ mod long {
         let billing = subscriber.add_stream(&[("public", "billing")]).await;
         let mut pipeline = start(&billing, "replicate").await;
         pipeline.consumer().expect_in_log(event("retry_started"));
+        // The switch ends the producer's session to drop the slot.
+        pipeline.producer().expect_in_log(event("retry_started"));
         let commands = ["pause", "switch", "resume"];
         let commands = commands.map(|step| format!("--set=cutover.{step}_command=true"));
         let mut switch = vec!["cutover", "--switch", "--set=cutover.pause_limit=60s"];
