@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::inventory::TableTrail;
-use walbraid_schemas::{Stop, StopKind, fingerprint, quote};
+use walbraid_schemas::{Lsn, Stop, StopKind, fingerprint, quote};
 use walbraid_wire::{Error, Sql, SqlState};
 
 use self::signature::SigningKey;
@@ -308,13 +308,27 @@ pub(crate) async fn read_trails(sql: &Sql) -> Result<Vec<TableTrail>, Error> {
 /// without a capture, with that of an earlier release, or for a role that may not use it.
 #[doc(hidden)]
 pub async fn record_standby_slot(sql: &Sql, slot: &str, is_present: bool) -> Result<(), Error> {
-    let select = concat!(standby_slots!(), " AND enumlabel = $1");
-    let found = sql.query_typed(select, &[(&slot, Type::NAME)]).await?;
-    if found.is_empty() == is_present && may_call(sql, "record_standby_slot").await? {
+    if is_slot_recorded(sql, slot).await? != is_present
+        && may_call(sql, "record_standby_slot").await?
+    {
         let call = "SELECT walbraid_ddl.record_standby_slot($1, $2)";
         sql.execute(call, &[&slot, &is_present]).await?;
     }
     Ok(())
+}
+
+async fn is_slot_recorded(sql: &Sql, slot: &str) -> Result<bool, Error> {
+    let select = concat!(standby_slots!(), " AND enumlabel = $1");
+    let found = sql.query_typed(select, &[(&slot, Type::NAME)]).await?;
+    Ok(!found.is_empty())
+}
+
+/// The `restart_lsn` of the slot on the standby, unless the slot is missing or has lost its WAL.
+async fn read_standby_restart(settings: &Publisher) -> Result<Option<Lsn>, Error> {
+    let standby = connect::open_slot_sql(settings).await?;
+    let found = slot::inspect(&standby, &settings.slot).await?;
+    standby.close().await?;
+    Ok(found.and_then(|slot| slot.restart_lsn))
 }
 
 /// Reads the signing key. `skips_messages` says that the claim reads no logical messages.
@@ -340,21 +354,23 @@ pub(crate) async fn read_key(
             _ => {}
         }
         let is_on_standby = settings.connect.slot_standby().is_some();
-        if is_on_standby {
+        // A teardown drops the slot before its record, so this order never restores that record.
+        if is_on_standby
+            && !is_slot_recorded(&sql, &settings.slot).await?
+            && read_standby_restart(settings).await?.is_some()
+        {
             match record_standby_slot(&sql, &settings.slot, true).await {
                 // The producer must also start in a database that takes no writes.
                 Err(error) if error.sqlstate() == Some(SqlState::READ_ONLY_SQL_TRANSACTION) => {}
                 recorded => recorded?,
             }
         }
-        if skips_messages && is_on_standby {
-            let standby = connect::open_slot_sql(settings).await?;
-            let found = slot::inspect(&standby, &settings.slot).await?;
-            standby.close().await?;
-            if let Some(lsn) = found.and_then(|slot| slot.restart_lsn) {
-                let set = format!("SET walbraid.restart_lsn = '{lsn}'");
-                sql.batch_execute(&set).await?;
-            }
+        if skips_messages
+            && is_on_standby
+            && let Some(lsn) = read_standby_restart(settings).await?
+        {
+            let set = format!("SET walbraid.restart_lsn = '{lsn}'");
+            sql.batch_execute(&set).await?;
         }
         let key = connect_producer(&sql, &settings.slot, skips_messages).await?;
         sql.close().await?;

@@ -49,6 +49,16 @@ mod long {
         assert_eq!(bed.publisher().await.value(RECORDED_SLOTS).await, "1");
     }
 
+    /// A producer that reconnects after a cutover finds the same state.
+    async fn assert_missing_slot_is_not_recorded(pipeline: &Pipeline, bed: &Bed) {
+        let publisher = bed.publisher().await;
+        let slot = &bed.name;
+        let forget = format!("SELECT walbraid_ddl.record_standby_slot('{slot}', false)");
+        publisher.run(&forget).await;
+        pipeline.run(&["produce"]).await.expect(17);
+        assert_eq!(publisher.value(RECORDED_SLOTS).await, "0");
+    }
+
     /// The primary has no slot of the stream, but the producer is connected to it.
     async fn assert_clone_script_refuses_primary(pipeline: &Pipeline, bed: &Bed) {
         let init = ["init", "--print-sql", "subscriber", "--clone"];
@@ -123,6 +133,7 @@ mod long {
 
         publisher.run("INSERT INTO t VALUES (2)").await;
         rig.start_standby(StandbyOptions::PROTECTED).await;
+        assert_missing_slot_is_not_recorded(&pipeline, bed).await;
         pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
         start_processes(&mut pipeline).await;
         bed.assert_equal().await;
