@@ -8,7 +8,7 @@ use tokio_postgres::types::Type;
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::{identifier, literal, qualified};
 
-use crate::script::{dollar_quote, text_array};
+use crate::script::{dollar_quote, mark_fixed_part, text_array};
 use crate::session::Session;
 
 /// Holds one function for each stream that is not set up yet.
@@ -43,7 +43,7 @@ impl ExtensionAccess<'_> {
             self.schemas.is_none(),
             self.is_applying,
             self.moves_jobs,
-            include_str!("access.sql")
+            mark_fixed_part(include_str!("access.sql"))
         )
     }
 

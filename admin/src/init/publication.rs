@@ -10,7 +10,7 @@ use crate::publisher::capture;
 use crate::publisher::identity_changes::SCHEMA_CHANGES;
 use crate::publisher::keyless;
 use crate::publisher::whole_rows::{WholeRowRule, publish_generated_columns};
-use crate::script::{PIN_SEARCH_PATH, do_block, locks, text_array};
+use crate::script::{PIN_SEARCH_PATH, do_block, locks, mark_fixed_part, text_array};
 
 const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a table that is created \
     later without a key'\n        USING HINT = 'Give such a table REPLICA IDENTITY FULL. walbraid \
@@ -128,10 +128,10 @@ END;",
         text_array(&request.schemas),
         request.is_whole,
         request.has_goal,
-        include_str!("publication.sql").replace(
+        mark_fixed_part(&include_str!("publication.sql").replace(
             "{refuse unsupported tables}\n",
             &unsupported::build_refusals()
-        )
+        ))
     ));
     format!(
         "-- Creates the publication. UPDATE and DELETE fail on a published table without a\n\

@@ -26,7 +26,7 @@ use crate::publisher::script_records::{RECORD_PATTERN, select_scripts};
 use crate::publisher::whole_rows::WholeRowRule;
 use crate::publisher::{inheritance, keyless};
 use crate::script::locks::{self, TableLock};
-use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
+use crate::script::{PIN_SEARCH_PATH, attempt, do_block, mark_fixed_part, text_array};
 
 const HIDE_NOTICES: &str = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true);";
 
@@ -104,7 +104,7 @@ impl ScriptScopes {
         let body = format!(
             "{inheritance}DECLARE\n    password_hash text := {hash};\n    \
              takes_hash boolean := NOT ({IS_NEON});\n{}",
-            include_str!("undo/record.sql")
+            mark_fixed_part(include_str!("undo/record.sql"))
         );
         format!(
             "-- Creates the role. Its comment records what existed before, for the undo.\n{}",
@@ -209,10 +209,12 @@ fn wrap_in_record(role: &str, script: &str, shared: &str, local: &[String], body
         "{PIN_SEARCH_PATH}\nDECLARE\n    role_name name := {role};\n    \
          script_name text := {script};\n    \
          shared_scopes text[] := {shared};\n    local_scopes text[] := {};\n    \
-         pattern text := {RECORD_PATTERN};\n{}{}{body}{}",
+         pattern text := {RECORD_PATTERN};\n{}{body}{}",
         text_array(local),
-        include_str!("undo/read.sql"),
-        include_str!("undo/additions.sql"),
+        mark_fixed_part(concat!(
+            include_str!("undo/read.sql"),
+            include_str!("undo/additions.sql")
+        )),
         include_str!("undo/store.sql").trim_end()
     )
 }
@@ -252,7 +254,7 @@ END;\n",
             "inherited.script",
             shared,
             &[],
-            &removal
+            &mark_fixed_part(&removal)
         )
     )
 }

@@ -6,7 +6,7 @@
 
 use walbraid_schemas::quote::identifier;
 
-use crate::script::{PIN_SEARCH_PATH, do_block, dollar_quote};
+use crate::script::{PIN_SEARCH_PATH, do_block, dollar_quote, mark_fixed_part};
 use crate::write_gate::step::{GATE_FUNCTION, GATE_SCHEMA, GateStep, build_body};
 
 /// Keeps an installed capture from reporting the grants.
@@ -34,7 +34,7 @@ IF has_function_privilege('public', '{function}', 'EXECUTE') THEN
     RAISE insufficient_privilege USING MESSAGE = 'every role may call {function}';
 END IF;
 {}END ",
-        build_body()
+        mark_fixed_part(&build_body())
     ));
     let statement = do_block(&format!(
         "DECLARE

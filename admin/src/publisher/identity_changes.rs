@@ -1,7 +1,7 @@
 //! The SQL that finds the published tables, and that changes their replica identities.
 
 use crate::script::locks::{self, TableLock};
-use crate::script::text_array;
+use crate::script::{mark_fixed_part, text_array};
 
 /// The subject of a lock wait while a block creates a publication or installs the capture.
 pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
@@ -30,10 +30,10 @@ pub(super) const COMMENTED_TABLES: &str = "SELECT typrelid, NULL::oid, NULL::jso
 /// A block that changes the tables in the variable `pending`. Each of its elements has a table's
 /// OID, its name, the statements, and a notice.
 pub(super) fn change_pending() -> String {
-    locks::change_tables(
+    mark_fixed_part(&locks::change_tables(
         "SELECT (one ->> 0)::oid, one ->> 1, one FROM jsonb_array_elements(pending) one",
         TableLock::Exclusive,
         "EXECUTE next_table.change ->> 2;
         RAISE NOTICE '%', next_table.change ->> 3;",
-    )
+    ))
 }

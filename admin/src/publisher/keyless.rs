@@ -11,7 +11,7 @@ use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, 
 use super::whole_rows::WholeRowRule;
 use crate::config::{Config, KeylessTables};
 use crate::script::locks::{self, TableLock};
-use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
+use crate::script::{PIN_SEARCH_PATH, attempt, do_block, mark_fixed_part, text_array};
 use crate::session::Session;
 
 /// How often the tables are listed before a publication is given up.
@@ -39,7 +39,7 @@ fn describe_published(publications: &[String]) -> String {
     format!(
         "WITH published (id, root, publication) AS ({})\n{}",
         select_published(publications),
-        REPLICA_IDENTITIES.trim_end()
+        mark_fixed_part(REPLICA_IDENTITIES)
     )
 }
 

@@ -14,7 +14,7 @@ use walbraid_schemas::quote::literal;
 use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, select_published};
 use crate::config::Config;
 use crate::config::draft::MOVED_SUFFIX;
-use crate::script::{PIN_SEARCH_PATH, do_block, locks};
+use crate::script::{PIN_SEARCH_PATH, do_block, locks, mark_fixed_part};
 use crate::session::Session;
 use crate::text::count_of;
 
@@ -129,7 +129,7 @@ published (id, root, publication) AS ({}\n    UNION ALL {COMMENTED_TABLES})\n{}"
             literal(&self.export_name),
             literal(&self.to_json().to_string()),
             select_published(&self.publications),
-            WHOLE_ROW_TABLES.trim_end()
+            mark_fixed_part(WHOLE_ROW_TABLES)
         )
     }
 

@@ -1,4 +1,4 @@
-//! Checks the marked part of whole scripts, as the manual tells a reviewer to.
+//! Checks the marked parts of whole scripts, as the manual tells a reviewer to.
 
 use clap::{Args, Command, FromArgMatches};
 use sha2::{Digest, Sha256};
@@ -51,5 +51,45 @@ fn every_site_has_the_same_marked_capture_with_its_checksum() {
         let (_, rest) = script.split_once(END).unwrap();
         assert!(rest.contains(&format!(" TO \"{role}\";")), "{role}");
         assert!(!rest.contains("\nCREATE OR REPLACE FUNCTION walbraid_ddl."));
+    }
+}
+
+/// Returns the lines of the marked parts, and the number of other lines.
+fn split_marked_lines(script: &str) -> (Vec<&str>, usize) {
+    let mut marked = Vec::new();
+    let mut is_inside = false;
+    for line in script.lines() {
+        if line.starts_with("-- BEGIN ") {
+            assert!(!is_inside, "marked parts are nested");
+            is_inside = true;
+        }
+        if is_inside {
+            marked.push(line);
+        }
+        if line.starts_with("-- END ") {
+            assert!(is_inside, "a marked part does not start a line");
+            is_inside = false;
+        }
+    }
+    let other_count = script.lines().count() - marked.len();
+    (marked, other_count)
+}
+
+#[test]
+fn a_site_changes_only_the_unmarked_lines() {
+    let other_site = "--stream shop --owner sales \
+        --publisher postgres://o'ne$x$@a.example/old --subscriber postgres://two@b.example/new";
+    for goal in [
+        "replica",
+        "replica,export --whole-rows",
+        "migration --clone",
+    ] {
+        for server in [SqlServer::Publisher, SqlServer::Subscriber] {
+            let first = write_script(server, &format!("--goal {goal} --owner app"));
+            let second = write_script(server, &format!("--goal {goal} {other_site}"));
+            let (marked, other_count) = split_marked_lines(&first);
+            assert!(marked == split_marked_lines(&second).0, "{goal}");
+            assert!(other_count < 800, "{goal}: {other_count} lines");
+        }
     }
 }
