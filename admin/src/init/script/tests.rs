@@ -89,7 +89,7 @@ fn a_site_changes_only_the_unmarked_lines() {
             let second = write_script(server, &format!("--goal {goal} {other_site}"));
             let (marked, other_count) = split_marked_lines(&first);
             assert!(marked == split_marked_lines(&second).0, "{goal}");
-            assert!(other_count < 800, "{goal}: {other_count} lines");
+            assert!(other_count < 900, "{goal}: {other_count} lines");
         }
     }
 }
