@@ -1,5 +1,8 @@
 //! The settings of an export, and the names that follow from them.
 
+#[cfg(test)]
+pub(crate) mod sample;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

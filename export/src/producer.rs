@@ -3,23 +3,25 @@
 //! After an error, the outcome of the open transaction is unknown. Open a new producer, and read
 //! the state topic to learn it.
 
+mod delivery;
+#[cfg(test)]
+mod tests;
 mod transaction_log;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::message::{Header, OwnedHeaders};
-use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
-use rdkafka::{ClientContext, Message};
+use rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
 use walbraid_debezium::{EventBuffer, OutboxRecord};
-use walbraid_kafka::client::{self, Client, Verbosity};
+use walbraid_kafka::client::{self, Client};
 use walbraid_kafka::error::{classify, classify_call};
-use walbraid_reader::error::Failure;
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::{Stop, StopKind};
 
+use self::delivery::DeliveryWatch;
 use crate::config::ExportConfig;
 use crate::state::StateRecord;
 use crate::topics::{PRIVILEGES_HINT, REQUEST_TIMEOUT, with_privileges};
@@ -31,7 +33,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Below the brokers' default `message.max.bytes`, which existing topics may have.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 
-type KafkaProducer = ThreadedProducer<FirstDeliveryError>;
+type KafkaProducer = ThreadedProducer<DeliveryWatch>;
 
 /// A producer with at most one open transaction.
 pub(crate) struct TransactionalProducer {
@@ -67,7 +69,6 @@ impl TransactionalProducer {
             .set("acks", "all")
             // Java's partitioner, so that a key stays in the partition that Debezium chose.
             .set("partitioner", "murmur2_random")
-            .set("delivery.report.only.error", "true")
             .set("topic.metadata.propagation.max.ms", "5000")
             .set("linger.ms", "5")
             .set("retry.backoff.ms", "10")
@@ -78,8 +79,7 @@ impl TransactionalProducer {
                 (QUEUE_BYTES.max(2 * limit) >> 10).to_string(),
             );
         let producer = Self {
-            client: client::create::<_, KafkaProducer>(&settings, FirstDeliveryError::default())?
-                .into(),
+            client: client::create::<_, KafkaProducer>(&settings, DeliveryWatch::default())?.into(),
             state_topic,
             opened_at: Mutex::new(None),
             records: AtomicU64::default(),
@@ -161,16 +161,14 @@ impl TransactionalProducer {
             (record.key, record.payload) = (Some(key.as_bytes()), value.as_deref());
             self.send_record(record).await?;
         }
-        let commit = |client: &KafkaProducer| {
-            // The library's own wait for deliveries sleeps for 100 ms at a time. If records outlast
-            // their timeout without a report, the commit fails instead of waiting for ever.
-            let began = Instant::now();
-            while client.flush(Duration::ZERO).is_err() && began.elapsed() < DELIVERY_TIMEOUT {
-                std::thread::sleep(QUEUE_POLL);
+        self.call(|client| {
+            await_deliveries(client)?;
+            if client.context().has_unproven_record() {
+                return Err(KafkaError::Flush(Code::OutOfOrderSequenceNumber));
             }
             client.commit_transaction(DELIVERY_TIMEOUT)
-        };
-        self.call(commit).await?;
+        })
+        .await?;
         *self.lock_opened_at() = None;
         Ok(())
     }
@@ -183,7 +181,7 @@ impl TransactionalProducer {
         self.call(|client| client.abort_transaction(REQUEST_TIMEOUT))
             .await?;
         // The purged records were reported as failures.
-        self.client.context().take();
+        self.client.context().take_error();
         Ok(())
     }
 
@@ -207,11 +205,20 @@ impl TransactionalProducer {
     /// A fatal error or a failed delivery says more than the call that it made fail.
     fn classify(&self, error: &KafkaError) -> Failure {
         let fatal = self.client.client().fatal_error();
-        let delivery = self.client.context().take();
+        let delivery = self.client.context().take_error();
         let (code, reason, topic) = match (fatal, delivery, error) {
             (Some((code, reason)), ..) => (code, reason, None),
             (_, Some((code, topic)), _) => (code, code.to_string(), Some(topic)),
             (.., KafkaError::Transaction(error)) => (error.code(), error.string(), None),
+            _ if self.client.context().has_unproven_record() => {
+                let message = "Kafka acknowledged an event without an offset, and may not have \
+                               stored it; its transaction is written again";
+                return Failure::transient(
+                    Cause::Kafka,
+                    StopKind::KafkaUnreachable,
+                    message.into(),
+                );
+            }
             _ => return classify_call(error, None).into(),
         };
         let topic = topic.as_deref().unwrap_or(&self.state_topic);
@@ -254,44 +261,24 @@ impl TransactionalProducer {
     }
 }
 
+/// Succeeds once the context has seen every record's report. The library's own wait sleeps for
+/// 100 ms at a time.
+fn await_deliveries(client: &KafkaProducer) -> KafkaResult<()> {
+    // A record's timeout normally ends the wait first, and its report names the topic.
+    let deadline = Instant::now() + 2 * DELIVERY_TIMEOUT;
+    loop {
+        let flushed = client.flush(Duration::ZERO);
+        if flushed.is_ok() || Instant::now() >= deadline {
+            return flushed;
+        }
+        std::thread::sleep(QUEUE_POLL);
+    }
+}
+
 fn too_large(topic: &str) -> Stop {
     let message = format!("an event is too large for topic \"{topic}\"");
     Stop::new(StopKind::RecordTooLarge, message).hint(
         "Raise \"export.message_bytes_max\" and the topic's max.message.bytes, or list the table's \
          large column in \"export.exclude_columns\".",
     )
-}
-
-/// The producer's context. It keeps the error and the topic of the first record that failed.
-#[derive(Default)]
-struct FirstDeliveryError(Mutex<Option<(Code, String)>>);
-
-impl FirstDeliveryError {
-    fn take(&self) -> Option<(Code, String)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-}
-
-impl ClientContext for FirstDeliveryError {
-    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
-        client::log_line(Verbosity::Quiet, level, facility, message);
-    }
-
-    fn error(&self, error: KafkaError, reason: &str) {
-        client::on_error(&error, reason);
-    }
-}
-
-impl ProducerContext for FirstDeliveryError {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        if let Err((error, record)) = result
-            && let Some(code) = error.rdkafka_error_code()
-            && !matches!(code, Code::PurgeQueue | Code::PurgeInflight)
-        {
-            let mut first = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            first.get_or_insert_with(|| (code, record.topic().to_owned()));
-        }
-    }
 }

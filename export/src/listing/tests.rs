@@ -7,17 +7,13 @@ mod masks;
 mod repairs;
 mod stream;
 
-use std::collections::BTreeMap;
-
-use walbraid_debezium::EventSettings;
-use walbraid_reader::config::{Apply, Config, Kafka, Registry, Subscriber};
 use walbraid_schemas::inventory::{Entry, Inventory, Member, MemberColumn, Publication, TableName};
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::{Carrier, Column, Identity, Lsn, Table};
-use walbraid_wire::{ConnectOptions, Environment};
 
 use super::follow_inventory;
 use crate::config::ExportConfig;
+use crate::config::sample::build_config;
 use crate::state::{ExportState, TableListing, TableState};
 
 /// The OID of table `t`.
@@ -47,25 +43,7 @@ impl TestExport {
     /// An export without tables. It exports rows again where it can, so a mark shows that rows
     /// cannot repair the table.
     fn new() -> Self {
-        let connect = ConnectOptions::parse("host=localhost user=unused", &Environment::empty());
-        let source = Config {
-            stream: "s".to_owned(),
-            subscriber: Subscriber {
-                connect: connect.unwrap(),
-                statement_timeout_ms: 0,
-                lock_timeout_ms: 0,
-                answer_timeout_ms: 0,
-            },
-            kafka: Kafka {
-                properties: BTreeMap::new(),
-                topic: "walbraid.s".to_owned(),
-                group_id: None,
-            },
-            registry: Registry::default(),
-            apply: Apply::default(),
-            shutdown_timeout_ms: 0,
-        };
-        let mut config = ExportConfig::new(source, EventSettings::default());
+        let mut config = build_config();
         config.exports_again_on_rewrite = true;
         let state = ExportState::default();
         Self { state, config }
