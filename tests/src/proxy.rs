@@ -2,11 +2,11 @@
 //!
 //! It can hold bytes back (a peer that is there but silent: a half-open connection) and cut (every
 //! connection is reset, new ones are refused until `pass`). It changes no bytes, apart
-//! from the port that a Kafka broker advertises.
+//! from the port that a Kafka broker advertises, and those passed to `corrupt_once`.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -42,6 +42,7 @@ pub struct Proxy {
     weather: watch::Sender<Weather>,
     carried_bytes: Arc<AtomicU64>,
     bytes_per_second: Arc<AtomicU64>,
+    bytes_to_corrupt: Arc<Mutex<Option<Vec<u8>>>>,
     task: JoinHandle<()>,
 }
 
@@ -62,12 +63,14 @@ impl Proxy {
         let (weather, seen) = watch::channel(Weather::Passing(Duration::ZERO));
         let carried_bytes = Arc::new(AtomicU64::new(0));
         let bytes_per_second = Arc::new(AtomicU64::new(0));
+        let bytes_to_corrupt = Arc::default();
         let link = Link {
             target: target.to_owned(),
             advertised_port: is_kafka.then(|| address.port()),
             weather: seen,
             carried_bytes: Arc::clone(&carried_bytes),
             bytes_per_second: Arc::clone(&bytes_per_second),
+            bytes_to_corrupt: Arc::clone(&bytes_to_corrupt),
         };
         let task = tokio::spawn(link.serve(listener));
         Self {
@@ -75,6 +78,7 @@ impl Proxy {
             weather,
             carried_bytes,
             bytes_per_second,
+            bytes_to_corrupt,
             task,
         }
     }
@@ -105,6 +109,11 @@ impl Proxy {
             .store(bytes_per_second, Ordering::Relaxed);
     }
 
+    /// Flips the lowest bit of the last byte when these bytes next pass within one chunk.
+    pub fn corrupt_once(&self, bytes: Vec<u8>) {
+        *self.bytes_to_corrupt.lock().unwrap() = Some(bytes);
+    }
+
     /// Bytes are held back until `pass`; nobody is told.
     pub fn freeze(&self) {
         self.weather.send_replace(Weather::Frozen);
@@ -130,6 +139,7 @@ struct Link {
     carried_bytes: Arc<AtomicU64>,
     /// Zero for no limit.
     bytes_per_second: Arc<AtomicU64>,
+    bytes_to_corrupt: Arc<Mutex<Option<Vec<u8>>>>,
 }
 
 impl Link {
@@ -210,6 +220,16 @@ impl Link {
         }
     }
 
+    fn corrupt_chunk(&self, chunk: &mut [u8]) {
+        let mut pending = self.bytes_to_corrupt.lock().unwrap();
+        if let Some(wanted) = pending.as_ref()
+            && let Some(start) = memchr::memmem::find(chunk, wanted)
+        {
+            chunk[start + wanted.len() - 1] ^= 1;
+            *pending = None;
+        }
+    }
+
     async fn deliver(
         mut self,
         mut coming: mpsc::UnboundedReceiver<(Instant, Vec<u8>, OwnedSemaphorePermit)>,
@@ -217,6 +237,7 @@ impl Link {
     ) {
         while let Some((came, mut bytes, _room)) = coming.recv().await {
             self.replace_port(&mut bytes);
+            self.corrupt_chunk(&mut bytes);
             let passing = self
                 .weather
                 .wait_for(|now| matches!(now, Weather::Passing(_)))

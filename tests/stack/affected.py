@@ -262,7 +262,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export/src/listing": _export("migrations routes_and_masks whole"),
     "export/src/pipeline": _export("services exactly_once"),
     "export/src/prepared": _export("exactly_once"),
-    "export/src/producer": _export("exactly_once"),
+    "export/src/producer": _export("exactly_once refused_batch"),
     "export/src/registry_watch": _export("services"),
     "export/src/replay": _export("again exactly_once") + _STORED_EXPORT,
     "export/src/session": _export("again exactly_once"),

@@ -11,6 +11,7 @@ mod migrations;
 mod outbox;
 pub(crate) mod reader;
 mod refusals;
+mod refused_batch;
 mod routes_and_masks;
 mod services;
 mod whole;
