@@ -339,6 +339,8 @@ mod long {
         state.configure("cleanup.policy", "compact").await;
 
         let exporter = Process::start(&alice, &["export"]);
+        // Until the new exporter has taken over, `wait` reports the error of the previous one.
+        exporter.wait_for_log(event("export_started")).await;
         run(&alice, &["wait", "--timeout", "55"]).await.expect(0);
         run(&alice, &["export", "--again", "t"]).await.expect(0);
         bed.publisher().await.run("UPDATE t SET v = 'b'").await;
