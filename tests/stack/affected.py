@@ -255,7 +255,7 @@ TABLE: dict[str, tuple[str, ...]] = {
        for name in ("mask", "message", "outbox", "settings", "time_type")},
     "export/debezium/src/tests": (),
     "export/src/admin": _export("again services"),
-    "export/src/config": _export("refusals"),
+    "export/src/config": _export("again outbox catch_up refusals") + _STORED_EXPORT,
     "export/src/copies": _export("again whole catch_up") + _STORED_EXPORT,
     "export/src/encoders": _export("keys routes_and_masks"),
     "export/src/event_output": _export("outbox routes_and_masks"),
