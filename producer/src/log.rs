@@ -2,6 +2,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod distance;
+pub(crate) mod earlier_copies;
 pub(crate) mod earlier_ids;
 mod flight;
 pub mod growth;

@@ -44,11 +44,12 @@ use crate::source::standby;
 use crate::source::two_phase::{SettledClaim, TwoPhaseDecoding};
 use crate::stream::run::{
     ClaimEnd, DdlState, LoopConfig, ReplicationLoop, ReplicationLoopStart, RoutingState,
-    SeenTableNames,
+    SchemaState, SeenTableNames,
 };
 use crate::stream::spool::{self, SpoolSet};
 use crate::writer::confirm::Confirmer;
 use crate::writer::lane_writer::{ClaimedLanes, ClaimedLanesStart};
+use crate::writer::schema_copies::{self, RepeatLimits};
 
 /// Makes the producer's metrics known to `registry`, and returns what carries the slot's
 /// transactions into the lane until the shutdown, or until a person must act.
@@ -369,6 +370,7 @@ impl Producer {
         let ended = match self.claim(plan, preflight, &session, claimed).await {
             Ok(placed) => {
                 let routing = routing.and_then(|routing| routing.start(preflight, &placed));
+                let schemas = SchemaState::start(config, &placed, earlier_ids);
                 let lane = self.lane(preflight, &session, placed);
                 let (incarnation, count) = (preflight.before.incarnation, lane.count());
                 let drain = async {
@@ -399,7 +401,7 @@ impl Producer {
                     &session,
                     (lane, routing, ddl),
                     &mut names,
-                    earlier_ids,
+                    schemas,
                 );
                 let ended = replication_loop.run(&mut session.reader, drain).await;
                 self.names = names;
@@ -501,7 +503,11 @@ impl Producer {
         );
         confirmer.start_at(confirmed);
         self.metrics.set_state(ProducerState::Streaming);
+        let topic = &preflight.topic;
+        let retention_ms = topic.retention_ms.unwrap_or(self.config.kafka.retention_ms);
+        let limits = RepeatLimits::new(retention_ms, topic.retention_bytes.unwrap_or(-1));
         ClaimedLanes::new(ClaimedLanesStart {
+            repeat_limits: self.config.registry.urls.is_empty().then_some(limits),
             record_bytes_max: preflight.topic.record_bytes_max(&self.config.limits),
             config: writer_config,
             lanes,
@@ -522,7 +528,7 @@ impl Producer {
         session: &WalsenderSession,
         (lane, routing, ddl): (ClaimedLanes, Option<RoutingState>, DdlState),
         names: &'a mut SeenTableNames,
-        earlier_ids: Option<EarlierIdReader>,
+        schemas: SchemaState,
     ) -> ReplicationLoop<'a> {
         let Config {
             publisher,
@@ -552,20 +558,24 @@ impl Producer {
             retry_backoff_max_ms: intervals.retry_backoff_max_ms,
             shutdown_timeout: Duration::from_millis(intervals.shutdown_timeout_ms),
         };
+        let mut part_bytes_max = loop_config.record_bytes_max;
+        if config.registry.urls.is_empty() {
+            part_bytes_max = schema_copies::reserve_room(part_bytes_max);
+        }
         ReplicationLoop::new(ReplicationLoopStart {
             loop_config,
             publisher,
             server: session.primary,
             assembler: Assembler::new(Decoder::new(protocol), session.confirmed),
             encoder: match routing {
-                Some(_) => Encoder::for_lanes(preflight.topic.record_bytes_max(limits)),
-                None => Encoder::new(preflight.topic.record_bytes_max(limits)),
+                Some(_) => Encoder::for_lanes(part_bytes_max),
+                None => Encoder::new(part_bytes_max),
             },
             routing,
             ddl,
             spools: SpoolSet::new(limits),
             registry: Arc::clone(&preflight.registry),
-            earlier_ids,
+            schemas,
             names,
             lane,
             feedback: session.reader.context.feedback.clone(),

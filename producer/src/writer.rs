@@ -4,5 +4,5 @@ pub(crate) mod confirm;
 pub(crate) mod heartbeat;
 pub(crate) mod lane_writer;
 pub(crate) mod progress;
-mod schema_copies;
+pub(crate) mod schema_copies;
 mod slow_link;

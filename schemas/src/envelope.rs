@@ -161,7 +161,7 @@ pub struct Origin {
 /// A table's schema: its id in the registry, and what it must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TableRef {
-    /// The registry's id.
+    /// The registry's id. It is negative if the schema is only in the topic.
     pub schema_id: i32,
     /// [`crate::fingerprint::of`] the schema's text: a registry that lost its data gives ids out
     /// again.

@@ -37,7 +37,9 @@ pub async fn check(config: &Config) -> Vec<released::Finding> {
     }
     findings.extend(kafka_findings(config).await);
     findings.extend(spool_finding(config).await);
-    findings.push(CheckId::RegistryConnection.report(registry(config).await));
+    if !config.registry.urls.is_empty() {
+        findings.push(CheckId::RegistryConnection.report(registry(config).await));
+    }
     findings.into_iter().map(Into::into).collect()
 }
 

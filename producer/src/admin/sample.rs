@@ -9,7 +9,7 @@ use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::chain::{Nothing, Position, Reader, Start, Verdict};
 use walbraid_schemas::envelope::Version;
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind, Table};
+use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind, Table, TableRef};
 
 use crate::config::Kafka;
 use crate::error::ProducerFailure;
@@ -21,6 +21,7 @@ const END_RECORDS: i64 = 256;
 /// The time allowed for finding the copy of one schema in the topic.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 const SCHEMAS: &str = "registry: schemas";
+const COPIES: &str = "kafka: schemas";
 
 /// The oldest and newest records of a lane, without their rows.
 #[derive(Debug)]
@@ -90,13 +91,16 @@ impl Sample {
                      registers its schemas again, or restore the registry from a backup.",
                 ));
         }
+        let mut unregistered = self.list_tables(applied);
+        unregistered.retain(|(table, _)| table.schema_id < 0);
+        let warning = self.require_copies(&unregistered).await?;
         let missing = self.missing_tables(registry, applied).await?;
         if missing.is_empty() {
-            return Ok(Finding::good(SCHEMAS, ""));
+            return Ok(warning.unwrap_or_else(|| Finding::good(SCHEMAS, "")));
         }
         let message =
             format!("table schemas used in topic \"{topic}\" are missing from the registry");
-        if self.has_copies(missing).await? {
+        if self.has_copies(missing).await? == Some(true) {
             let detail = "The consumer uses the copies in the topic. Other readers may fail.";
             return Ok(Finding::warning(SCHEMAS, message, "").detail(detail));
         }
@@ -108,6 +112,56 @@ impl Sample {
             ))
     }
 
+    /// Checks that the topic has the table schemas of the records after `applied`.
+    #[doc(hidden)]
+    pub async fn check_copies(&self, applied: Lsn) -> Finding {
+        let tables = self.list_tables(applied);
+        match self.require_copies(&tables).await {
+            Ok(warning) => warning.unwrap_or_else(|| Finding::good(COPIES, "")),
+            Err(stop) => Finding::error(COPIES, stop),
+        }
+    }
+
+    /// Returns a warning if the search did not finish.
+    async fn require_copies(&self, tables: &[(TableRef, i64)]) -> Result<Option<Finding>, Stop> {
+        let topic = &self.kafka.topic;
+        let wanted = BTreeMap::from_iter(
+            tables
+                .iter()
+                .map(|(table, offset)| (table.fingerprint, *offset)),
+        );
+        match self.has_copies(wanted).await? {
+            Some(true) => Ok(None),
+            Some(false) => {
+                let message =
+                    format!("table schemas used in topic \"{topic}\" are missing from it");
+                Err(Stop::new(StopKind::LogTruncated, message)
+                    .detail("Retention may have deleted their copies. Readers need them.")
+                    .hint(
+                        "If the records were written with a registry, set \"registry.url\". \
+                         Otherwise, if a reader stops at them, run \"walbraid resync --all\".",
+                    ))
+            }
+            None => {
+                let message = format!("the search for schemas in topic \"{topic}\" timed out");
+                Ok(Some(Finding::warning(COPIES, message, "")))
+            }
+        }
+    }
+
+    /// The tables of the records after `applied`, each with the record's offset.
+    fn list_tables(&self, applied: Lsn) -> Vec<(TableRef, i64)> {
+        let mut tables = Vec::new();
+        for found in &self.records {
+            if let Body::Part(part) = &found.envelope.body
+                && part.commit_lsn >= applied
+            {
+                tables.extend(part.tables.iter().map(|table| (*table, found.offset)));
+            }
+        }
+        tables
+    }
+
     /// A mirrored topic has no subject of its own, so the id in its records also counts.
     async fn has_envelope(&self, registry: &RegistryClient) -> Result<bool, Stop> {
         if registry.has_envelope().await? {
@@ -116,6 +170,10 @@ impl Sample {
         let Some(newest) = self.records.last() else {
             return Ok(false);
         };
+        // The registry was configured after this record was written.
+        if newest.schema_id < 0 {
+            return Ok(true);
+        }
         let schema = registry.schema(newest.schema_id).await?;
         Ok(schema.is_some_and(|text| Version::of_schema(&text).is_some()))
     }
@@ -127,16 +185,10 @@ impl Sample {
         applied: Lsn,
     ) -> Result<BTreeMap<i64, i64>, Stop> {
         let (mut ids, mut missing) = (BTreeSet::new(), BTreeMap::new());
-        for found in &self.records {
-            if let Body::Part(part) = &found.envelope.body
-                && part.commit_lsn >= applied
-            {
-                ids.extend(part.tables.iter().map(|table| table.schema_id));
-                missing.extend(
-                    part.tables
-                        .iter()
-                        .map(|table| (table.fingerprint, found.offset)),
-                );
+        for (table, offset) in self.list_tables(applied) {
+            if table.schema_id >= 0 {
+                ids.insert(table.schema_id);
+                missing.insert(table.fingerprint, offset);
             }
         }
         for id in ids {
@@ -150,7 +202,8 @@ impl Sample {
         Ok(missing)
     }
 
-    async fn has_copies(&self, mut missing: BTreeMap<i64, i64>) -> Result<bool, Stop> {
+    /// Returns `None` if a search timed out.
+    async fn has_copies(&self, mut missing: BTreeMap<i64, i64>) -> Result<Option<bool>, Stop> {
         let kafka = &self.kafka;
         let scan = SchemaScan::new(properties::reader(kafka)?, &kafka.topic, kafka.lane);
         while let Some((fingerprint, offset)) = missing.pop_first() {
@@ -159,10 +212,11 @@ impl Sample {
                 Some(copies) if copies.get(fingerprint).is_some() => {
                     missing.retain(|other, _| copies.get(*other).is_none());
                 }
-                _ => return Ok(false),
+                Some(_) => return Ok(Some(false)),
+                None => return Ok(None),
             }
         }
-        Ok(true)
+        Ok(Some(true))
     }
 }
 

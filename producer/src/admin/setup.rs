@@ -96,10 +96,13 @@ pub(super) async fn first_record(
     reader.fold(few, None, keep).await
 }
 
-/// Fails if the registry does not answer as one.
+/// Fails if a configured registry does not answer as one.
 pub async fn reach_registry(config: &Config) -> Result<(), Stop> {
     let registry = SchemaRegistry::new(config, &RegistryOptions::default())?;
-    Ok(registry.client().reach().await?)
+    match registry.client() {
+        Some(client) => Ok(client.reach().await?),
+        None => Ok(()),
+    }
 }
 
 /// Removes the topic's subjects from the registry and returns their names. Those of `tables`, each
@@ -109,7 +112,10 @@ pub async fn drop_subjects(
     tables: &[(String, String)],
 ) -> Result<Vec<String>, Stop> {
     let registry = SchemaRegistry::new(config, &RegistryOptions::default())?;
-    Ok(registry.client().remove_subjects(tables).await?)
+    match registry.client() {
+        Some(client) => Ok(client.remove_subjects(tables).await?),
+        None => Ok(Vec::new()),
+    }
 }
 
 async fn write(

@@ -10,17 +10,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
+use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::route::LaneTail;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_schemas::lanes::{LaneInfo, Layout, TrackedKey};
+use walbraid_schemas::schema_copy::Collector;
 use walbraid_schemas::{Body, Change, Lsn, Part};
 
 use crate::config::Kafka;
 use crate::log::properties;
-use crate::log::reader::{Found, LaneReader};
+use crate::log::reader::{self, LaneReader};
 use crate::log::record::StreamIdentity;
 
 /// The newest records of all lanes together, and the memory that they may take.
@@ -89,6 +91,8 @@ pub(crate) struct TailReader {
     /// By lane: the first offset that the group has not applied, if it is behind.
     backlog_starts: BTreeMap<u32, i64>,
     tails: Arc<Mutex<Vec<LaneTail>>>,
+    /// The schema copies in the records that were written without a registry.
+    copies: Arc<Mutex<Collector>>,
 }
 
 impl TailReader {
@@ -106,6 +110,7 @@ impl TailReader {
             tails: Arc::new(Mutex::new(tails.collect())),
             lanes,
             backlog_starts: BTreeMap::new(),
+            copies: Arc::default(),
         }
     }
 
@@ -156,7 +161,15 @@ impl TailReader {
     async fn read_ranges(&self, ranges: BTreeMap<i32, Range<i64>>, bytes_max: usize) {
         let is_full = CancellationToken::new();
         let (tails, identity, full) = (Arc::clone(&self.tails), self.identity, is_full.clone());
-        let keep = move |bytes: &mut usize, lane: i32, found: Found, info: Option<LaneInfo>| {
+        let copies = Arc::clone(&self.copies);
+        let keep = move |bytes: &mut usize, record: &BorrowedMessage<'_>| {
+            let Some((found, info)) = reader::decode(record) else {
+                return;
+            };
+            if found.schema_id < 0 {
+                let mut copies = copies.lock().unwrap_or_else(PoisonError::into_inner);
+                client::read_headers(record).for_each(|(name, value)| copies.offer(name, value));
+            }
             let envelope = found.envelope;
             let (Body::Part(part), Some(info)) = (&envelope.body, info) else {
                 return;
@@ -166,7 +179,7 @@ impl TailReader {
                 return full.cancel();
             }
             let mut tails = tails.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(tail) = tails.get_mut(lane.unsigned_abs() as usize)
+            if let Some(tail) = tails.get_mut(record.partition().unsigned_abs() as usize)
                 && envelope.incarnation == identity.incarnation
                 && envelope.timeline == identity.timeline
                 && envelope.options_hash == identity.options_hash
@@ -174,10 +187,14 @@ impl TailReader {
                 tail.push(envelope, info);
             }
         };
-        let reading = self.reader.read(ranges, 0, keep);
+        let reading = self.reader.read_records(ranges, 0, keep);
         if let Some(Err(failure)) = is_full.run_until_cancelled(reading).await {
             tracing::debug!("could not read the tails of the lanes: {failure:?}");
         }
+    }
+
+    pub(crate) fn take_copies(&self) -> Collector {
+        std::mem::take(&mut self.copies.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) fn into_tails(self) -> Vec<LaneTail> {

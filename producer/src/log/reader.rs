@@ -77,7 +77,7 @@ pub struct Found {
     pub key: Option<String>,
     /// When it was written, by the clock that Kafka took for it.
     pub written_at: Option<SystemTime>,
-    /// The schema's id in the registry.
+    /// The schema's id in the registry, or minus the envelope's version if there is none.
     pub schema_id: i32,
     /// What it says.
     pub envelope: Envelope,

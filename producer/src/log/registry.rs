@@ -2,6 +2,8 @@
 //!
 //! A table's schema is read back after registration: a registry that merges schemas which differ
 //! only in a property (a key flag, a PostgreSQL type) would give readers the wrong one.
+//!
+//! Without a registry, ids are negative and derived from the schemas, which are only in the topic.
 
 mod reuse;
 
@@ -13,7 +15,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Stop, StopKind, Table, TableRef, envelope, fingerprint, names};
+use walbraid_schemas::{
+    Stop, StopKind, Table, TableRef, envelope, fingerprint, names, schema_copy,
+};
 
 use crate::config::Config;
 use crate::error::ProducerFailure;
@@ -31,7 +35,8 @@ const CONCURRENT_REGISTRATIONS: usize = 8;
 
 /// The registry, as one claim uses it.
 pub(crate) struct SchemaRegistry {
-    client: RegistryClient,
+    /// `None` if the stream has no registry.
+    client: Option<RegistryClient>,
     state: Mutex<RegistryState>,
 }
 
@@ -58,19 +63,18 @@ impl SchemaRegistry {
     /// Creates a client without connecting.
     pub(crate) fn new(config: &Config, options: &RegistryOptions) -> Result<Self, Stop> {
         Ok(Self {
-            client: RegistryClient::new(&config.registry, options, &config.kafka.topic)?,
+            client: RegistryClient::open_optional(&config.registry, options, &config.kafka.topic)?,
             state: Mutex::default(),
         })
     }
 
-    pub(crate) fn client(&self) -> &RegistryClient {
-        &self.client
+    pub(crate) fn client(&self) -> Option<&RegistryClient> {
+        self.client.as_ref()
     }
 
     /// Registers the envelope's schema and returns its id.
     pub(crate) async fn envelope(&self) -> Result<i32, ProducerFailure> {
-        let subject = names::envelope_subject(self.client.topic());
-        Ok(self.client.register(&subject, envelope::SCHEMA).await?)
+        self.envelope_of(envelope::Version::V1).await
     }
 
     /// Registers the envelope's first schema and then that of `version`, and returns its id.
@@ -78,18 +82,21 @@ impl SchemaRegistry {
         &self,
         version: envelope::Version,
     ) -> Result<i32, ProducerFailure> {
-        let first = self.envelope().await?;
+        let Some(client) = &self.client else {
+            return Ok(-version.number().cast_signed());
+        };
+        let subject = names::envelope_subject(client.topic());
+        let first = client.register(&subject, envelope::SCHEMA).await?;
         if version == envelope::Version::V1 {
             return Ok(first);
         }
-        let subject = names::envelope_subject(self.client.topic());
-        Ok(self.client.register(&subject, version.schema()).await?)
+        Ok(client.register(&subject, version.schema()).await?)
     }
 
     /// Whether [`Self::table`] needs no request.
     pub(crate) fn has_id(&self, table: &Table, facts: Option<&TableFacts>) -> bool {
         let key = fingerprint::of(&write_schema(table, facts));
-        self.state().ids.contains_key(&key)
+        self.client.is_none() || self.state().ids.contains_key(&key)
     }
 
     /// Registers tables of different names concurrently. It starts no more after an error, which
@@ -113,60 +120,42 @@ impl SchemaRegistry {
         table: &Table,
         facts: Option<&TableFacts>,
     ) -> Result<TableRef, ProducerFailure> {
-        let subject = names::table_subject(self.client.topic(), &table.schema, &table.name);
         let schema: Arc<str> = write_schema(table, facts).into();
         let key = fingerprint::of(&schema);
+        let fingerprint = facts.map_or(key, |_| fingerprint::of(&table.to_avro_with_defaults()));
+        let Some(client) = &self.client else {
+            return Ok(TableRef {
+                schema_id: schema_copy::derive_id(key),
+                fingerprint,
+            });
+        };
+        let subject = names::table_subject(client.topic(), &table.schema, &table.name);
         let mut known = self.state().ids.get(&key).copied();
         if known.is_none() {
             known = self.reuse_id(&subject, &schema, table).await;
         }
         let schema_id = match known {
             Some(id) => id,
-            None => self.request_id(&subject, &schema, table, facts).await?,
+            None => request_id(client, &subject, &schema, table, facts).await?,
         };
         let mut state = self.state();
         state.ids.insert(key, schema_id);
         state.registered.insert(subject, schema);
         Ok(TableRef {
             schema_id,
-            fingerprint: facts.map_or(key, |_| fingerprint::of(&table.to_avro_with_defaults())),
+            fingerprint,
         })
-    }
-
-    async fn request_id(
-        &self,
-        subject: &str,
-        schema: &str,
-        table: &Table,
-        facts: Option<&TableFacts>,
-    ) -> Result<i32, ProducerFailure> {
-        let is_same = |text: &str| match facts {
-            Some(facts) => table.find_facts(text).as_ref() == Some(facts),
-            None => Table::from_avro(text).as_ref() == Ok(table),
-        };
-        let mut schema_id = self.client.register_table(subject, schema).await?;
-        let mut stored = self.read_back(subject, schema_id).await?;
-        // Apicurio 3 merges the versions of a subject that differ only in `doc`, which holds the
-        // facts. Released readers accept no other difference, so these facts get their own subject.
-        if !is_same(&stored) && Table::from_avro(&stored).as_ref() == Ok(table) {
-            let name = format!("{}_{:016X}", table.name, fingerprint::of(schema));
-            let variant = names::table_subject(self.client.topic(), &table.schema, &name);
-            schema_id = self.client.register_table(&variant, schema).await?;
-            stored = self.read_back(&variant, schema_id).await?;
-        }
-        if !is_same(&stored) {
-            let hint = "The registry must distinguish schemas that differ only in a property.";
-            return Err(refuse_response("another schema", subject, schema_id, hint));
-        }
-        Ok(schema_id)
     }
 
     /// Returns when the claim must end, because its schema ids are stale. An unreachable registry
     /// is ignored: replication does not need it between schema changes.
     pub(crate) async fn watch(&self) -> ProducerFailure {
+        let Some(client) = &self.client else {
+            return std::future::pending().await;
+        };
         tokio::select! {
-            () = self.restore_after_wipe() => {}
-            () = Box::pin(self.find_stale_id()) => {}
+            () = self.restore_after_wipe(client) => {}
+            () = Box::pin(self.find_stale_id(client)) => {}
         }
         self.state().has_stale_ids = true;
         let message = "schema registry has lost the stream's schemas";
@@ -180,48 +169,83 @@ impl SchemaRegistry {
     }
 
     /// Returns after the registry has lost its data and the claim's tables are registered again.
-    async fn restore_after_wipe(&self) {
+    async fn restore_after_wipe(&self, client: &RegistryClient) {
         loop {
-            if self.is_wiped_after(WATCH_INTERVAL).await
-                && self.is_wiped_after(WATCH_RECHECK).await
-                && self.restore().await.is_ok_and(|is_restored| is_restored)
+            if is_wiped_after(client, WATCH_INTERVAL).await
+                && is_wiped_after(client, WATCH_RECHECK).await
+                && self
+                    .restore(client)
+                    .await
+                    .is_ok_and(|is_restored| is_restored)
             {
                 return;
             }
         }
     }
 
-    async fn is_wiped_after(&self, pause: Duration) -> bool {
-        tokio::time::sleep(pause).await;
-        matches!(self.client.has_envelope().await, Ok(false))
-    }
-
     /// Returns false if the envelope still looks missing, as behind a proxy that hides subjects.
-    async fn restore(&self) -> Result<bool, ProducerFailure> {
+    async fn restore(&self, client: &RegistryClient) -> Result<bool, ProducerFailure> {
         let registered = self.state().registered.clone();
         for (subject, schema) in &registered {
-            self.client.register_table(subject, schema).await?;
+            client.register_table(subject, schema).await?;
         }
         self.envelope().await?;
-        Ok(!self.is_wiped_after(WATCH_RECHECK).await)
+        Ok(!is_wiped_after(client, WATCH_RECHECK).await)
     }
 
     fn state(&self) -> MutexGuard<'_, RegistryState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    async fn read_back(&self, subject: &str, id: i32) -> Result<String, ProducerFailure> {
-        let since = Instant::now();
-        loop {
-            match self.client.schema(id).await? {
-                Some(text) => return Ok(text),
-                None if since.elapsed() < UNKNOWN_WAIT => tokio::time::sleep(UNKNOWN_POLL).await,
-                None => break,
-            }
-        }
-        let hint = "Check that all addresses in \"registry.url\" belong to the same registry.";
-        Err(refuse_response("no schema", subject, id, hint))
+async fn request_id(
+    client: &RegistryClient,
+    subject: &str,
+    schema: &str,
+    table: &Table,
+    facts: Option<&TableFacts>,
+) -> Result<i32, ProducerFailure> {
+    let is_same = |text: &str| match facts {
+        Some(facts) => table.find_facts(text).as_ref() == Some(facts),
+        None => Table::from_avro(text).as_ref() == Ok(table),
+    };
+    let mut schema_id = client.register_table(subject, schema).await?;
+    let mut stored = read_back(client, subject, schema_id).await?;
+    // Apicurio 3 merges the versions of a subject that differ only in `doc`, which holds the
+    // facts. Released readers accept no other difference, so these facts get their own subject.
+    if !is_same(&stored) && Table::from_avro(&stored).as_ref() == Ok(table) {
+        let name = format!("{}_{:016X}", table.name, fingerprint::of(schema));
+        let variant = names::table_subject(client.topic(), &table.schema, &name);
+        schema_id = client.register_table(&variant, schema).await?;
+        stored = read_back(client, &variant, schema_id).await?;
     }
+    if !is_same(&stored) {
+        let hint = "The registry must distinguish schemas that differ only in a property.";
+        return Err(refuse_response("another schema", subject, schema_id, hint));
+    }
+    Ok(schema_id)
+}
+
+async fn read_back(
+    client: &RegistryClient,
+    subject: &str,
+    id: i32,
+) -> Result<String, ProducerFailure> {
+    let since = Instant::now();
+    loop {
+        match client.schema(id).await? {
+            Some(text) => return Ok(text),
+            None if since.elapsed() < UNKNOWN_WAIT => tokio::time::sleep(UNKNOWN_POLL).await,
+            None => break,
+        }
+    }
+    let hint = "Check that all addresses in \"registry.url\" belong to the same registry.";
+    Err(refuse_response("no schema", subject, id, hint))
+}
+
+async fn is_wiped_after(client: &RegistryClient, pause: Duration) -> bool {
+    tokio::time::sleep(pause).await;
+    matches!(client.has_envelope().await, Ok(false))
 }
 
 fn write_schema(table: &Table, facts: Option<&TableFacts>) -> String {

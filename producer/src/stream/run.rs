@@ -41,7 +41,6 @@ use walbraid_wire::replication::{ReplicationMessage, XLogData};
 
 use crate::config::Publisher;
 use crate::error::ProducerFailure;
-use crate::log::earlier_ids::EarlierIdReader;
 use crate::log::registry::SchemaRegistry;
 use crate::metrics::ProducerMetrics;
 use crate::source::connect::ServerInstance;
@@ -58,7 +57,7 @@ use crate::writer::lane_writer::ClaimedLanes;
 pub(crate) use ddl::DdlState;
 pub(crate) use names::SeenTableNames;
 pub(crate) use routing::RoutingState;
-use schemas::SchemaState;
+pub(crate) use schemas::SchemaState;
 use table_facts::TableFactsState;
 
 /// Messages taken in one go before reports and the clock are looked at again.
@@ -111,7 +110,7 @@ pub(crate) struct ReplicationLoopStart<'a> {
     pub encoder: Encoder,
     pub spools: SpoolSet,
     pub registry: Arc<SchemaRegistry>,
-    pub earlier_ids: Option<EarlierIdReader>,
+    pub schemas: SchemaState,
     pub names: &'a mut SeenTableNames,
     pub lane: ClaimedLanes,
     pub routing: Option<RoutingState>,
@@ -174,7 +173,7 @@ impl<'a> ReplicationLoop<'a> {
             encoder,
             spools,
             registry,
-            earlier_ids,
+            schemas,
             names,
             lane,
             routing,
@@ -206,7 +205,7 @@ impl<'a> ReplicationLoop<'a> {
             spools,
             encoder,
             registry,
-            schemas: SchemaState::new(earlier_ids),
+            schemas,
             lane,
             feedback,
             metrics,
@@ -307,6 +306,10 @@ impl<'a> ReplicationLoop<'a> {
                 self.lane.align()?;
                 continue;
             }
+            if let Some(lane) = self.lane.find_due_repeat(now) {
+                Box::pin(self.lane.repeat_copies(lane)).await?;
+                continue;
+            }
             self.lane.keep_beating(reader.is_catching_up());
             if idle && now >= self.lane.heartbeat_due() {
                 self.lane.heartbeat()?;
@@ -333,6 +336,9 @@ impl<'a> ReplicationLoop<'a> {
                 }
                 report = self.lane.next_report(), if !self.lane.is_settled() => {
                     self.lane.report(report).await?;
+                }
+                Some(Ok(schemas)) = self.schemas.inherited.join_next() => {
+                    self.lane.inherit_copies(&schemas);
                 }
                 Some(inventory) = self.watcher.next(), if self.inventory.is_none() => {
                     self.inventory = Some(inventory);

@@ -12,6 +12,7 @@
 //! we wrote behind it void, and ends this claim. Offsets that go back are those of another log.
 
 mod beats;
+mod copies;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -21,7 +22,7 @@ use rdkafka::message::Header;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
 use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind, Table, TableRef, headers};
+use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind, headers};
 
 use crate::error::{self, ProducerFailure};
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
@@ -35,7 +36,7 @@ use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::writer::confirm::Confirmer;
 use crate::writer::heartbeat::{self, HeartbeatSchedule};
 use crate::writer::progress::{DeliveryProgress, DeliveryStep, gone_back};
-use crate::writer::schema_copies::SchemaCopies;
+use crate::writer::schema_copies::{RepeatLimits, SchemaCopies};
 use crate::writer::slow_link::SlowLinkDetector;
 
 /// What a lane begins with, once the claim's place in the log is known.
@@ -48,6 +49,8 @@ pub(crate) struct ClaimedLanesStart {
     pub horizon: Lsn,
     pub writer: KafkaWriter,
     pub record_bytes_max: usize,
+    /// `None` if the stream has a registry.
+    pub repeat_limits: Option<RepeatLimits>,
     pub reader: Arc<LaneReader>,
     pub confirmer: Confirmer,
     pub metrics: ProducerMetrics,
@@ -121,6 +124,7 @@ impl ClaimedLanes {
             metrics,
             shutdown,
             record_bytes_max,
+            repeat_limits,
         } = start;
         let heartbeats = HeartbeatSchedule::new(
             config.heartbeat_interval_ms,
@@ -140,7 +144,7 @@ impl ClaimedLanes {
             covered: confirmed,
             progress: DeliveryProgress::new(opened.last_offset, confirmed),
             latency: LatencyTracker::default(),
-            copies: SchemaCopies::new(record_bytes_max, Instant::now()),
+            copies: SchemaCopies::new(record_bytes_max, repeat_limits, Instant::now()),
             counters: metrics.lanes.of_lane(number),
         };
         metrics.lanes.count.set(lanes.len() as i64);
@@ -195,14 +199,6 @@ impl ClaimedLanes {
         self.lanes.len() as u32
     }
 
-    /// Notes a registered table, whose schema is copied into the topic when it is used.
-    pub(crate) fn add_schema(&mut self, reference: TableRef, table: &Table) {
-        let text: Arc<str> = table.to_avro_with_defaults().into();
-        for lane in &mut self.lanes {
-            lane.copies.add(reference, Arc::clone(&text));
-        }
-    }
-
     /// Writes a part of a link, waiting for room. `info` names its lane if there are several.
     pub(crate) async fn part(
         &mut self,
@@ -223,9 +219,8 @@ impl ClaimedLanes {
             self.align()?;
         }
         self.is_in_run = true;
-        self.lanes[lane as usize]
-            .copies
-            .schedule(&part.tables, Instant::now());
+        let now = Instant::now();
+        self.lanes[lane as usize].copies.schedule(&part.tables, now);
         let record = self.record(end_lsn, Body::Part(part), info);
         self.send(&record, last.then_some(end_lsn))?;
         self.metrics.rows.inc_by(rows);
@@ -245,6 +240,9 @@ impl ClaimedLanes {
         }
         while self.lanes[lane as usize].copies.has_queued() {
             self.heartbeat_in_place(lane)?;
+        }
+        if self.lanes[lane as usize].copies.is_repeat_due(now) {
+            Box::pin(self.repeat_copies(lane)).await?;
         }
         if is_barrier {
             self.align()?;
@@ -292,6 +290,7 @@ impl ClaimedLanes {
     /// long this one may take is the caller's to say. See [`Self::finish`] for `dead_end`.
     pub(crate) async fn wind_down(&mut self, dead_end: bool) -> Result<(), ProducerFailure> {
         self.shutdown = CancellationToken::new();
+        Box::pin(self.repeat_all_copies()).await?;
         self.finish(dead_end)?;
         // A jump whose reading was cut off has no report to come.
         self.settle().await?;
@@ -499,7 +498,7 @@ impl ClaimedLanes {
         record::fill(&mut self.buffer, self.config.envelope_schema_id, addressed)?;
         let extra = match header {
             Some((key, value)) => vec![(key.to_owned(), value)],
-            None => self.lanes[lane].copies.take(self.buffer.len()),
+            None => self.take_copies(addressed),
         };
         let extra_bytes: usize = extra.iter().map(|(_, value)| value.len()).sum();
         let headers = record::headers_of(addressed);
@@ -520,6 +519,7 @@ impl ClaimedLanes {
         let bytes = self.buffer.len() + extra_bytes + RECORD_OVERHEAD_BYTES;
         let own = &mut self.lanes[lane];
         own.progress.sent(covers, bytes);
+        own.copies.count_record(bytes);
         own.covered = covers.unwrap_or(own.covered);
         own.counters.bytes.inc_by(self.buffer.len() as u64);
         self.pending_bytes += bytes;

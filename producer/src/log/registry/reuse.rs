@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use walbraid_kafka::registry::RegistryClient;
 use walbraid_schemas::{Table, TableRef, fingerprint};
 
 use super::{ReusedSchema, SchemaRegistry, WATCH_INTERVAL};
@@ -16,10 +17,10 @@ use super::{ReusedSchema, SchemaRegistry, WATCH_INTERVAL};
 const AUDIT_PAUSE: Duration = Duration::from_millis(50);
 
 impl SchemaRegistry {
-    /// Remembers the ids of one earlier claim. Newer claims must come first.
+    /// Remembers the registered ids of one earlier claim. Newer claims must come first.
     pub(crate) fn note_earlier_ids(&self, tables: HashSet<TableRef>) {
         let mut state = self.state();
-        for table in tables {
+        for table in tables.into_iter().filter(|table| table.schema_id >= 0) {
             let entry = state.earlier_ids.entry(table.fingerprint);
             entry.or_insert(table.schema_id);
         }
@@ -41,7 +42,7 @@ impl SchemaRegistry {
     ) -> Option<i32> {
         let key = fingerprint::of(schema);
         let id = self.state().earlier_ids.remove(&key)?;
-        let stored = self.client.schema(id).await.ok()??;
+        let stored = self.client()?.schema(id).await.ok()??;
         // A schema with facts has the same fingerprint, but its facts may be out of date.
         if Table::from_avro(&stored).as_ref() != Ok(table) || table.find_facts(&stored).is_some() {
             return None;
@@ -55,17 +56,14 @@ impl SchemaRegistry {
     }
 
     /// Registers the schemas whose ids were reused. Returns when one of them gets another id.
-    pub(super) async fn find_stale_id(&self) {
+    pub(super) async fn find_stale_id(&self, client: &RegistryClient) {
         let mut pause = WATCH_INTERVAL;
         loop {
             tokio::time::sleep(pause).await;
             pause = WATCH_INTERVAL;
             let next = self.state().reused.pop_front();
             let Some(reused) = next else { continue };
-            let response = self
-                .client
-                .register_table(&reused.subject, &reused.text)
-                .await;
+            let response = client.register_table(&reused.subject, &reused.text).await;
             match response {
                 Ok(id) if id == reused.id => pause = AUDIT_PAUSE,
                 Ok(_) => return,

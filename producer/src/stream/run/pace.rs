@@ -31,11 +31,16 @@ impl ReplicationLoop<'_> {
         const FAR: Duration = Duration::from_secs(3_600);
         let heartbeat = idle.then(|| self.lane.heartbeat_due());
         let silence = reading.then(|| self.heard + self.loop_config.silence);
-        [heartbeat, silence, self.lane.align_due()]
-            .into_iter()
-            .flatten()
-            .min()
-            .unwrap_or_else(|| Instant::now() + FAR)
+        [
+            heartbeat,
+            silence,
+            self.lane.align_due(),
+            self.lane.repeat_due(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+        .unwrap_or_else(|| Instant::now() + FAR)
     }
 
     pub(super) fn check_silence(&self, reading: bool) -> Result<(), ProducerFailure> {

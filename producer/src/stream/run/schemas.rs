@@ -8,13 +8,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use walbraid_decode::Relation;
 use walbraid_schemas::Table;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_wire::replication::ReplicationMessage;
 
 use super::ReplicationLoop;
+use crate::claim::steps::PlacedClaim;
+use crate::config::Config;
 use crate::error::ProducerFailure;
+use crate::log::earlier_copies::{self, SchemaTexts};
 use crate::log::earlier_ids::EarlierIdReader;
 use crate::retry;
 use crate::source::slot_reader::SlotReader;
@@ -27,7 +31,9 @@ const TABLES_PER_TOPIC_READ: usize = 16;
 const PREPARATION_TIME: Duration = Duration::from_secs(10);
 
 /// The schema ids before a claim's position, and the tables after it.
-pub(super) struct SchemaState {
+pub(crate) struct SchemaState {
+    /// Without a registry: the search for the schemas that earlier claims did not repeat.
+    pub(super) inherited: JoinSet<Vec<Vec<SchemaTexts>>>,
     earlier_ids: Option<EarlierIdReader>,
     /// The tables of the buffered messages with their OIDs, in the order of their first changes.
     pub(super) upcoming: VecDeque<(u32, Table)>,
@@ -36,8 +42,20 @@ pub(super) struct SchemaState {
 }
 
 impl SchemaState {
-    pub(super) fn new(earlier_ids: Option<EarlierIdReader>) -> Self {
+    pub(crate) fn start(
+        config: &Config,
+        placed: &PlacedClaim,
+        earlier_ids: Option<EarlierIdReader>,
+    ) -> Self {
+        let mut inherited = JoinSet::new();
+        if config.registry.urls.is_empty() {
+            let kafka = config.kafka.clone();
+            let incarnation = placed.writer_config.identity.incarnation;
+            let ends = placed.lanes.iter().map(|lane| lane.last_offset).collect();
+            inherited.spawn(earlier_copies::find_unrepeated(kafka, incarnation, ends));
+        }
         Self {
+            inherited,
             earlier_ids,
             upcoming: VecDeque::new(),
             registrations: 0,
@@ -88,7 +106,7 @@ impl ReplicationLoop<'_> {
         if let Some(routing) = &mut self.routing {
             routing.register(relation, table);
         }
-        self.lane.add_schema(table, &relation.table);
+        self.lane.add_schema(table, &relation.table, facts);
         self.metrics.schemas.inc();
         Ok(())
     }

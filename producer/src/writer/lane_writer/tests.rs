@@ -75,6 +75,7 @@ fn lane(kafka: &Kafka) -> ClaimedLanes {
     };
     ClaimedLanes::new(ClaimedLanesStart {
         record_bytes_max: 900_000,
+        repeat_limits: None,
         config,
         lanes: vec![OpenedLane {
             last_offset: -1,

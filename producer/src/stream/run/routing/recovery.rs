@@ -14,14 +14,18 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::route::{KEYS_MAX_DEFAULT, LaneTail, ReplaySummary, Router};
+use walbraid_kafka::registry::RegistryClient;
+use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::lanes::{Layout, Rules};
+use walbraid_schemas::schema_copy::Collector;
 use walbraid_schemas::{Lsn, Table, TableRef};
 
 use super::RoutingState;
 use crate::claim::plan::ClaimPlan;
 use crate::claim::steps::{ClaimPreflight, ClaimSteps, PlacedClaim};
-use crate::config::Publisher;
+use crate::config::{Kafka, Publisher};
 use crate::log::backlog::{self, ClaimedLaneEnd, GroupOffsets, TailReader};
+use crate::log::properties;
 use crate::log::registry::SchemaRegistry;
 use crate::source::keys::KeyCatalog;
 
@@ -38,6 +42,7 @@ const CONCURRENT_SCHEMA_REQUESTS: usize = 8;
 pub(crate) struct RoutingPlan {
     rules: Rules,
     publisher: Publisher,
+    kafka: Kafka,
     /// By lane: the first retained offset.
     first_offsets: Vec<i64>,
     /// `None` before the stream's first claim.
@@ -54,6 +59,7 @@ impl RoutingPlan {
         Self {
             rules: plan.rules.clone(),
             publisher: config.publisher.clone(),
+            kafka: config.kafka.clone(),
             first_offsets: windows.map(|window| window.offsets.start).collect(),
             committed: (plan.layout.rules_fingerprint != 0)
                 .then(|| backlog::request_offsets(&config.kafka, &group, plan.lanes)),
@@ -87,6 +93,7 @@ impl RoutingPlan {
             last_link_lsn,
             horizon: placed.horizon,
             publisher: self.publisher,
+            kafka: self.kafka,
             registry: Arc::clone(&preflight.registry),
             started: Instant::now(),
             is_needed: is_needed.clone(),
@@ -118,6 +125,7 @@ struct RecoveryTask {
     last_link_lsn: Lsn,
     horizon: Lsn,
     publisher: Publisher,
+    kafka: Kafka,
     registry: Arc<SchemaRegistry>,
     started: Instant,
     is_needed: CancellationToken,
@@ -172,8 +180,10 @@ impl RecoveryTask {
         };
         let read_tails = async {
             self.within(records_limit, reader.read()).await;
+            let copies = reader.take_copies();
             let tails = reader.into_tails();
-            let schemas = self.read_schemas(&tails, limit).await;
+            let mut schemas = self.read_schemas(&tails, limit).await;
+            schemas.extend(self.read_copies(&tails, copies, limit).await);
             (tails, schemas)
         };
         let read_keys = self.within(limit, KeyCatalog::read_named(&self.publisher));
@@ -208,11 +218,54 @@ impl RecoveryTask {
     }
 
     async fn read_schema(&self, reference: TableRef) -> Option<(i64, Table)> {
-        let text = self.registry.client().schema(reference.schema_id).await;
+        let text = self
+            .find_registry(reference)?
+            .schema(reference.schema_id)
+            .await;
         let table = Table::from_avro(&text.ok()??).ok()?;
         // A registry that has lost its data reuses ids.
         let is_same = table.fingerprints().contains(&reference.fingerprint);
         is_same.then_some((reference.fingerprint, table))
+    }
+
+    fn find_registry(&self, reference: TableRef) -> Option<&RegistryClient> {
+        self.registry.client().filter(|_| reference.schema_id >= 0)
+    }
+
+    /// The definitions that no registry can give, from `copies` or from earlier in their lanes.
+    async fn read_copies(
+        &self,
+        tails: &[LaneTail],
+        mut copies: Collector,
+        limit: Duration,
+    ) -> HashMap<i64, Table> {
+        let mut partitions: HashMap<i64, i32> = HashMap::new();
+        for (partition, tail) in (0..).zip(tails) {
+            let wanted = tail
+                .tables()
+                .filter(|one| self.find_registry(*one).is_none());
+            partitions.extend(wanted.map(|one| (one.fingerprint, partition)));
+        }
+        self.within(limit, self.scan_lanes(&partitions, &mut copies))
+            .await;
+        let find = |fingerprint| Some((fingerprint, Table::clone(copies.get(fingerprint)?)));
+        partitions.into_keys().filter_map(find).collect()
+    }
+
+    /// Searches for each missing fingerprint from the end of its partition, until a search fails.
+    async fn scan_lanes(
+        &self,
+        partitions: &HashMap<i64, i32>,
+        copies: &mut Collector,
+    ) -> Option<()> {
+        for (&fingerprint, &partition) in partitions {
+            if copies.get(fingerprint).is_none() {
+                let config = properties::reader(&self.kafka).ok()?;
+                let scan = SchemaScan::new(config, &self.kafka.topic, partition);
+                copies.merge(scan.find(fingerprint, i64::MAX).await.ok()?);
+            }
+        }
+        Some(())
     }
 
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
