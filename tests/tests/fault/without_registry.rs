@@ -1,0 +1,199 @@
+//! A stream whose schemas are only in its topic, under retention, crashes and older readers.
+
+mod long {
+    use std::path::PathBuf;
+
+    use rand::rngs::StdRng;
+    use rand::seq::SliceRandom;
+    use rand::{RngExt, SeedableRng};
+    use rdkafka::message::{Headers, Message, OwnedMessage};
+    use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::log::event;
+    use walbraid_tests::process::Process;
+    use walbraid_tests::session::Session;
+    use walbraid_tests::soak;
+    use walbraid_tests::stack::Stack;
+    use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
+    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::workspace::walbraid;
+
+    const LANES: i32 = 3;
+
+    const TABLES: &str = "
+        CREATE TABLE t (id int PRIMARY KEY, v text);
+        CREATE TABLE late (id int PRIMARY KEY, v text);
+        CREATE TABLE held (id int PRIMARY KEY, v text)";
+
+    /// What happens to the producer after it has written a backlog.
+    #[derive(Clone, Copy, Debug)]
+    enum ProducerFate {
+        Idle,
+        Shutdown,
+        Kill,
+    }
+
+    fn has_header(record: &OwnedMessage, prefix: &str) -> bool {
+        record
+            .headers()
+            .is_some_and(|all| all.iter().any(|one| one.key.starts_with(prefix)))
+    }
+
+    async fn write_rows(publisher: &Session, random: &mut StdRng) {
+        for _ in 0..20 {
+            let id = random.random_range(0..50_u32);
+            let value: u32 = random.random();
+            let sql = format!(
+                "INSERT INTO t VALUES ({id}, '{value}')
+                 ON CONFLICT (id) DO UPDATE SET v = excluded.v"
+            );
+            publisher.run(&sql).await;
+        }
+    }
+
+    /// Whether the last record of each lane states that all schemas have been repeated.
+    async fn has_repeated_copies(bed: &Bed) -> bool {
+        let ends = bed.topic.list_end_offsets(LANES).await;
+        let last = Vec::from_iter(ends.iter().map(|end| end - 1));
+        let records = bed.topic.list_records_from(&last).await;
+        records.iter().all(|one| has_header(one, "walbraid.copied"))
+    }
+
+    async fn play_fate(bed: &Bed, pipeline: &mut Pipeline, fate: ProducerFate) {
+        match fate {
+            ProducerFate::Idle => {}
+            ProducerFate::Shutdown => {
+                pipeline.producer.take().unwrap().terminate().await;
+                assert!(has_repeated_copies(bed).await);
+                pipeline.start_producer();
+            }
+            ProducerFate::Kill => pipeline.restart_producer().await,
+        }
+        let producer = pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
+        producer.wait_for_log(event("lanes_claimed")).await;
+        until("the copies are repeated", PATIENCE, async || {
+            has_repeated_copies(bed).await.then_some(())
+        })
+        .await;
+    }
+
+    /// Each round deletes all applied records, and with them the copies that precede a backlog.
+    /// The backlog starts with rows of a table version that is never used again.
+    #[tokio::test]
+    async fn a_stream_without_a_registry_survives_retention_migrations_and_kills() {
+        let seed = std::env::var("WALBRAID_SEED");
+        let seed = seed.map_or_else(|_| rand::random(), |seed| seed.parse::<u64>().unwrap());
+        eprintln!("WALBRAID_SEED={seed}");
+        let mut random = StdRng::seed_from_u64(seed);
+        let bed = Bed::on(Stack::exclusive().await)
+            .await
+            .unwatched("the lanes must fall idle");
+        bed.both(TABLES).await;
+        let mut config = bed.config();
+        config
+            .remove_section("registry")
+            .set("kafka", "partitions", LANES)
+            .text("lanes", "key", "id")
+            .text("ddl", "mode", "replicate")
+            .set("publisher", "two_phase", true);
+        let mut pipeline = bed.set_up(&config).await;
+        bed.topic.configure("retention.ms", "30000").await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        let publisher = bed.publisher().await;
+        let gid = format!("'{} held'", bed.name);
+        let prepare = format!("BEGIN; INSERT INTO held VALUES (1, 'x'); PREPARE TRANSACTION {gid}");
+        publisher.run(&prepare).await;
+
+        let fates = [
+            ProducerFate::Idle,
+            ProducerFate::Shutdown,
+            ProducerFate::Kill,
+        ];
+        let mut fates = fates.repeat(soak::count(1, 5));
+        fates.shuffle(&mut random);
+        for (round, fate) in fates.into_iter().enumerate() {
+            eprintln!("round {round}: {fate:?}");
+            write_rows(&publisher, &mut random).await;
+            pipeline.catch_up().await;
+            pipeline.consumer.take().unwrap().kill().await;
+            let applied = bed.topic.list_end_offsets(LANES).await;
+            write_rows(&publisher, &mut random).await;
+            let migration = format!("ALTER TABLE t ADD c{round} int DEFAULT {round}");
+            publisher.run(&migration).await;
+            write_rows(&publisher, &mut random).await;
+            // The second table is first used in the middle of a transaction of several records.
+            let large = format!(
+                "UPDATE t SET v = repeat(md5(v), 2000);
+                 INSERT INTO late SELECT id + 100 * {round}, v FROM t"
+            );
+            publisher.run(&large).await;
+            let end = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
+            bed.until_confirmed(&end).await;
+            play_fate(&bed, &mut pipeline, fate).await;
+            bed.topic.delete_before_each(&applied).await;
+            pipeline.start_consumer();
+            pipeline.catch_up().await;
+            bed.assert_equal().await;
+        }
+
+        // The prepared transaction outlives every copy, and an idle stream writes no new one.
+        let applied = bed.topic.list_end_offsets(LANES).await;
+        pipeline.consumer.take().unwrap().kill().await;
+        publisher.run(&format!("COMMIT PREPARED {gid}")).await;
+        let end = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
+        bed.until_confirmed(&end).await;
+        bed.topic.delete_before_each(&applied).await;
+        play_fate(&bed, &mut pipeline, ProducerFate::Kill).await;
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+        let rest = bed.topic.list_records_from(&applied).await;
+        assert!(!rest.iter().any(|one| has_header(one, "walbraid.schema.")));
+    }
+
+    /// `WALBRAID_TEST_RELEASE` names the binary of a release, which then sets the stream up and
+    /// consumes it. Otherwise the current build does.
+    #[tokio::test]
+    async fn a_released_consumer_follows_a_producer_that_drops_and_regains_its_registry() {
+        let release = std::env::var_os("WALBRAID_TEST_RELEASE").map(PathBuf::from);
+        let binary = release.as_deref().unwrap_or(walbraid());
+        let bed = Bed::new()
+            .await
+            .unwatched("another release may set the stream up");
+        bed.both(TABLES).await;
+        let with = bed.write(&bed.config(), "with");
+        let without = bed.write(bed.config().remove_section("registry"), "without");
+        let mut setup = Process::start_binary(binary, &with, &["setup"]);
+        setup.expect_in_log(" WARN ");
+        assert_eq!(setup.end().await, 0);
+        let publisher = bed.publisher().await;
+        let subscriber = bed.subscriber().await;
+        for (id, config) in [&without, &with, &without].into_iter().enumerate() {
+            let mut producer = Process::start(config, &["produce"]);
+            producer.expect(&[SLOT_IN_USE]);
+            publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
+            bed.both(&format!("ALTER TABLE t ADD c{id} int")).await;
+            publisher.run(&format!("UPDATE t SET c{id} = 1")).await;
+            let mut consumer = Process::start_binary(binary, &with, &["consume"]);
+            if release.is_some() {
+                consumer.expect_in_log(event("schema_recovered"));
+            }
+            let has_arrived = format!("SELECT count(c{id}) > {id} FROM t");
+            until("the rows have arrived", PATIENCE, async || {
+                subscriber.holds(&has_arrived).await.then_some(())
+            })
+            .await;
+            bed.assert_equal().await;
+            producer.terminate().await;
+            consumer.terminate().await;
+            let newest = bed.topic.records().await.pop().unwrap();
+            let is_unregistered = newest
+                .payload()
+                .unwrap()
+                .starts_with(&[0, 255, 255, 255, 255]);
+            assert_eq!(is_unregistered, config == &without);
+        }
+    }
+}
