@@ -1,14 +1,20 @@
-//! Copies of table schemas in Kafka record headers, for use when the registry has lost them.
+//! Copies of table schemas in Kafka record headers, for readers that no registry can serve.
 //!
 //! A header named `walbraid.schema.<fingerprint>.<n>.<count>` holds piece `n`, from 1, of a
 //! schema's text. A copy counts only if its text has the fingerprint in its name, so it does not
 //! matter which record or which producer delivered it.
+//!
+//! A negative schema id was never registered. It is derived from the schema's text with the table's
+//! facts, which has a copy of its own.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use crate::envelope::TableRef;
 use crate::fingerprint;
+use crate::lsn::Lsn;
 use crate::table::Table;
+use crate::table::facts::TableFacts;
 
 /// The beginning of these headers' names.
 pub const HEADER_PREFIX: &str = "walbraid.schema.";
@@ -17,7 +23,7 @@ pub const HEADER_PREFIX: &str = "walbraid.schema.";
 const SCHEMA_BYTES_MAX: usize = 8 << 20;
 
 /// A [`Collector`] with this many fingerprints forgets them and starts over.
-const FINGERPRINTS_MAX: usize = 40_000;
+const FINGERPRINTS_MAX: usize = 60_000;
 
 /// The headers, as name and value, that hold `schema` in pieces of at most `piece_bytes`.
 pub fn headers(schema: &str, piece_bytes: usize) -> Vec<(String, Vec<u8>)> {
@@ -31,10 +37,54 @@ pub fn headers(schema: &str, piece_bytes: usize) -> Vec<(String, Vec<u8>)> {
         .collect()
 }
 
+/// The id of a schema that is in no registry, from the fingerprint of its text with any facts.
+#[doc(hidden)]
+pub fn derive_id(fingerprint: i64) -> i32 {
+    (fingerprint as i32) | i32::MIN
+}
+
+/// Whether the producer wrote a copy with facts for this reference.
+#[doc(hidden)]
+pub fn has_copied_facts(table: &TableRef) -> bool {
+    table.schema_id < 0 && table.schema_id != derive_id(table.fingerprint)
+}
+
+/// The copy that a reader needs.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WantedSchema {
+    /// The table's fingerprint.
+    pub fingerprint: i64,
+    /// The derived id, if only the copy with those facts will do.
+    pub facts_id: Option<i32>,
+}
+
+impl WantedSchema {
+    /// Whether `copies` has it.
+    pub fn is_in(&self, copies: &Collector) -> bool {
+        let has_facts = |id| copies.find_facts(id, self.fingerprint).is_some();
+        copies.get(self.fingerprint).is_some() && self.facts_id.is_none_or(has_facts)
+    }
+}
+
+/// Where the part that needs a copy was read.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct PartPosition {
+    /// The part's partition.
+    pub partition: i32,
+    /// Its offset in that partition.
+    pub offset: i64,
+    /// The commit LSN of its link.
+    pub commit_lsn: Lsn,
+}
+
 /// Tables by fingerprint, assembled from headers or added directly.
 #[derive(Debug, Default)]
 pub struct Collector {
     tables: HashMap<i64, Arc<Table>>,
+    /// By derived id and the table's fingerprint.
+    facts: HashMap<(i32, i64), Arc<TableFacts>>,
     /// The copy being assembled: its fingerprint, its last piece's number, and its text so far.
     partial: (i64, usize, Vec<u8>),
 }
@@ -45,21 +95,41 @@ impl Collector {
         self.tables.get(&fingerprint)
     }
 
+    /// The facts that a record refers to with this negative id and this fingerprint.
+    #[doc(hidden)]
+    pub fn find_facts(&self, id: i32, fingerprint: i64) -> Option<&Arc<TableFacts>> {
+        self.facts.get(&(id, fingerprint))
+    }
+
     /// Adds the table that `schema` describes, if any, under all of its fingerprints.
     pub fn add(&mut self, schema: &str) {
-        if let Ok(table) = Table::from_avro(schema).map(Arc::new) {
-            self.extend(table.fingerprints().map(|one| (one, Arc::clone(&table))));
+        let Ok(table) = Table::from_avro(schema).map(Arc::new) else {
+            return;
+        };
+        let fingerprints = table.fingerprints();
+        self.extend(fingerprints.map(|one| (one, Arc::clone(&table))));
+        let own = fingerprint::of(schema);
+        if !fingerprints.contains(&own)
+            && let Some(facts) = table.find_facts(schema).map(Arc::new)
+        {
+            let id = derive_id(own);
+            self.facts
+                .extend(fingerprints.map(|one| ((id, one), Arc::clone(&facts))));
+            // A repeat of this copy is then not parsed again.
+            self.tables.insert(own, table);
         }
     }
 
     /// Adds the tables of another collector.
     pub fn merge(&mut self, other: Self) {
         self.extend(other.tables);
+        self.facts.extend(other.facts);
     }
 
     fn extend(&mut self, tables: impl IntoIterator<Item = (i64, Arc<Table>)>) {
         if self.tables.len() >= FINGERPRINTS_MAX {
             self.tables.clear();
+            self.facts.clear();
         }
         self.tables.extend(tables);
     }
@@ -107,6 +177,50 @@ mod tests {
 
     use super::*;
     use crate::table::{Carrier, Column, Identity};
+
+    #[test]
+    fn facts_are_found_only_under_their_own_id() {
+        let table = Table {
+            schema: "s".to_owned(),
+            name: "t".to_owned(),
+            identity: Identity::Full,
+            columns: Vec::new(),
+        };
+        let fingerprint = fingerprint::of(&table.to_avro_with_defaults());
+        let write = |oid| {
+            table.to_avro_with_facts(&TableFacts {
+                oid,
+                ..TableFacts::default()
+            })
+        };
+        let mut scanned = Collector::default();
+        for text in [table.to_avro_with_defaults(), write(1), write(2), write(1)] {
+            for (name, value) in headers(&text, 50) {
+                scanned.offer(&name, &value);
+            }
+        }
+        let mut collector = Collector::default();
+        collector.merge(scanned);
+        for (text, is_copied, oid) in [
+            (write(1), true, Some(1)),
+            (write(2), true, Some(2)),
+            (write(3), true, None),
+            (table.to_avro_with_defaults(), false, None),
+        ] {
+            let schema_id = derive_id(fingerprint::of(&text));
+            assert!(schema_id < 0);
+            assert_eq!(
+                has_copied_facts(&TableRef {
+                    schema_id,
+                    fingerprint
+                }),
+                is_copied
+            );
+            let found = collector.find_facts(schema_id, fingerprint);
+            assert_eq!(found.map(|facts| facts.oid), oid);
+            assert_eq!(collector.find_facts(schema_id, !fingerprint), None);
+        }
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
