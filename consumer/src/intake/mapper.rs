@@ -43,6 +43,7 @@ use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::database::catalog::TruncateScope;
 use walbraid_subscriber::out_of_sync::MarkTracker;
+use walbraid_subscriber::prepared::piece::StoredPiece;
 
 use self::ddl::RecordRoute;
 use self::outlet::MapperOutlet;
@@ -236,10 +237,13 @@ impl RecordMapper {
     /// A request interrupts the current record, because it may belong to an earlier one.
     async fn map_records(
         &mut self,
-        records: Vec<FetchedRecord>,
+        mut records: Vec<FetchedRecord>,
         requests: &mut mpsc::UnboundedReceiver<PreparedRequest>,
         outlet: &mut MapperOutlet,
     ) -> Result<(), Failure> {
+        for record in &mut records {
+            self.tables.collect_copies(record);
+        }
         for chunk in records.iter().flat_map(|record| &record.inventory_chunks) {
             self.marks.tracker.receive(chunk);
         }
@@ -253,6 +257,7 @@ impl RecordMapper {
         let mut unseen = records.len();
         while let Some(mut record) = records.next() {
             let mut route = self.route(&mut record);
+            let is_dropped = route == RecordRoute::Pass;
             if let RecordRoute::Examine(position) = route {
                 route = Box::pin(self.intercept(&mut record, position, requests, outlet)).await?;
             }
@@ -269,9 +274,36 @@ impl RecordMapper {
                     targets = self.admit_record(&record, outlet) => break targets?,
                 }
             };
+            if !is_dropped && self.find_prepare(&record).is_some() {
+                Box::pin(self.attach_schemas(&mut record, &outlet.stop)).await?;
+            }
             outlet.push(self.build_input(record, targets)?);
         }
         self.flush(outlet).await
+    }
+
+    /// The record's part, if it goes to the store of prepared transactions.
+    fn find_prepare<'r>(&self, record: &'r FetchedRecord) -> Option<&'r Part> {
+        let part = self.applicable_part(record.offset, record.envelope.as_ref().ok()?);
+        part.filter(|part| part.kind == LinkKind::Prepare)
+    }
+
+    /// Gives a record for the store the schemas that only the topic has. It can outlive them there.
+    async fn attach_schemas(
+        &mut self,
+        record: &mut FetchedRecord,
+        stop: &CancellationToken,
+    ) -> Result<(), Failure> {
+        if let Some(part) = self.find_prepare(record) {
+            self.tables.set_position(record.position);
+            let metrics = &self.catalog.session.metrics;
+            let schemas = self
+                .tables
+                .write_copies(&part.tables, stop, metrics)
+                .await?;
+            record.payload = StoredPiece::pack(&record.payload, &schemas);
+        }
+        Ok(())
     }
 
     /// Replies to a request for a prepared transaction. Fails only if the epoch has ended.
@@ -305,6 +337,7 @@ impl RecordMapper {
                     PreparedItem::Missing(missing) => return Ok(Some(missing)),
                     PreparedItem::End => return Ok(None),
                 };
+            self.tables.collect_copies(&mut record);
             self.examine_stored(&mut record, outlet).await?;
             self.wait_for_room(outlet).await?;
             let targets = self.admit_record(&record, outlet).await?;
@@ -409,7 +442,7 @@ impl RecordMapper {
         outlet: &mut MapperOutlet,
     ) -> Result<(&'r Envelope, Vec<Target>), Failure> {
         let (offset, decoded) = (record.offset, record.envelope.as_ref());
-        self.tables.set_offset(offset);
+        self.tables.set_position(record.position);
         let part = decoded
             .ok()
             .and_then(|one| self.applicable_part(offset, one));

@@ -6,12 +6,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::protocol::event::Stored;
 use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_reader::log::record::FetchedRecord;
+use walbraid_schemas::schema_copy;
+use walbraid_subscriber::prepared::piece::StoredPiece;
 use walbraid_subscriber::prepared::store::{self, PreparedLookup};
 
 use crate::intake::catalog_session::CatalogSession;
@@ -41,7 +42,7 @@ pub(super) struct PreparedReader<'a> {
     /// The result of the lookup, once it was made.
     lookup: Option<PreparedLookup>,
     next: u32,
-    payloads: VecDeque<Bytes>,
+    payloads: VecDeque<StoredPiece>,
 }
 
 impl<'a> PreparedReader<'a> {
@@ -78,12 +79,17 @@ impl<'a> PreparedReader<'a> {
             }
             self.query(session, stop).await?;
         }
-        let Some(payload) = self.payloads.pop_front() else {
+        let Some(piece) = self.payloads.pop_front() else {
             let found = format!("Only {} of its {pieces} records are stored.", self.next);
             return Ok(PreparedItem::Missing(Stored::Torn(found)));
         };
         self.next += 1;
-        let record = Box::new(FetchedRecord::from_store(payload));
+        let mut record = Box::new(FetchedRecord::from_store(piece.payload));
+        for schema in &piece.schemas {
+            record
+                .schema_headers
+                .extend(schema_copy::headers(schema, schema.len()));
+        }
         Ok(PreparedItem::Record(record, self.next == pieces))
     }
 

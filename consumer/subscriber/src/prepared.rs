@@ -1,6 +1,7 @@
 //! Stores prepared transactions until they are committed or rolled back.
 
 pub mod pending;
+pub mod piece;
 mod query;
 pub mod recovery;
 pub mod statements;

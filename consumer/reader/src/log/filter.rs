@@ -13,9 +13,7 @@ use walbraid_kafka::client::read_headers;
 use walbraid_kafka::topic::{UnreadableBatch, check_version};
 use walbraid_schemas::envelope::{self, Envelope};
 use walbraid_schemas::notice::{BatchPosition, LaneStop, Remedy};
-use walbraid_schemas::{
-    Body, Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers, schema_copy,
-};
+use walbraid_schemas::{Body, Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
 
 use crate::error::known_stops::KnownStops;
 use crate::log::record::FetchedRecord;
@@ -115,7 +113,7 @@ impl StreamRecordFilter {
     }
 
     /// Gives a record its schema copies. A claim copies a schema at its first use, so the headers
-    /// of other records need not be parsed.
+    /// of other records need not be parsed. A record without a registry has its copies already.
     pub(crate) fn attach_schema_copies(
         &mut self,
         message: &BorrowedMessage<'_>,
@@ -136,15 +134,8 @@ impl StreamRecordFilter {
                 .seen_tables
                 .insert((envelope.claim_offset, table.fingerprint));
         }
-        if !has_new {
-            return;
-        }
-        for (name, value) in read_headers(message) {
-            if name.starts_with(schema_copy::HEADER_PREFIX) {
-                record
-                    .schema_headers
-                    .push((name.to_owned(), value.to_vec()));
-            }
+        if has_new && !record.is_unregistered() {
+            record.read_schema_headers(message);
         }
     }
 

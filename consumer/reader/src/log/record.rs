@@ -6,7 +6,8 @@ use bytes::Bytes;
 use rdkafka::message::{BorrowedMessage, Message};
 use walbraid_kafka::client::read_headers;
 use walbraid_schemas::lanes::{LaneInfo, Layout};
-use walbraid_schemas::{Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
+use walbraid_schemas::schema_copy::{HEADER_PREFIX, PartPosition};
+use walbraid_schemas::{Body, Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
 
 use crate::error::Failure;
 use crate::log::release::ReadingEnd;
@@ -23,9 +24,11 @@ const CREATED_PAYLOAD: &[u8] = &[0; frame::HEADER_BYTES];
 pub struct FetchedRecord {
     /// `-1` for a record of the prepared store.
     pub offset: i64,
+    /// Where a part is in the topic. In a merged chain, `offset` differs from the one in here.
+    pub position: Option<PartPosition>,
     /// The value as it was written. In a merged chain, `envelope` differs from the one in here.
     pub payload: Bytes,
-    /// The registry's id of the envelope schema, if the payload names one.
+    /// The id of the envelope schema, if the payload names one. It is negative without a registry.
     pub schema_id: Option<i32>,
     /// The envelope, or why it cannot be decoded.
     pub envelope: Result<Envelope, String>,
@@ -34,7 +37,8 @@ pub struct FetchedRecord {
     pub inventory_chunks: Vec<Vec<u8>>,
     /// Polled sequence values, which are attached in the same way.
     pub sequence_headers: Vec<Vec<u8>>,
-    /// The headers with schema copies, if the record is the first of its claim with some table.
+    /// The headers with schema copies. With a registry, only the first record of a claim with some
+    /// table has them.
     pub schema_headers: Vec<(String, Vec<u8>)>,
 }
 
@@ -53,7 +57,32 @@ impl FetchedRecord {
                 list.push(value.to_vec());
             }
         }
+        if let Ok(envelope) = &record.envelope
+            && let Body::Part(part) = &envelope.body
+        {
+            record.position = Some(PartPosition {
+                partition: message.partition(),
+                offset: message.offset(),
+                commit_lsn: part.commit_lsn,
+            });
+        }
+        if record.is_unregistered() {
+            record.read_schema_headers(message);
+        }
         record
+    }
+
+    /// Whether the record's producer had no registry.
+    pub(crate) fn is_unregistered(&self) -> bool {
+        self.schema_id.is_some_and(i32::is_negative)
+    }
+
+    pub(crate) fn read_schema_headers(&mut self, message: &BorrowedMessage<'_>) {
+        for (name, value) in read_headers(message) {
+            if name.starts_with(HEADER_PREFIX) {
+                self.schema_headers.push((name.to_owned(), value.to_vec()));
+            }
+        }
     }
 
     /// Decodes a record of the prepared store.
@@ -65,6 +94,7 @@ impl FetchedRecord {
     pub(crate) fn from_merge(offset: i64, envelope: Envelope) -> Self {
         Self {
             offset,
+            position: None,
             payload: Bytes::from_static(CREATED_PAYLOAD),
             schema_id: None,
             envelope: Ok(envelope),
@@ -88,6 +118,7 @@ impl FetchedRecord {
         };
         Self {
             offset,
+            position: None,
             payload,
             schema_id,
             envelope,

@@ -4,7 +4,11 @@
 //! id, or has given it to another schema. The fingerprint is then searched for in the topic's
 //! schema copies and in its subjects at the same time; the consumer stops only if both fail.
 //!
+//! A negative id, and any id without a registry, is resolved from the copies alone.
+//!
 //! The fingerprint covers the publisher's names. The schema map is applied after it was checked.
+
+mod copies;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +21,7 @@ use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::envelope::{TableRef, Version};
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::recent::RecentMap;
-use walbraid_schemas::schema_copy::Collector;
+use walbraid_schemas::schema_copy::{Collector, PartPosition, WantedSchema};
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::table::Table;
 
@@ -42,14 +46,16 @@ const LOST_HINT: &str = "Check that \"registry.url\" and \"registry.context\" ar
 
 /// The tables that the topic's records refer to.
 pub struct Tables {
-    registry: RegistryClient,
+    registry: Option<RegistryClient>,
     copies: Option<SchemaScan>,
-    /// The offset of the record being resolved; a search of the topic starts there.
-    offset: i64,
+    /// The part being resolved; a search of the topic starts there.
+    position: Option<PartPosition>,
+    /// A copy that the last search found unwritten.
+    awaited: Option<WantedSchema>,
     schema_map: SchemaMap,
     /// The tables as `schema_map` names them.
     tables: RecentMap<TableRef, Arc<Table>>,
-    /// What searches have found, with the publisher's names.
+    /// The copies that were read or searched for, with the publisher's names.
     recovered: Collector,
     envelopes: Vec<i32>,
     trouble: Trouble,
@@ -75,9 +81,11 @@ impl Tables {
         schema_map: SchemaMap,
     ) -> Result<Self, Failure> {
         Ok(Self {
-            registry: RegistryClient::new(config, options, topic).map_err(Failure::Definite)?,
+            registry: RegistryClient::open_optional(config, options, topic)
+                .map_err(Failure::Definite)?,
             copies,
-            offset: i64::MAX,
+            position: None,
+            awaited: None,
             schema_map,
             tables: RecentMap::default(),
             recovered: Collector::default(),
@@ -96,12 +104,19 @@ impl Tables {
         self
     }
 
-    /// Notes which record is being resolved. Stored prepared transactions have no offset.
+    /// Notes which part is being resolved. Stored prepared transactions have no position.
     #[doc(hidden)]
-    pub fn set_offset(&mut self, offset: i64) {
-        if offset >= 0 {
-            self.offset = offset;
-        }
+    pub fn set_position(&mut self, position: Option<PartPosition>) {
+        self.position = position;
+    }
+
+    /// Whether a registry is asked for this table.
+    pub(crate) fn uses_registry(&self, table: &TableRef) -> bool {
+        self.find_registry(table.schema_id).is_some()
+    }
+
+    fn find_registry(&self, id: i32) -> Option<&RegistryClient> {
+        self.registry.as_ref().filter(|_| id >= 0)
     }
 
     /// Whether records framed with this id are known to be envelopes.
@@ -121,6 +136,9 @@ impl Tables {
         }
         let published = match self.recovered.get(wanted.fingerprint).cloned() {
             Some(table) => table,
+            None if !self.uses_registry(wanted) => {
+                self.await_copy(wanted, shutdown, metrics).await?
+            }
             None => {
                 let load = shutdown.run_until_cancelled(self.load(wanted, metrics));
                 load.await.ok_or(Failure::Shutdown)??
@@ -144,7 +162,9 @@ impl Tables {
         for group in missing.chunks(AHEAD_REQUESTS_MAX) {
             let mut requests = Vec::new();
             for table in group {
-                requests.push(self.request(self.registry.schema(table.schema_id)));
+                if let Some(registry) = self.find_registry(table.schema_id) {
+                    requests.push(self.request(registry.schema(table.schema_id)));
+                }
             }
             let replies = tokio::time::timeout(AHEAD_TIMEOUT, try_join_all(requests)).await;
             let Ok(Ok(schemas)) = replies else { break };
@@ -185,6 +205,11 @@ impl Tables {
         shutdown: &CancellationToken,
         metrics: &LaneMetrics,
     ) -> Result<(), Failure> {
+        if self.find_registry(id).is_none() {
+            // The version header has been checked, and the caller reports an undecodable record.
+            self.envelopes.push(id);
+            return Ok(());
+        }
         let wait = if is_read {
             Duration::ZERO
         } else {
@@ -250,7 +275,8 @@ impl Tables {
         };
         let retry = Retry::new("searching the topic for a schema");
         let found = until_done(retry, metrics, || async {
-            let found = copies.find(wanted.fingerprint, self.offset).await;
+            let near = self.position.map_or(i64::MAX, |part| part.offset);
+            let found = copies.find(wanted.fingerprint, near).await;
             found.map_err(|error| error.retrying_login().into())
         });
         Ok(Some(found.await?).filter(|found| found.get(wanted.fingerprint).is_some()))
@@ -269,9 +295,10 @@ impl Tables {
         if found.get(wanted.fingerprint).is_some() {
             return Ok(found);
         }
-        let list = || self.request(self.registry.table_subjects());
+        let registry = self.registry.as_ref().ok_or_else(|| lost(wanted))?;
+        let list = || self.request(registry.table_subjects());
         for subject in until_done(self.retry(), metrics, list).await?.names {
-            let read = || self.request(self.registry.schemas_of(&subject));
+            let read = || self.request(registry.schemas_of(&subject));
             for schema in until_done(self.retry(), metrics, read).await? {
                 found.add(&schema);
             }
@@ -287,9 +314,12 @@ impl Tables {
         wait: Duration,
         metrics: &LaneMetrics,
     ) -> Result<Option<String>, Failure> {
+        let Some(registry) = self.find_registry(id) else {
+            return Ok(None);
+        };
         let started = Instant::now();
         until_done(self.retry(), metrics, || async {
-            match self.request(self.registry.schema(id)).await? {
+            match self.request(registry.schema(id)).await? {
                 None if started.elapsed() < wait => Err(Failure::transient(
                     Cause::Registry,
                     StopKind::RegistryUnreachable,

@@ -23,8 +23,10 @@ use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::Merge;
+use walbraid_schemas::schema_copy::PartPosition;
 use walbraid_schemas::schema_map::SchemaMap;
-use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, TableRef, envelope};
 
 use self::lane::LaneReader;
 use self::partition::PartitionReader;
@@ -70,6 +72,9 @@ pub struct Piece {
     pub part: Part,
     /// The definitions of `part.tables`, with the publisher's names.
     pub tables: Vec<Arc<Table>>,
+    /// The facts of those tables for which the topic has them instead of a registry.
+    #[doc(hidden)]
+    pub facts: Vec<(TableRef, Arc<TableFacts>)>,
 }
 
 /// A reader of the transactions of the newest incarnation in a topic.
@@ -91,6 +96,8 @@ pub struct TransactionReader {
     merge: Merge<()>,
     fragments: BytesMut,
     tables: Tables,
+    /// Why the open link lacks a schema copy. That matters only if the link turns out to be whole.
+    missing_copy: Option<Failure>,
     trouble: Trouble,
     metrics: LaneMetrics,
 }
@@ -254,6 +261,7 @@ impl TransactionReader {
             merge: Merge::new([]),
             fragments: BytesMut::new(),
             tables: tables.seen(trouble.clone()),
+            missing_copy: None,
             trouble,
             metrics: Metrics::new(&config.stream, &mut Default::default()).lane(0),
         };
@@ -286,7 +294,14 @@ impl TransactionReader {
             if part.number == 0 && part.last && end_lsn < self.first_start_lsn {
                 continue;
             }
-            let piece = self.build_piece(source.input as u32, part, end_lsn).await?;
+            self.tables.set_position(Some(PartPosition {
+                partition: source.input as i32,
+                offset: source.offset,
+                commit_lsn: part.commit_lsn,
+            }));
+            let Some(piece) = self.build_piece(source.input as u32, part, end_lsn).await? else {
+                continue;
+            };
             // The position moves only once nothing can fail or be cancelled any more.
             if let Some(position) = source.position {
                 self.lanes[source.input].position = LanePosition::After(position);
@@ -300,7 +315,8 @@ impl TransactionReader {
     async fn fill(&mut self) -> Result<(), Failure> {
         let (start, mut input) = (self.start_lsn(), 0);
         while let Some(lane) = self.lanes.get_mut(input) {
-            lane.fill(&mut self.merge, input, start).await?;
+            lane.fill(&mut self.merge, input, start, &mut self.tables)
+                .await?;
             let layout = lane.layout;
             if layout.lanes as usize > self.lanes.len() {
                 self.add_lanes(layout).await?;
@@ -359,14 +375,16 @@ impl TransactionReader {
         }
     }
 
+    /// Returns `None` for the pieces of an unfinished link that lacks a schema copy.
     async fn build_piece(
         &mut self,
         lane: u32,
         mut part: Part,
         end_lsn: Lsn,
-    ) -> Result<Piece, Failure> {
+    ) -> Result<Option<Piece>, Failure> {
         if part.number == 0 {
             self.fragments.clear();
+            self.missing_copy = None;
         }
         if let Some(fragment) = part.fragment.take() {
             self.fragments.extend_from_slice(&fragment.bytes);
@@ -378,23 +396,43 @@ impl TransactionReader {
                 })?);
             }
         }
-        let (mut tables, never) = (Vec::new(), CancellationToken::new());
+        let mut tables = Vec::new();
+        let mut facts = Vec::new();
         for wanted in &part.tables {
-            let table = self.tables.get(wanted, &never, &self.metrics);
-            let table = tokio::time::timeout(REGISTRY_TIMEOUT, table).await;
-            tables.push(table.map_err(|_| {
-                let message = format!("cannot read schema {} from the registry", wanted.schema_id);
-                let mut stop = Stop::new(StopKind::RegistryUnreachable, message);
-                stop.detail = self.trouble.reason();
-                let (cause, stop) = (Cause::Registry, stop.hint("Check \"registry.url\"."));
-                Failure::Transient(Transient { cause, stop })
-            })??);
+            if self.tables.uses_registry(wanted) {
+                tables.push(self.read_registered(wanted).await?);
+            } else if self.missing_copy.is_none() {
+                match self.tables.resolve_with_facts(wanted).await {
+                    Ok(table) => {
+                        tables.push(table);
+                        facts.extend(self.tables.find_facts(wanted).map(|one| (*wanted, one)));
+                    }
+                    Err(failure) => self.missing_copy = Some(failure),
+                }
+            }
         }
-        Ok(Piece {
+        if let Some(failure) = self.missing_copy.take_if(|_| part.last) {
+            return Err(failure);
+        }
+        Ok(self.missing_copy.is_none().then_some(Piece {
             lane,
             end_lsn,
             part,
             tables,
-        })
+            facts,
+        }))
+    }
+
+    async fn read_registered(&mut self, wanted: &TableRef) -> Result<Arc<Table>, Failure> {
+        let never = CancellationToken::new();
+        let table = self.tables.get(wanted, &never, &self.metrics);
+        let table = tokio::time::timeout(REGISTRY_TIMEOUT, table).await;
+        table.map_err(|_| {
+            let message = format!("cannot read schema {} from the registry", wanted.schema_id);
+            let mut stop = Stop::new(StopKind::RegistryUnreachable, message);
+            stop.detail = self.trouble.reason();
+            let (cause, stop) = (Cause::Registry, stop.hint("Check \"registry.url\"."));
+            Failure::Transient(Transient { cause, stop })
+        })?
     }
 }

@@ -437,7 +437,8 @@ impl RecordMapper {
         let mut reader = PreparedReader::new(request);
         loop {
             match reader.next(&mut self.catalog.session, &outlet.stop).await? {
-                PreparedItem::Record(record, _) => {
+                PreparedItem::Record(mut record, _) => {
+                    self.tables.collect_copies(&mut record);
                     self.apply_part(transaction, &record, outlet).await?;
                 }
                 PreparedItem::End => return Ok(()),
@@ -463,7 +464,7 @@ impl RecordMapper {
         let (Some(ddl), Some((_, part))) = (&self.ddl, part_of(record)) else {
             return Ok(());
         };
-        self.tables.set_offset(record.offset);
+        self.tables.set_position(record.position);
         let mut tables = Vec::new();
         for reference in &part.tables {
             let metrics = &self.catalog.session.metrics;

@@ -14,12 +14,13 @@
 //! The consumer also calls `acknowledge_before` if a gid is reused while its marker remains.
 //! A gid is stored `escaped` if the subscriber's encoding may lack some of its characters.
 
-use walbraid_apply::transaction::store_call::{StoreAct, StoreCall};
+use walbraid_apply::transaction::store_call::{StoreAct, StoreCall, StoredRecord};
 use walbraid_apply::transaction::unit::Ending;
 use walbraid_apply::worker::StoreRequest;
 use walbraid_schemas::lsn::Lsn;
 
 use crate::database::encoding::escaped;
+use crate::prepared::piece::StoredPiece;
 use crate::prepared::query::StoreQuery;
 
 /// Records read from the store at a time, unless the first of them are larger together.
@@ -59,7 +60,7 @@ impl<'a> StoreStatements<'a> {
         match request {
             StoreRequest::RollbackOrphan(gid, before) => self.rollback_orphan(gid, before),
             StoreRequest::AcknowledgeBefore(gid, before) => self.acknowledge_before(gid, before),
-            StoreRequest::AddRecord(one) => self.add_piece(&one.gid, one.number, &one.record),
+            StoreRequest::AddRecord(one) => self.add_record(one),
             StoreRequest::Finish(call, ending) => self.finish(call, ending),
         }
     }
@@ -88,6 +89,18 @@ impl<'a> StoreStatements<'a> {
                 self.rollback(gid, Some((xid, prepare_end_lsn)))
             }
         }
+    }
+
+    fn add_record(self, record: &'a StoredRecord) -> StoreQuery<'a> {
+        let Some((schemas, payload)) = StoredPiece::unpack(&record.record) else {
+            return self.add_piece(&record.gid, record.number, &record.record);
+        };
+        let sql = "INSERT INTO walbraid.prepared_pieces (lane_id, gid, piece, payload, schemas) \
+                   VALUES ($1, $2, $3, $4, $5)";
+        self.on(sql, &record.gid)
+            .int4(int4(record.number))
+            .bytes(payload)
+            .bytes(schemas)
     }
 
     pub(super) fn add_piece(self, gid: &str, number: u32, payload: &'a [u8]) -> StoreQuery<'a> {
@@ -207,11 +220,11 @@ impl<'a> StoreStatements<'a> {
 
     /// Returns the next few records, starting at number `from`.
     pub(super) fn read_pieces(self, gid: &str, from: u32) -> StoreQuery<'a> {
-        let sql = "SELECT s.payload \
-                   FROM (SELECT n.payload, n.piece, \
+        let sql = "SELECT s.payload, s.schemas \
+                   FROM (SELECT n.payload, n.schemas, n.piece, \
                                 pg_catalog.sum(pg_catalog.octet_length(n.payload)) \
                                     OVER (ORDER BY n.piece) AS size \
-                         FROM (SELECT payload, piece FROM walbraid.prepared_pieces \
+                         FROM (SELECT payload, schemas, piece FROM walbraid.prepared_pieces \
                                WHERE lane_id = $1 AND gid = $2 AND piece >= $3 \
                                ORDER BY piece LIMIT $4) n) s \
                    WHERE s.piece = $3 OR s.size <= $5 ORDER BY s.piece";

@@ -2,12 +2,12 @@
 
 pub mod watch;
 
-use bytes::Bytes;
 use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_apply::transaction::unit::Ending;
 use walbraid_reader::error::Failure;
 use walbraid_wire::Sql;
 
+use crate::prepared::piece::StoredPiece;
 use crate::prepared::statements::StoreStatements;
 
 /// What the store has of a prepared transaction.
@@ -41,11 +41,16 @@ pub async fn find(sql: &Sql, lane_id: i32, wanted: &Wanted) -> Result<PreparedLo
 }
 
 /// The next records of a prepared transaction, from the one of that number on.
-pub async fn read(sql: &Sql, lane_id: i32, gid: &str, from: u32) -> Result<Vec<Bytes>, Failure> {
+pub async fn read(
+    sql: &Sql,
+    lane_id: i32,
+    gid: &str,
+    from: u32,
+) -> Result<Vec<StoredPiece>, Failure> {
     let statements = StoreStatements::new(lane_id, sql.server_encoding());
     let rows = statements.read_pieces(gid, from).run(sql).await?;
     rows.iter()
-        .map(|row| Ok(Bytes::from(row.try_get::<_, Vec<u8>>(0)?)))
+        .map(|row| Ok(StoredPiece::from_row(row)?))
         .collect()
 }
 

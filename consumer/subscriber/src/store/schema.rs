@@ -111,6 +111,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_7/locations.sql"),
         include_str!("schema/version_7/moved_exports.sql"),
         include_str!("schema/version_7/paused_jobs.sql"),
+        include_str!("schema/version_7/prepared_schemas.sql"),
         include_str!("schema/version_7/write_watches.sql"),
         include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_7/finish.sql"),

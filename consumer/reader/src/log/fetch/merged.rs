@@ -19,6 +19,7 @@ use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
+use walbraid_schemas::schema_copy::PartPosition;
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
 
 use super::switch::ClientSwitch;
@@ -41,6 +42,9 @@ const SEEKS_MAX: usize = 8;
 
 /// Fewer heartbeats than this are read instead of skipped.
 const SKIP_RECORDS_MIN: i64 = 512;
+
+/// A lane keeps about this many pieces of copies for its next part. A search finds the others.
+const SCHEMA_HEADERS_MAX: usize = 256;
 
 const TIMEOUT: Duration = Duration::from_millis(PIECE_MS);
 
@@ -195,10 +199,13 @@ struct MergedLane {
     filter: StreamRecordFilter,
     fallback: SeekFallback,
     must_seek_back: bool,
+    /// The copies of absorbed heartbeats, which leave the merge with the next part.
+    schema_headers: Vec<(String, Vec<u8>)>,
 }
 
 /// The fields of a part's [`FetchedRecord`] that wait in the merge with its envelope.
 struct PartFields {
+    position: Option<PartPosition>,
     payload: Bytes,
     schema_id: Option<i32>,
     lane_info: Option<LaneInfo>,
@@ -308,6 +315,7 @@ impl MergeSource {
             ),
             fallback: SeekFallback::default(),
             must_seek_back: false,
+            schema_headers: Vec::new(),
         };
         self.inputs = starts.iter().zip(queues).map(input).collect();
         Ok(())
@@ -337,6 +345,7 @@ impl MergeSource {
             {
                 self.ledger.read(record.offset, part, &source);
                 PartFields {
+                    position: record.position,
                     payload: record.payload,
                     schema_id: record.schema_id,
                     lane_info: record.lane_info,
@@ -456,11 +465,21 @@ impl MergeSource {
             return Err(Refused::SeekBack);
         }
         let before = self.merge.read_until(number);
+        let kept = &mut self.inputs[number].schema_headers;
+        if kept.len() > SCHEMA_HEADERS_MAX {
+            kept.clear();
+        }
+        kept.extend(record.schema_headers);
+        let schema_headers = match envelope.body {
+            Body::Part(_) => std::mem::take(kept),
+            _ => Vec::new(),
+        };
         let fields = PartFields {
+            position: record.position,
             payload: record.payload,
             schema_id: record.schema_id,
             lane_info: info,
-            schema_headers: record.schema_headers,
+            schema_headers,
         };
         self.merge
             .offer(number, offset, envelope, previous, fields)?;

@@ -12,6 +12,7 @@ use super::partition::{PartitionReader, single_lane};
 use super::position::{LanePosition, truncated};
 use crate::error::Failure;
 use crate::log::seek::{self, SeekFallback};
+use crate::log::table_cache::Tables;
 
 pub(super) struct LaneReader {
     partition: PartitionReader,
@@ -137,10 +138,12 @@ impl LaneReader {
         merge: &mut Merge<()>,
         input: usize,
         start: Lsn,
+        tables: &mut Tables,
     ) -> Result<(), Failure> {
         while merge.wants(input)
             && let Some(record) = self.partition.read().await?
         {
+            tables.collect_headers(&record.schema_headers);
             let envelope = record.envelope;
             if envelope.incarnation != self.incarnation {
                 if record.offset >= self.partition.offsets.end && envelope.claim_offset == NO_CLAIM

@@ -30,6 +30,7 @@ pub(super) struct PartitionRecord {
     pub(super) layout: Layout,
     pub(super) inventory_chunks: Vec<Vec<u8>>,
     pub(super) sequence_headers: Vec<Vec<u8>>,
+    pub(super) schema_headers: Vec<(String, Vec<u8>)>,
     /// Kafka's timestamp, in milliseconds since 1970.
     pub(super) written_ms: i64,
 }
@@ -192,6 +193,7 @@ fn decode(message: &BorrowedMessage<'_>) -> Result<Option<PartitionRecord>, Fail
         lane_info: lanes,
         inventory_chunks,
         sequence_headers,
+        schema_headers,
         ..
     } = FetchedRecord::from_message(message);
     if envelope.is_err() && message.key().is_some_and(headers::is_key) {
@@ -213,6 +215,7 @@ fn decode(message: &BorrowedMessage<'_>) -> Result<Option<PartitionRecord>, Fail
         envelope,
         inventory_chunks,
         sequence_headers,
+        schema_headers,
         written_ms: message.timestamp().to_millis().unwrap_or_default(),
     }))
 }
