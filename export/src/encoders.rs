@@ -15,9 +15,10 @@ use walbraid_debezium::{
 use walbraid_kafka::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_reader::error::Failure;
+use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Stop, StopKind, Table, names};
+use walbraid_schemas::{Stop, StopKind, Table, TableRef, names};
 
 pub(crate) use self::hidden_columns::follow_hidden_columns;
 use self::registration::TableRegistration;
@@ -35,7 +36,8 @@ const CONCURRENT_TABLES: usize = 8;
 /// Builds encoders that are ready to use.
 pub(crate) struct EncoderFactory<'a> {
     config: &'a ExportConfig,
-    registry: RegistryClient,
+    /// Only an Avro export must have one.
+    registry: Option<RegistryClient>,
     pub(crate) topics: TableTopics<'a>,
     /// The table that uses each Avro name.
     avro_names: HashMap<String, TableName>,
@@ -60,13 +62,28 @@ impl<'a> EncoderFactory<'a> {
 
     /// The facts that the producer registered with a table's schema. If the registry has lost that
     /// id, or the producer wrote none, they are the newest facts for the same definition.
-    pub(crate) async fn find_facts(&self, id: i32, table: &Table) -> Result<TableFacts, Failure> {
-        let schema = self.registry.schema(id).await?;
+    ///
+    /// For a negative id, only the piece's own facts count: a registry's would be out of date.
+    pub(crate) async fn find_facts(
+        &self,
+        piece: &Piece,
+        reference: TableRef,
+        table: &Table,
+    ) -> Result<TableFacts, Failure> {
+        if reference.schema_id < 0 {
+            let copied = piece.facts.iter().find(|(other, _)| *other == reference);
+            let facts = copied.map(|(_, facts)| TableFacts::clone(facts));
+            return facts.ok_or_else(|| Failure::Definite(missing_facts(table)));
+        }
+        let Some(registry) = &self.registry else {
+            return Err(Failure::Definite(describe_registered_facts(table)));
+        };
+        let schema = registry.schema(reference.schema_id).await?;
         if let Some(facts) = schema.and_then(|text| table.find_facts(&text)) {
             return Ok(facts);
         }
-        let subject = names::table_subject(self.registry.topic(), &table.schema, &table.name);
-        let versions = self.registry.schemas_of(&subject).await?;
+        let subject = names::table_subject(registry.topic(), &table.schema, &table.name);
+        let versions = registry.schemas_of(&subject).await?;
         let found = versions
             .iter()
             .rev()
@@ -82,7 +99,7 @@ impl<'a> EncoderFactory<'a> {
         facts: &TableFacts,
     ) -> Result<TableEncoder, Failure> {
         let registration = self.begin_registration(state, (table, facts)).await?;
-        let registered = registration.register_schemas(&self.registry, &self.config.events);
+        let registered = registration.register_schemas(self.registry.as_ref(), &self.config.events);
         let registered = registered.await?;
         self.store_registration(state, registered).await
     }
@@ -102,7 +119,8 @@ impl<'a> EncoderFactory<'a> {
         }
         let mut pending = Vec::new();
         for registration in registrations {
-            pending.push(registration.register_schemas(&self.registry, &self.config.events));
+            pending
+                .push(registration.register_schemas(self.registry.as_ref(), &self.config.events));
         }
         let registered = stream::iter(pending).buffered(CONCURRENT_TABLES);
         let registered: Vec<_> = registered.try_collect().await?;
@@ -146,14 +164,17 @@ impl<'a> EncoderFactory<'a> {
             // A topic with the events of an earlier export has marked its table.
             None if has_other_writer || entry.mark.is_some() => {
                 let topic = registration.encoder.topic();
-                let found =
-                    self.key_reader
-                        .read_keys(config, &self.registry, topic, KeyForm::of_json);
+                let found = self.key_reader.read_keys(
+                    config,
+                    self.registry.as_ref(),
+                    topic,
+                    KeyForm::of_json,
+                );
                 let found = found.await?;
                 if found.has_records {
                     registration.adopt_keys(found);
-                } else if has_other_writer {
-                    registration.adopt_subject(&self.registry).await?;
+                } else if has_other_writer && let Some(registry) = &self.registry {
+                    registration.adopt_subject(registry).await?;
                 }
             }
             _ => {}
@@ -191,8 +212,10 @@ impl<'a> EncoderFactory<'a> {
             }
             self.changed_keys.push(name);
         }
-        if let Some(id) = registration.value_id {
-            self.watch.note_schema(&self.registry, id).await?;
+        if let Some(id) = registration.value_id
+            && let Some(registry) = &self.registry
+        {
+            self.watch.note_schema(registry, id).await?;
         }
         Ok(registration.encoder)
     }
@@ -264,7 +287,8 @@ impl<'a> EncoderFactory<'a> {
 
     /// The texts of a subject's versions, oldest first.
     pub(crate) async fn read_schemas(&self, subject: &str) -> Result<Vec<String>, Failure> {
-        let versions = subject::read_versions(&self.registry, subject).await?;
+        let registry = require_registry(self.registry.as_ref())?;
+        let versions = subject::read_versions(registry, subject).await?;
         Ok(versions.into_iter().map(|(_, text)| text).collect())
     }
 
@@ -274,7 +298,8 @@ impl<'a> EncoderFactory<'a> {
         subject: &str,
         schema: &str,
     ) -> Result<u32, Failure> {
-        let id = match self.registry.register_checked(subject, schema).await {
+        let registry = require_registry(self.registry.as_ref())?;
+        let id = match registry.register_checked(subject, schema).await {
             Ok(id) => id,
             Err(error) if error.code == Some(ErrorCode::SchemaConflict) => {
                 // The registry's own text can quote the member names of a payload.
@@ -289,7 +314,7 @@ impl<'a> EncoderFactory<'a> {
             }
             Err(error) => return Err(error.retrying_login().into()),
         };
-        self.watch.note_schema(&self.registry, id).await?;
+        self.watch.note_schema(registry, id).await?;
         Ok(id)
     }
 
@@ -321,13 +346,33 @@ impl<'a> EncoderFactory<'a> {
 
     /// Fails if the registry has lost its data, which makes the encoders' ids wrong.
     pub(crate) async fn watch_registry(&mut self, state: &mut ExportState) -> Result<(), Failure> {
-        self.watch.compare(&self.registry, state).await
+        match &self.registry {
+            Some(registry) => self.watch.compare(registry, state).await,
+            None => Ok(()),
+        }
     }
 }
 
-fn open_registry(config: &ExportConfig) -> Result<RegistryClient, Stop> {
+fn open_registry(config: &ExportConfig) -> Result<Option<RegistryClient>, Stop> {
     let (source, options) = (&config.source, &config.source_options.registry);
-    RegistryClient::new(&source.registry, options, &source.kafka.topic)
+    RegistryClient::open_optional(&source.registry, options, &source.kafka.topic)
+}
+
+fn require_registry(registry: Option<&RegistryClient>) -> Result<&RegistryClient, Failure> {
+    registry.ok_or_else(|| {
+        let stop = Stop::new(StopKind::Usage, "an Avro export needs a schema registry");
+        Failure::Definite(stop.hint("Set \"registry.url\", or export.format = \"json\"."))
+    })
+}
+
+/// The error for records of a producer with a registry, in an export without one.
+fn describe_registered_facts(table: &Table) -> Stop {
+    let name = TableName::new(&table.schema, &table.name);
+    let message = format!("the description of table {name} is in the producer's schema registry");
+    Stop::new(StopKind::RegistryIncompatible, message).hint(
+        "Set \"registry.url\" for the exporter, and restart it. Keep that setting until it has \
+         exported every transaction that a producer with a registry wrote.",
+    )
 }
 
 /// The error for records of a producer that does not serve an export.

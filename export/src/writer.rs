@@ -248,7 +248,7 @@ impl<'a> ExportWriter<'a> {
         let lsn = open.source.commit_lsn;
         let found = self
             .tables
-            .find_table(state, &self.output, (*reference, table), lsn);
+            .find_table(state, &self.output, piece, (*reference, table), lsn);
         let Some(known) = found.await? else {
             return Ok(());
         };

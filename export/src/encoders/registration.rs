@@ -11,6 +11,7 @@ use walbraid_schemas::Table;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 
+use super::require_registry;
 use super::subject::{TableSubject, read_versions};
 use super::topic_keys::TopicKeys;
 use crate::state::TableSchemas;
@@ -101,12 +102,13 @@ impl TableRegistration<'_> {
     /// Completes the encoder.
     pub(super) async fn register_schemas(
         mut self,
-        registry: &RegistryClient,
+        registry: Option<&RegistryClient>,
         settings: &EventSettings,
     ) -> Result<Self, Failure> {
         let needs_form = self.compare_key();
         let mut ends_acceptance = false;
         if settings.format == EventFormat::Avro {
+            let registry = require_registry(registry)?;
             self.confirm_forms(registry).await?;
             if needs_form {
                 ends_acceptance |= self.register_key(registry).await?;

@@ -88,10 +88,13 @@ impl EncoderFactory<'_> {
         topic: &str,
         subject: &str,
     ) -> Result<RoutedKeyHistory, Failure> {
-        let (config, registry) = (self.config, &self.registry);
+        let (config, registry) = (self.config, self.registry.as_ref());
         let found = (self.key_reader).read_keys(config, registry, topic, KeyForm::of_json_scalar);
         let mut found = found.await?;
-        if !found.has_records && config.events.format == EventFormat::Avro {
+        if !found.has_records
+            && config.events.format == EventFormat::Avro
+            && let Some(registry) = registry
+        {
             let latest = read_versions(registry, subject).await?.pop();
             (found.forms).extend(latest.map(|(id, schema)| KeyForm::of_avro(id, schema)));
         }
@@ -110,9 +113,11 @@ impl EncoderFactory<'_> {
     ) -> Result<bool, Failure> {
         let mut are_kept = true;
         for form in forms {
-            let Some(id) = form.id else { continue };
-            if is_registered(&self.registry, form).await? {
-                self.watch.note_schema(&self.registry, id).await?;
+            let Some((id, registry)) = form.id.zip(self.registry.as_ref()) else {
+                continue;
+            };
+            if is_registered(registry, form).await? {
+                self.watch.note_schema(registry, id).await?;
             } else {
                 form.id = Some(self.register_schema(subject, &form.schema).await?);
                 are_kept &= form.id == Some(id);

@@ -51,7 +51,7 @@ impl TopicKeyReader {
     pub(super) async fn read_keys(
         &mut self,
         config: &ExportConfig,
-        registry: &RegistryClient,
+        registry: Option<&RegistryClient>,
         topic: &str,
         read_json: fn(&[u8]) -> Option<KeyForm>,
     ) -> Result<TopicKeys, Failure> {
@@ -66,9 +66,11 @@ impl TopicKeyReader {
         for key in written.filter(|key| key != b"null") {
             let form = if let Ok((id, _)) = frame::split(&key) {
                 let mut known = keys.forms.iter();
-                match known.find(|form| form.id == Some(id.cast_unsigned())) {
-                    Some(form) => Some(form.clone()),
-                    None => (registry.schema(id).await?)
+                let form = known.find(|form| form.id == Some(id.cast_unsigned()));
+                match (form, registry) {
+                    (Some(form), _) => Some(form.clone()),
+                    (None, None) => None,
+                    (None, Some(registry)) => (registry.schema(id).await?)
                         .map(|schema| KeyForm::of_avro(id.cast_unsigned(), schema)),
                 }
             } else {

@@ -152,7 +152,7 @@ impl<'a> StreamTables<'a> {
             if previous.replace(kind) != Some(kind)
                 && let Some((reference, table)) = found
             {
-                self.follow_change(state, events, (*reference, table), (lsn, kind.1))
+                self.follow_change(state, events, piece, (*reference, table), (lsn, kind.1))
                     .await?;
             }
         }
@@ -163,12 +163,13 @@ impl<'a> StreamTables<'a> {
         &mut self,
         state: &mut ExportState,
         events: &EventOutput<'_>,
+        piece: &Piece,
         (reference, table): (TableRef, &Arc<Table>),
         (lsn, is_insert): (Lsn, bool),
     ) -> Result<(), Failure> {
         let (config, taken) = (self.config, state.inventory().map(|one| one.taken));
         let Some(known) = self
-            .find_table(state, events, (reference, table), lsn)
+            .find_table(state, events, piece, (reference, table), lsn)
             .await?
         else {
             // An exported table can have an excluded name for a time.
@@ -214,6 +215,7 @@ impl<'a> StreamTables<'a> {
         &mut self,
         state: &ExportState,
         events: &EventOutput<'_>,
+        piece: &Piece,
         (reference, table): (TableRef, &Table),
         lsn: Lsn,
     ) -> Result<Option<&mut StreamTable>, Failure> {
@@ -229,18 +231,18 @@ impl<'a> StreamTables<'a> {
             known
         });
         if lsn >= known.copied_lsn && known.facts.is_none() {
-            let mut facts =
-                match Box::pin(events.factory.find_facts(reference.schema_id, table)).await {
-                    // Excluding a table must get the export past any error of it.
-                    Err(Failure::Definite(_)) if !known.is_included => TableFacts::default(),
-                    // An outbox starts before the export, and needs no key.
-                    Err(Failure::Definite(stop))
-                        if known.is_outbox && stop.kind == StopKind::NotSetUp =>
-                    {
-                        TableFacts::default()
-                    }
-                    found => found?,
-                };
+            let mut facts = match Box::pin(events.factory.find_facts(piece, reference, table)).await
+            {
+                // Excluding a table must get the export past any error of it.
+                Err(Failure::Definite(_)) if !known.is_included => TableFacts::default(),
+                // An outbox starts before the export, and needs no key.
+                Err(Failure::Definite(stop))
+                    if known.is_outbox && stop.kind == StopKind::NotSetUp =>
+                {
+                    TableFacts::default()
+                }
+                found => found?,
+            };
             known.is_included = known.is_included
                 && (known.is_outbox || complete_key(state, self.config, table, &mut facts));
             known.facts = Some(Box::new(facts));
