@@ -80,6 +80,19 @@ impl RegistryClient {
         })
     }
 
+    /// Like [`Self::new`], or `None` if no registry is configured.
+    #[doc(hidden)]
+    pub fn open_optional(
+        config: &Registry,
+        options: &RegistryOptions,
+        topic: &str,
+    ) -> Result<Option<Self>, Stop> {
+        if config.urls.is_empty() {
+            return Ok(None);
+        }
+        Self::new(config, options, topic).map(Some)
+    }
+
     /// The topic whose subjects this client uses.
     pub fn topic(&self) -> &str {
         &self.topic
@@ -136,7 +149,7 @@ impl RegistryClient {
     pub async fn register_table(&self, subject: &str, schema: &str) -> Result<i32, Error> {
         match self.post_version(subject, schema).await {
             Ok(Registered { id }) => Ok(id),
-            Err(fault) if matches!(fault.status(), Some(409 | 422)) => {
+            Err(fault) if fault.status() == Some(409) || fault.is_invalid_schema() => {
                 self.register(subject, schema).await
             }
             Err(fault) => Err(fault.classify(RequestTarget::Subject(subject))),
@@ -182,7 +195,7 @@ impl RegistryClient {
         let response = post(schema).await;
         if response
             .as_ref()
-            .is_err_and(|fault| fault.status() == Some(422))
+            .is_err_and(RegistryFault::is_invalid_schema)
             && let Some(respaced) = protect_braces(schema)
         {
             return post(&respaced).await;
@@ -275,15 +288,22 @@ impl RegistryClient {
     }
 
     /// Lists the topic's table subjects. Some registries page the list, some ignore the parameters,
-    /// and Apicurio stops after 1,000 subjects, counting deleted ones.
+    /// some refuse them, and Apicurio stops after 1,000 subjects, counting deleted ones.
     pub async fn table_subjects(&self) -> Result<Subjects, Error> {
         let prefix = self.segment(&self.topic);
-        let mut listed = BTreeSet::new();
+        let unpaged = format!("subjects?subjectPrefix={prefix}&deleted=true");
+        let mut listed: BTreeSet<String> = BTreeSet::new();
         let is_truncated = loop {
             let known = listed.len();
-            let path =
-                format!("subjects?subjectPrefix={prefix}&deleted=true&offset={known}&limit={PAGE}");
-            let page = self.list(&path).await?;
+            let path = format!("{unpaged}&offset={known}&limit={PAGE}");
+            let page: Vec<String> = match self.transport.get(&path).await {
+                Ok(page) => page,
+                Err(fault) if fault.status() == Some(400) => {
+                    listed.extend(self.list(&unpaged).await?);
+                    break false;
+                }
+                Err(fault) => return Err(fault.classify(RequestTarget::SubjectList)),
+            };
             let is_end = page.is_empty();
             listed.extend(page);
             if listed.len() == known {
@@ -306,6 +326,9 @@ impl RegistryClient {
 
     /// Deletes the topic's subjects and returns their names. The subjects of `tables`, given as
     /// schema and name, are deleted even if the registry does not list them.
+    ///
+    /// The deletion is permanent if the registry allows that, because a provider counts
+    /// soft-deleted schemas against its limit.
     pub async fn remove_subjects(&self, tables: &[(String, String)]) -> Result<Vec<String>, Error> {
         let topic = &self.topic;
         let Subjects {
@@ -326,14 +349,32 @@ impl RegistryClient {
                 .map(|(schema, table)| names::table_subject(topic, schema, table)),
         );
         let mut removed = Vec::new();
+        let mut deletes_permanently = true;
         for subject in subjects {
             let path = format!("subjects/{}", self.segment(&subject));
             let response = self.transport.send(Method::DELETE, &path, None).await;
             if let Some(IgnoredAny) = optional(response, RequestTarget::Removal(&subject))? {
-                removed.push(subject);
+                removed.push(subject.clone());
+            }
+            // An interrupted teardown may have done only the soft deletion, which must come first.
+            if deletes_permanently && let Err(error) = self.purge_subject(&subject).await {
+                deletes_permanently = false;
+                tracing::info!(
+                    event = "subjects_soft_deleted",
+                    "the subjects of topic \"{topic}\" are only soft-deleted, and may still count \
+                     against the registry's limit ({})",
+                    error.stop.message
+                );
             }
         }
         Ok(removed)
+    }
+
+    /// Deletes a soft-deleted subject permanently.
+    async fn purge_subject(&self, subject: &str) -> Result<(), Error> {
+        let path = format!("subjects/{}?permanent=true", self.segment(subject));
+        let response = self.transport.send(Method::DELETE, &path, None).await;
+        optional::<IgnoredAny>(response, RequestTarget::Removal(subject)).map(drop)
     }
 
     async fn list(&self, path: &str) -> Result<Vec<String>, Error> {

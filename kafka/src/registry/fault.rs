@@ -15,6 +15,15 @@ const PATH_HINT: &str = "Is a path missing in \"registry.url\", such as /apis/cc
 const LOGIN_HINT: &str = "Check \"registry.username\" and \"registry.password\", or the bearer \
                           token. The user needs read access to the topic's subjects; the \
                           producer also needs write access.";
+const FULL_HINT: &str = "Delete unused subjects permanently, or raise the registry's limit. A \
+                         running producer or exporter then continues by itself.";
+const READ_ONLY_HINT: &str = "Set the mode of the subject or the registry to READWRITE. A running \
+                              producer or exporter then continues by itself.";
+
+/// The error code with which Confluent Cloud's status 422 means "Schema Limit Exceeded".
+const LIMIT_EXCEEDED: u64 = 403;
+/// The API's error code for a write in the mode READONLY or IMPORT.
+const NOT_PERMITTED: u64 = 42_205;
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -28,6 +37,8 @@ pub(super) enum RegistryFault {
     /// The response has an error status.
     Status {
         status: StatusCode,
+        /// The registry's own code, from the body.
+        error_code: Option<u64>,
         message: String,
         retry_after: Option<Duration>,
     },
@@ -51,6 +62,32 @@ impl RegistryFault {
         }
     }
 
+    /// Whether the registry objects to the schema itself, so that another request may succeed.
+    pub(super) fn is_invalid_schema(&self) -> bool {
+        self.status() == Some(422) && self.explain_blocked_write("").is_none()
+    }
+
+    /// The error for a write that waits for the registry's administrator, if this is one.
+    fn explain_blocked_write(&self, subject: &str) -> Option<Stop> {
+        let Self::Status {
+            status: StatusCode::UNPROCESSABLE_ENTITY,
+            error_code: Some(code),
+            message,
+            ..
+        } = self
+        else {
+            return None;
+        };
+        let (state, hint) = match *code {
+            LIMIT_EXCEEDED => ("full", FULL_HINT),
+            NOT_PERMITTED => ("read-only", READ_ONLY_HINT),
+            _ => return None,
+        };
+        let problem = format!("schema registry is {state}: cannot change subject \"{subject}\"");
+        let stop = Stop::new(StopKind::RegistryIncompatible, problem);
+        Some(stop.detail(quote_response(message)).hint(hint))
+    }
+
     /// Ranks the faults of several addresses.
     pub(super) fn rank(&self) -> Says {
         match self {
@@ -63,7 +100,14 @@ impl RegistryFault {
         }
     }
 
+    /// Only a full or read-only registry gives a temporary error of the kind
+    /// [`StopKind::RegistryIncompatible`].
     pub(super) fn classify(self, target: RequestTarget<'_>) -> Error {
+        if let RequestTarget::Subject(subject) | RequestTarget::Removal(subject) = target
+            && let Some(stop) = self.explain_blocked_write(subject)
+        {
+            return Error::temporary(stop);
+        }
         match self {
             Self::Credentials(AuthError::Failed(reason)) => {
                 let stop = unreachable(format!("{REGISTRY_LOGIN}: {reason}"));
@@ -93,8 +137,7 @@ impl RegistryFault {
             Self::Status {
                 status, message, ..
             } => {
-                let message = message.trim_end_matches('.');
-                let detail = format!("The registry reports: {message}.");
+                let detail = quote_response(&message);
                 Error {
                     code: match status {
                         StatusCode::CONFLICT => Some(ErrorCode::SchemaConflict),
@@ -106,6 +149,10 @@ impl RegistryFault {
             }
         }
     }
+}
+
+fn quote_response(message: &str) -> String {
+    format!("The registry reports: {}.", message.trim_end_matches('.'))
 }
 
 fn unreachable(message: String) -> Stop {
@@ -161,6 +208,7 @@ mod tests {
         status.map_or(RegistryFault::Unreachable(String::new()), |status| {
             RegistryFault::Status {
                 status: StatusCode::from_u16(status).unwrap(),
+                error_code: None,
                 message: String::new(),
                 retry_after: None,
             }
@@ -188,6 +236,27 @@ mod tests {
             for status in [401, 403] {
                 assert_eq!(permanent(Some(status)), Some(StopKind::RegistryUnreachable));
             }
+        }
+    }
+
+    #[test]
+    fn a_full_or_read_only_registry_is_named_and_retried() {
+        for (status, error_code, expected, is_temporary, is_invalid) in [
+            (422, 403, "is full", true, false),
+            (422, 42_205, "is read-only", true, false),
+            (422, 42_201, "refuses subject", false, true),
+            (403, 403, "refuses subject", false, false),
+        ] {
+            let fault = RegistryFault::Status {
+                status: StatusCode::from_u16(status).unwrap(),
+                error_code: Some(error_code),
+                message: String::new(),
+                retry_after: None,
+            };
+            assert_eq!(fault.is_invalid_schema(), is_invalid, "{fault:?}");
+            let error = fault.classify(RequestTarget::Subject("s"));
+            assert!(error.stop.message.contains(expected), "{}", error.stop);
+            assert_eq!(error.is_temporary, is_temporary, "{}", error.stop);
         }
     }
 

@@ -174,7 +174,8 @@ impl RegistryTransport {
                 .map_err(|why| RegistryFault::Unexpected(why.to_string()));
         }
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let has_code = (body["error_code"].as_u64()).is_some_and(|code| NOT_FOUND.contains(&code));
+        let error_code = body["error_code"].as_u64();
+        let has_code = error_code.is_some_and(|code| NOT_FOUND.contains(&code));
         if status == StatusCode::NOT_FOUND && self.options.requires_error_codes && !has_code {
             let reason = format!("{status} without an error code of the registry");
             return Err(RegistryFault::Unexpected(reason));
@@ -187,6 +188,7 @@ impl RegistryTransport {
         }
         Err(RegistryFault::Status {
             status,
+            error_code,
             message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
             retry_after: retry_after.map(Duration::from_secs),
         })
