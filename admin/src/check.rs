@@ -99,7 +99,9 @@ async fn examine_sides(
     if config.sides.publisher {
         findings.extend(inspect::spool_finding(&producer).await);
     }
-    findings.push(CheckId::RegistryConnection.report(config.reach_registry().await.err()));
+    if config.has_registry() {
+        findings.push(CheckId::RegistryConnection.report(config.reach_registry().await.err()));
+    }
     let mut probe = None;
     let set_up = match config.sides.subscriber {
         true => subscriber(config, &mut probe, &mut findings).await,

@@ -283,19 +283,38 @@ url = "postgres://subscriber/shop"
             "publisher.publication",
             "publisher.slot",
         ];
-        let more = [
-            "kafka.topic",
-            "kafka.bootstrap.servers",
-            "registry.url",
-            "subscriber.url",
-        ];
+        let more = ["kafka.topic", "kafka.bootstrap.servers", "subscriber.url"];
         for name in missing.iter().chain(&more) {
             assert!(
                 text.contains(&format!("key \"{name}\" is missing")),
                 "{name}: {text}"
             );
         }
-        assert!(text.contains("has 8 errors"), "{text}");
+        assert!(text.contains("has 7 errors"), "{text}");
+    }
+
+    #[test]
+    fn only_an_avro_export_and_the_other_registry_keys_need_a_registry() {
+        let text = SMALLEST.replace("[registry]\nurl = \"http://127.0.0.1:8081\"\n", "");
+        for (settings, expected) in [
+            ("", None),
+            ("export.topic_prefix=e export.format=json", None),
+            ("export.topic_prefix=e", Some("An Avro export needs")),
+            ("registry.token=t", Some("\"registry.token\" requires")),
+            ("registry.url=", Some("\"registry.url\"")),
+        ] {
+            let arguments = Vec::from_iter(settings.split_whitespace());
+            let outcome = read(&text, &arguments);
+            if let Some(expected) = expected {
+                let invalid = outcome.expect_err(settings).to_string();
+                assert!(invalid.contains(expected), "{settings}: {invalid}");
+            } else {
+                let config = outcome.expect(settings);
+                assert!(!config.has_registry(), "{settings}");
+                let reverse = config.given.reverse().validate("the way back").unwrap();
+                assert!(!reverse.has_registry(), "{settings}");
+            }
+        }
     }
 
     #[test]

@@ -77,12 +77,8 @@ async fn check_lane(config: &Config, has_registry: bool) -> Vec<Finding> {
             Err(stop) => findings.push(Finding::error(RECORDS, stop)),
         }
     }
-    if has_registry {
-        let schemas = async {
-            sample
-                .check_schemas(&config.registry(&kafka.topic)?, applied)
-                .await
-        };
+    if has_registry && let Some(registry) = config.registry(&kafka.topic).transpose() {
+        let schemas = async { sample.check_schemas(&registry?, applied).await };
         findings.push(
             schemas
                 .await

@@ -231,14 +231,17 @@ fn toggle_suffix(name: &str, suffix: &str) -> String {
 }
 
 /// Whether a variable adds to another stream's file what files often lack: the salt, or the access
-/// to Kafka and the registry.
+/// to Kafka and to the registry, if that stream has one.
 pub(super) fn completes_other_file(text: &str, variable: &str) -> bool {
     let given = super::raw::read("", [(variable.to_owned(), String::new())], []);
     given.entries.keys().any(|name| {
         let is_property = name.starts_with("kafka.") && key::find(name).is_none();
-        (is_property || name.starts_with("registry.") || name == "export.hash_salt")
+        let in_file = super::raw::read(text, [], []).entries;
+        let has_registry = in_file.contains_key("registry.url")
+            || std::env::var_os("WALBRAID_REGISTRY_URL").is_some();
+        (is_property || has_registry && name.starts_with("registry.") || name == "export.hash_salt")
             && !DERIVED_NAMES.contains(&name.as_str())
-            && !super::raw::read(text, [], []).entries.contains_key(name)
+            && !in_file.contains_key(name)
     })
 }
 

@@ -21,10 +21,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use walbraid_export::ExportConfig;
-use walbraid_kafka::registry::RegistryClient;
 use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
 use walbraid_reader::config::{self as consumer, Pattern, PatternError};
-use walbraid_schemas::Stop;
 use walbraid_wire::{ConnectOptions, Environment};
 
 use self::cutover::CutoverSettings;
@@ -80,20 +78,6 @@ impl Config {
     /// The export, if this configuration has one and no subscriber.
     pub fn lone_export(&self) -> Option<&ExportConfig> {
         self.export.as_ref().filter(|_| !self.sides.subscriber)
-    }
-
-    /// A registry client for the subjects of `topic`.
-    pub fn registry(&self, topic: &str) -> Result<RegistryClient, Stop> {
-        RegistryClient::new(
-            &self.producer.registry,
-            &self.producer_options.registry,
-            topic,
-        )
-    }
-
-    /// Checks that the registry responds and accepts the credentials.
-    pub(crate) async fn reach_registry(&self) -> Result<(), Stop> {
-        Ok(self.registry(&self.producer.kafka.topic)?.reach().await?)
     }
 }
 
@@ -559,6 +543,8 @@ impl ConfigValidator {
             (None, KeyPresence::Default(text)) => (RawValue::Text(text.to_owned()), None),
             (None, KeyPresence::Optional) => return None,
             (None, KeyPresence::Required) if self.sides.omits(name) => return None,
+            // The `registry` module decides whether this configuration needs it.
+            (None, KeyPresence::Required) if name == registry::URL => return None,
             (None, KeyPresence::Required) => {
                 let hint = (name == "publisher.url" && self.given("subscriber.url")).then_some(
                     "This command needs the publisher; \"wait --lsn\" and \"status\" do not.",

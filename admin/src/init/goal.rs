@@ -6,7 +6,7 @@ use walbraid_schemas::{Stop, StopKind};
 use super::request::{SCHEMA_MAP_KEY, SqlRequest};
 use crate::config::Config;
 use crate::config::draft::ConfigDraft;
-use crate::options::init::{EXAMPLE_SUBSCRIBER, InitArgs, StreamGoal};
+use crate::options::init::{EXAMPLE_REGISTRY, EXAMPLE_SUBSCRIBER, InitArgs, StreamGoal};
 
 const PASSWORD_CHARS: usize = 32;
 const SUBJECT: &str = "the configuration";
@@ -24,6 +24,7 @@ pub fn write_configuration(
         let mut draft = draft_goals(options);
         draft.override_keys(settings)?;
         choose_streaming(&mut draft);
+        choose_registry(&mut draft);
         let config = draft.validate(SUBJECT)?;
         refuse_contradictions(options, &config)?;
         if !config.schema_map().is_empty() {
@@ -60,7 +61,6 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
         ("publisher.keyless_tables", "full"),
         ("kafka.bootstrap.servers", &options.kafka),
         ("kafka.topic", &topic),
-        ("registry.url", &options.registry),
     ];
     if !options.no_ddl {
         keys.push(("ddl.mode", "replicate"));
@@ -89,6 +89,9 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
     }
     keys.into_iter()
         .for_each(|(key, text)| draft.set(key, text));
+    if let Some(url) = &options.registry {
+        draft.set("registry.url", url.as_str());
+    }
     if let Some(url) = &options.standby {
         draft.set("publisher.standby_url", url.as_str());
     }
@@ -106,6 +109,15 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
 fn choose_streaming(draft: &mut ConfigDraft) {
     if draft.get("publisher.streaming").is_none() && draft.get("export.topic_prefix").is_none() {
         draft.set("publisher.streaming", "auto");
+    }
+}
+
+/// Gives an Avro export an address to edit, because it cannot run without a registry.
+fn choose_registry(draft: &mut ConfigDraft) {
+    let is_avro_export = draft.get("export.topic_prefix").is_some()
+        && draft.get("export.format").as_deref() != Some("json");
+    if is_avro_export && draft.get("registry.url").is_none() {
+        draft.set("registry.url", EXAMPLE_REGISTRY);
     }
 }
 

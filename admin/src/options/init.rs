@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use super::SqlServer;
 
 pub(crate) const EXAMPLE_SUBSCRIBER: &str = "postgres://walbraid@subscriber.example/app";
+pub(crate) const EXAMPLE_REGISTRY: &str = "http://registry.example:8081";
 
 /// Options of `init`.
 #[derive(Debug, Args)]
@@ -52,13 +53,13 @@ pub struct InitArgs {
     /// Kafka's bootstrap servers
     #[arg(long, value_name = "HOST:PORT", default_value = "kafka.example:9092")]
     pub kafka: String,
-    /// The schema registry
-    #[arg(
-        long,
-        value_name = "URL",
-        default_value = "http://registry.example:8081"
-    )]
-    pub registry: String,
+    /// The schema registry.
+    #[arg(long, value_name = "URL")]
+    #[arg(help = format!(
+        "The schema registry. Only an Avro export needs one, and only it gets the default \
+         [default: {EXAMPLE_REGISTRY}]"
+    ))]
+    pub registry: Option<String>,
     /// An existing publication [default: the publisher's SQL creates one]
     #[arg(long, value_name = "NAME")]
     pub publication: Option<String>,

@@ -5,9 +5,11 @@
 //!
 //! Kafka gives a user without privileges the same error for a hidden roster as for a missing one.
 //! So joining also creates a subject in the schema registry, which every teardown can read.
+//! Without a registry, a hidden roster leaves the question open, and the teardown refuses.
 
 use walbraid_kafka::snapshot::{Roster, Subscriber};
 use walbraid_producer::join;
+use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind, names};
@@ -179,6 +181,9 @@ pub(crate) async fn find_shared_stream(
             config.consumer.group_id()
         )));
     }
+    if subscribers.is_empty() {
+        refuse_unrecorded_join(config).await?;
+    }
     Ok((producer_stream, incarnation))
 }
 
@@ -228,15 +233,17 @@ pub(crate) async fn register_founder(config: &Config, entry: Subscriber) -> Resu
 pub(crate) async fn register_entry(config: &Config, entry: Subscriber) -> Result<(), Stop> {
     let (roster, mut first) = (roster(config), Subscriber::default());
     (first.id, first.producer_stream) = (FIRST.to_owned(), entry.producer_stream.clone());
-    let mut entries = Vec::from_iter(roster.read().await?.is_empty().then_some(first));
+    let is_first_join = roster.read().await?.is_empty();
+    if is_first_join {
+        refuse_unrecorded_join(config).await?;
+    }
+    let mut entries = Vec::from_iter(is_first_join.then_some(first));
     entries.push(entry);
     roster.write(&entries).await?;
     let topic = &config.producer.kafka.topic;
     let subject = names::table_subject(topic, SHARED.0, SHARED.1);
-    if let Err(error) = config
-        .registry(topic)?
-        .register(&subject, SHARED_AVRO)
-        .await
+    if let Some(registry) = config.registry(topic)?
+        && let Err(error) = registry.register(&subject, SHARED_AVRO).await
     {
         tracing::warn!(
             event = "shared_slot_not_recorded",
@@ -249,6 +256,36 @@ pub(crate) async fn register_entry(config: &Config, entry: Subscriber) -> Result
     Ok(())
 }
 
+/// Whether the topic's newest record has an id of a registry; `None` if there is no record.
+async fn detect_producer_registry(config: &Config) -> Result<Option<bool>, Stop> {
+    let kafka = &config.producer.kafka;
+    if Box::pin(topic::find(kafka)).await?.is_none() {
+        return Ok(None);
+    }
+    let newest = Box::pin(reader::inspect(kafka)).await?.newest;
+    Ok(newest.map(|record| record.schema_id >= 0))
+}
+
+/// Fails if the first subscriber's teardown would look for a subject that this join cannot create.
+async fn refuse_unrecorded_join(config: &Config) -> Result<(), Stop> {
+    if config.has_registry() || detect_producer_registry(config).await? != Some(true) {
+        return Ok(());
+    }
+    let message = "the stream uses a schema registry, but \"registry.url\" is not set";
+    Err(Stop::new(StopKind::Usage, message)
+        .detail("The registry must record that the slot is shared.")
+        .hint("Copy the producer's [registry] section, and repeat this command."))
+}
+
+/// The error for a hidden roster that no subject can stand in for.
+fn refuse_hidden_roster(roster: &Roster) -> Stop {
+    let name = roster.name();
+    let message = format!("cannot tell whether the slot is shared: topic \"{name}\" needs READ");
+    Stop::new(StopKind::KafkaAuthorization, message)
+        .detail("Without that ACL, Kafka does not reveal whether this list of subscribers exists.")
+        .hint("Grant READ and WRITE on that name. The topic need not exist.")
+}
+
 /// The stream's subscribers; none if it was never shared. Fails if that cannot be established.
 pub(crate) async fn subscribers(config: &Config) -> Result<Vec<Subscriber>, Stop> {
     let (roster, topic) = (roster(config), &config.producer.kafka.topic);
@@ -256,12 +293,23 @@ pub(crate) async fn subscribers(config: &Config) -> Result<Vec<Subscriber>, Stop
     if !subscribers.is_empty() {
         return Ok(subscribers);
     }
+    let is_hidden = roster.is_hidden().await?;
+    let Some(registry) = config.registry(topic)? else {
+        if is_hidden {
+            return Err(refuse_hidden_roster(&roster));
+        }
+        return Ok(subscribers);
+    };
     let subject = names::table_subject(topic, SHARED.0, SHARED.1);
-    let found = config.registry(topic)?.schemas_of(&subject).await;
+    let found = registry.schemas_of(&subject).await;
     if found.as_ref().is_ok_and(Vec::is_empty) {
+        // Those who joined a stream without a registry have left no subject.
+        if is_hidden && detect_producer_registry(config).await? == Some(false) {
+            return Err(refuse_hidden_roster(&roster));
+        }
         return Ok(subscribers);
     }
-    let (kind, problem) = match (found, roster.is_hidden().await?) {
+    let (kind, problem) = match (found, is_hidden) {
         (Err(_), false) => return Ok(subscribers),
         (Err(error), true) => return Err(error.stop),
         (Ok(_), true) => (StopKind::KafkaAuthorization, "needs READ and WRITE"),

@@ -1,10 +1,12 @@
-//! Validates the `[registry]` section.
+//! Validates the `[registry]` section, which only an Avro export needs.
 
 use walbraid_kafka::auth::{Oidc, Secret, TokenSource};
-use walbraid_kafka::registry::RegistryOptions;
-use walbraid_schemas::Registry;
+use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
+use walbraid_schemas::{Registry, Stop};
 
-use super::ConfigValidator;
+use super::{Config, ConfigValidator};
+
+pub(super) const URL: &str = "registry.url";
 
 /// At most one key of each group may be set.
 const EXCLUSIVE: &[&[&str]] = &[
@@ -30,11 +32,53 @@ const REQUIRES: &[(&str, &[&str])] = &[
     ("oidc_client_id", &["oidc_token_url"]),
 ];
 
-/// The addresses and basic authentication.
+impl Config {
+    pub(crate) fn has_registry(&self) -> bool {
+        !self.producer.registry.urls.is_empty()
+    }
+
+    /// A client for the subjects of `topic`, if a registry is configured.
+    pub fn registry(&self, topic: &str) -> Result<Option<RegistryClient>, Stop> {
+        let options = &self.producer_options.registry;
+        RegistryClient::open_optional(&self.producer.registry, options, topic)
+    }
+
+    /// Checks that the registry, if there is one, responds and accepts the credentials.
+    pub(crate) async fn reach_registry(&self) -> Result<(), Stop> {
+        if let Some(registry) = self.registry(&self.producer.kafka.topic)? {
+            registry.reach().await?;
+        }
+        Ok(())
+    }
+}
+
+/// Refuses the settings that cannot work without a registry.
+fn refuse_missing_url(check: &mut ConfigValidator) {
+    let find_key = |section: &str| {
+        let mut names = check.entries.keys();
+        names.find(|name| name.starts_with(section)).cloned()
+    };
+    let has_export = find_key("export.").is_some();
+    let other_key = find_key("registry.");
+    if has_export && check.text("export.format") == "avro" {
+        let hint = "An Avro export needs a schema registry. A new export can use \
+                    \"export.format\" = \"json\" instead.";
+        check.refuse(None, format!("key \"{URL}\" is missing"), Some(hint));
+    } else if let Some(name) = other_key {
+        let message = format!("key \"{name}\" requires \"{URL}\"");
+        let hint = "Set the URL, or remove all keys of [registry] to run without a registry.";
+        check.refuse(Some(&name), message, Some(hint));
+    }
+}
+
+/// The addresses, of which there may be none, and basic authentication.
 pub(super) fn connection(check: &mut ConfigValidator) -> Registry {
-    let urls = check.list("registry.url");
+    if !check.given(URL) {
+        refuse_missing_url(check);
+    }
+    let urls = check.list(URL);
     for url in &urls {
-        require_http(check, "registry.url", url);
+        require_http(check, URL, url);
     }
     let user = check.optional("registry.username");
     if user.is_some() != secret(check, "registry.password").is_some() {
