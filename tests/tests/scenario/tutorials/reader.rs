@@ -38,6 +38,10 @@ SELECT concat_ws(' ', oid::regclass, relkind, relowner::regrole, relreplident, r
 FROM pg_class c WHERE relnamespace = 'public'::regnamespace
 UNION ALL SELECT extname || ' ' || extowner::regrole FROM pg_extension ORDER BY 1";
 
+/// Replaces a migration's goal to add an export, whose Avro needs the registry.
+pub(super) const WITH_EXPORT: &str =
+    "--goal migration,export --registry http://registry.example:8081";
+
 /// The servers on which a tutorial runs.
 pub(super) enum TutorialBed {
     Separate(Box<Bed>),

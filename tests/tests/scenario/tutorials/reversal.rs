@@ -10,7 +10,7 @@ mod long {
     use crate::ddl::replicating;
     use crate::ddl_commands::assert_has;
     use crate::export::reader::FoldingReader;
-    use crate::tutorials::reader::TutorialReader;
+    use crate::tutorials::reader::{TutorialReader, WITH_EXPORT};
     use crate::tutorials::{WORK, await_exit};
 
     const REVERSE: &str = "walbraid cutover --quiet-period 0 --reverse";
@@ -148,7 +148,7 @@ mod long {
     #[tokio::test]
     async fn the_export_continues_through_two_reversals() {
         let mut reader = TutorialReader::open("migration.md", None).await;
-        reader.adapt("--goal migration", "--goal migration,export");
+        reader.adapt("--goal migration", WITH_EXPORT);
         reader.follow_until("walbraid wait").await;
         let urls = [
             reader.bed.subscriber_url.clone(),
@@ -198,9 +198,9 @@ mod long {
                           folded text GENERATED ALWAYS AS (lower(secret)) STORED)";
         let application = reader.open_application(&reader.bed.publisher_url).await;
         application.run(create).await;
-        let goals = "--goal migration,export --whole-rows \
-                     --set export.mask_columns=public.people.secret=4";
-        reader.adapt("--goal migration", goals);
+        let goals =
+            format!("{WITH_EXPORT} --whole-rows --set export.mask_columns=public.people.secret=4");
+        reader.adapt("--goal migration", &goals);
         reader.follow_until("walbraid wait").await;
         let cutover = "walbraid cutover --quiet-period 0 --reverse";
         let waiver = "--accept reader:public.people";
@@ -220,7 +220,7 @@ mod long {
     #[tokio::test]
     async fn the_own_export_moves_without_a_way_back() {
         let mut reader = TutorialReader::open("migration.md", None).await;
-        reader.adapt("--goal migration", "--goal migration,export");
+        reader.adapt("--goal migration", WITH_EXPORT);
         reader.follow_until("walbraid wait").await;
         let refused = reader.type_command("walbraid cutover --check").await;
         assert_has(&refused.expect(8).stdout, &["--accept reader:export"]);

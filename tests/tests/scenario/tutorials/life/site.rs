@@ -15,7 +15,7 @@ use super::operator::{SiteOperator, find_command, list_commands};
 use super::shop::{self, EXPORT_OPTIONS, SalesClient};
 use super::topics::ExportedTopics;
 use crate::ddl_commands::{as_role, assert_has};
-use crate::tutorials::reader::{CREATE_ADMIN, TutorialReader};
+use crate::tutorials::reader::{CREATE_ADMIN, TutorialReader, WITH_EXPORT};
 
 const OLD_MAJOR: u32 = 15;
 const NEW_MAJOR: u32 = 18;
@@ -155,7 +155,7 @@ impl LivingSite {
         };
         let mut init = find_command(page, "walbraid init");
         if self.plan.has_own_export {
-            let goals = format!("--goal migration,export --whole-rows {EXPORT_OPTIONS}");
+            let goals = format!("{WITH_EXPORT} --whole-rows {EXPORT_OPTIONS}");
             init = init.replace("--goal migration", &goals);
         }
         self.operator.run_command(&init).await;

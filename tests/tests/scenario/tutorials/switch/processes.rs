@@ -6,7 +6,7 @@ mod long {
     use crate::ddl_commands::assert_has;
     use crate::export::reader::FoldingReader;
     use crate::tutorials::WORK;
-    use crate::tutorials::reader::TutorialReader;
+    use crate::tutorials::reader::{TutorialReader, WITH_EXPORT};
     use crate::tutorials::switch::{COMPLETE, is_open};
 
     const SWITCH: &str = "walbraid cutover --switch --reverse --set cutover.pause_limit=60s \
@@ -20,7 +20,7 @@ mod long {
     #[tokio::test]
     async fn separate_processes_end_with_the_switch_and_the_clean_up_keeps_the_export() {
         let mut reader = TutorialReader::open("migration.md", None).await;
-        reader.adapt("--goal migration", "--goal migration,export");
+        reader.adapt("--goal migration", WITH_EXPORT);
         reader.follow_until("walbraid wait").await;
         reader.background.take().unwrap().terminate().await;
         let file = reader.locate("walbraid.toml");
