@@ -4,6 +4,7 @@ pub mod goal;
 pub mod grants;
 pub(crate) mod publication;
 pub mod request;
+mod retention;
 pub(crate) mod reverse;
 pub mod script;
 mod undo;
