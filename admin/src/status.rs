@@ -18,6 +18,7 @@ pub mod lane;
 pub mod out_of_sync;
 mod prepared;
 pub mod report;
+pub mod retention;
 mod silence;
 pub mod stages;
 mod stall_cause;
@@ -62,6 +63,7 @@ use failover::FailoverReport;
 use lane::LaneReport;
 use prepared::{OnPublisher, PreparedSummary};
 use report::StreamReport;
+use retention::RetentionReport;
 use stall_cause::StallFacts;
 use standby::StandbyReport;
 
@@ -70,6 +72,7 @@ pub struct PublisherStatus {
     pub lsn: Lsn,
     pub now: SystemTime,
     pub prepared: Vec<OnPublisher>,
+    oldest_prepare_time: Option<SystemTime>,
     /// The time up to which the producer reports that everything is in the topic.
     watermark: Option<SystemTime>,
     stall: StallFacts,
@@ -125,6 +128,8 @@ pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
         lane.note_passed(&applied);
     }
     Box::pin(report.read_reader_lags()).await;
+    let retention = Box::pin(RetentionReport::read(&report)).await;
+    report.retention = retention;
     Ok(report)
 }
 
@@ -204,6 +209,7 @@ impl<'a> StreamReport<'a> {
             lag_limit: stages::DEFAULT_LAG_LIMIT,
             producer_lag: None,
             export_lag: None,
+            retention: None,
             subscriber,
             publisher,
             export: export.ok().flatten(),
@@ -442,6 +448,7 @@ async fn ask_publisher(
         lsn,
         now,
         prepared: prepared::on_publisher(&publisher).await?,
+        oldest_prepare_time: prepared::read_oldest_time(&publisher).await?,
         watermark: None,
         stall: StallFacts::default(),
         jobs: JobTable::read(&publisher).await?,

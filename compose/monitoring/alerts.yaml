@@ -142,6 +142,17 @@ groups:
           summary: >-
             Stream {{ $labels.stream }} is not known to be healthy. The status page and
             `walbraid status` list its problems.
+      # The range bridges reports in which a reader's position is unknown.
+      - alert: WalbraidRetentionAtRisk
+        expr: >-
+          max by (stream, reader) (last_over_time(walbraid_stream_retention_used_ratio[10m])) >= 0.6
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            In stream {{ $labels.stream }}, {{ $labels.reader }} uses
+            {{ $value | humanizePercentage }} of the topic's retention. Let it catch up, or raise
+            the retention before Kafka deletes its backlog.
       - alert: WalbraidSwitchInterrupted
         expr: max by (stream) (walbraid_stream_switch_interrupted) == 1
         for: 30s

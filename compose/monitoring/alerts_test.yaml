@@ -330,3 +330,23 @@ tests:
         eval_time: 13m
         exp_samples:
           - {labels: '{alertname="WalbraidFailoverAtRisk", stream="lost"}', value: 1}
+
+  - name: retention that approaches a stopped reader, but not an idle or a delayed one
+    interval: 1m
+    input_series:
+      - series: walbraid_stream_retention_used_ratio{stream="shop", reader="stopped"}
+        values: 0.58+0.01x10
+      - series: walbraid_stream_retention_used_ratio{stream="shop", reader="at times unknown"}
+        values: 0.7x6 stale 0.7 0.7 stale
+      - series: walbraid_stream_retention_used_ratio{stream="shop", reader="idle"}
+        values: 0x10
+      - series: walbraid_stream_retention_used_ratio{stream="shop", reader="delayed"}
+        values: 0.5x10
+      - series: walbraid_stream_retention_used_ratio{stream="shop", reader="caught up"}
+        values: 0.9x8 0 0
+    promql_expr_test:
+      - expr: count by (alertname, reader) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WalbraidRetentionAtRisk", reader="stopped"}', value: 1}
+          - {labels: '{alertname="WalbraidRetentionAtRisk", reader="at times unknown"}', value: 1}

@@ -4,6 +4,8 @@
 //! On the subscriber one costs its place in the store. On the publisher it keeps its locks, holds
 //! back what vacuum may remove, and the WAL that the slot needs.
 
+use std::time::SystemTime;
+
 use serde_json::{Value, json};
 use walbraid_producer::inspect;
 use walbraid_schemas::Stop;
@@ -43,6 +45,13 @@ pub(super) async fn on_publisher(publisher: &Session) -> Result<Vec<OnPublisher>
         .into_iter()
         .map(one)
         .collect())
+}
+
+/// When the oldest of them was prepared.
+pub(super) async fn read_oldest_time(publisher: &Session) -> Result<Option<SystemTime>, Stop> {
+    let select = "SELECT min(prepared) AS oldest FROM pg_catalog.pg_prepared_xacts \
+                  WHERE database = current_database()";
+    Ok(publisher.fetch_one(select, &[]).await?.get("oldest"))
 }
 
 impl PreparedSummary {

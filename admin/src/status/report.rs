@@ -7,10 +7,12 @@ use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use walbraid_producer::log::reader::LaneEnd;
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::export::ExportReport;
 use super::failover::FailoverReport;
 use super::lane::{LaneReport, count_millis, describe_lag};
+use super::retention::RetentionReport;
 use super::silence::ProducerLag;
 use super::standby::StandbyReport;
 use super::verdict::StreamVerdict;
@@ -41,6 +43,8 @@ pub struct StreamReport<'a> {
     pub export: Option<ExportReport>,
     pub failover: FailoverReport,
     pub standby: Option<StandbyReport>,
+    /// `None` if the topic's settings cannot be read.
+    pub retention: Option<RetentionReport>,
     pub(super) awaited_clone: Option<AwaitedClone>,
     /// Why the registry cannot be used, if it cannot.
     pub(super) registry_away: Option<Stop>,
@@ -125,6 +129,18 @@ impl StreamReport<'_> {
         }
     }
 
+    /// The topic's limits, and the share of them that each reader uses.
+    pub fn describe_retention(&self) -> String {
+        let retention = self.retention.as_ref();
+        retention.map_or_else(|| "unknown".to_owned(), RetentionReport::describe)
+    }
+
+    /// One warning for each reader whose records may soon expire.
+    pub fn list_retention_warnings(&self) -> Vec<Reason> {
+        let retention = self.retention.as_ref();
+        retention.map_or_else(Vec::new, RetentionReport::list_warnings)
+    }
+
     fn is_catching_up(&self) -> Option<bool> {
         Some(self.state.slot.as_ref()?.is_catching_up)
     }
@@ -189,6 +205,7 @@ impl StreamReport<'_> {
             "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
             "failover": self.failover.to_json(),
             "standby": self.standby.as_ref().map(StandbyReport::to_json),
+            "retention": self.retention.as_ref().map(RetentionReport::to_json),
             "phase": self.name_phase(),
             "end": self.ending().map(StreamEnding::to_json),
             "awaited_clone": self.awaited_clone.as_ref().map(AwaitedClone::to_json),

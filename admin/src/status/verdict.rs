@@ -141,6 +141,8 @@ impl StreamVerdict {
         verdict.judge_jobs(report);
         verdict.judge_export(report);
         verdict.remarks.extend(report.failover.remark());
+        let warnings = report.list_retention_warnings().into_iter();
+        verdict.remarks.extend(warnings.map(|one| one.message));
         verdict.problems.sort_by_key(|problem| problem.kind);
         verdict
     }

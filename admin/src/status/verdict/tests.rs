@@ -29,6 +29,7 @@ fn check(has_publisher: bool, change: fn(&mut StreamReport<'_>), expected: &str)
         lag_limit: Duration::from_secs(60),
         producer_lag: Some(ProducerLag::default()),
         export_lag: None,
+        retention: None,
         state: StreamState::default(),
         ends: Ok(Vec::new()),
         lanes: vec![lane()],

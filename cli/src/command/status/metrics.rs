@@ -7,9 +7,12 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use walbraid_admin::status::health::StreamHealth;
 use walbraid_admin::status::report::StreamReport;
+use walbraid_admin::status::retention::RetentionReport;
 use walbraid_admin::status::verdict::StreamVerdict;
+use walbraid_reader::metrics::label::LabelText;
 
 type StageLabels = [(&'static str, &'static str); 1];
+type ReaderLabels = [(&'static str, LabelText); 1];
 
 /// The verdict and the lags of the last report.
 #[derive(Default)]
@@ -17,6 +20,7 @@ pub(super) struct StreamMetrics {
     healthy: Gauge,
     switch_interrupted: Gauge,
     lag_seconds: Family<StageLabels, Gauge<f64, AtomicU64>>,
+    retention_used_ratio: Family<ReaderLabels, Gauge<f64, AtomicU64>>,
 }
 
 impl StreamMetrics {
@@ -35,7 +39,20 @@ impl StreamMetrics {
         );
         let help = "Time for which committed work has waited for the stage; absent if unknown";
         registry.register("lag_seconds", help, metrics.lag_seconds.clone());
+        let help = "Share of the topic's retention that the reader uses; absent if unknown";
+        let ratios = metrics.retention_used_ratio.clone();
+        registry.register("retention_used_ratio", help, ratios);
         metrics
+    }
+
+    fn update_retention(&self, retention: Option<&RetentionReport>) {
+        self.retention_used_ratio.clear();
+        for (name, ratio) in retention.map_or_else(Vec::new, RetentionReport::list_ratios) {
+            let labels = [("reader", LabelText::from(name))];
+            if let Some(ratio) = ratio {
+                self.retention_used_ratio.get_or_create(&labels).set(ratio);
+            }
+        }
     }
 
     /// Without a report, nothing is known.
@@ -48,6 +65,7 @@ impl StreamMetrics {
             let is_interrupted = switch.is_some_and(|one| one.needs_repetition());
             self.switch_interrupted.set(i64::from(is_interrupted));
         }
+        self.update_retention(report.and_then(|report| report.retention.as_ref()));
         let Some(report) = report else {
             return self.lag_seconds.clear();
         };

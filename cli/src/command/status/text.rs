@@ -69,6 +69,7 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
             print_indented(&reason.text());
         }
     }
+    print_retention(report, is_verbose);
     let is_lagging = |(_, lag): &(&str, Option<Duration>)| *lag >= Some(STAGE_LAG_MIN);
     if is_verbose || report.list_stage_lags().iter().any(is_lagging) {
         line(format_args!(
@@ -97,6 +98,15 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     if let Some(export) = &report.export {
         let lines = export.describe(report.topic_lsn(), is_verbose);
         lines.iter().for_each(line);
+    }
+}
+
+fn print_retention(report: &StreamReport<'_>, is_verbose: bool) {
+    if is_verbose || report.retention.as_ref().is_none_or(|one| one.is_limited()) {
+        line(format_args!("retention: {}", report.describe_retention()));
+    }
+    for warning in report.list_retention_warnings() {
+        print_indented(&warning.text());
     }
 }
 

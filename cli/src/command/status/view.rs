@@ -75,6 +75,10 @@ pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
         view.problems
             .extend(risks.map(|one| explain("failover", Some(one))));
     }
+    view.facts.push(("Retention", report.describe_retention()));
+    for warning in report.list_retention_warnings() {
+        view.problems.push(explain("retention", Some(warning)));
+    }
     if report.config.lone_export().is_none() {
         let unknown = || PagePanel::with_note("Unknown: the subscriber was not reached.");
         let describe = |panel: fn(&SubscriberStatus) -> PagePanel| {

@@ -1,0 +1,120 @@
+//! `status` warns before the topic's retention reaches a reader, also one that is stopped.
+
+mod long {
+    use std::io::{Read, Write};
+    use std::net::TcpStream;
+
+    use serde_json::Value;
+    use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::log::event;
+    use walbraid_tests::process::Process;
+    use walbraid_tests::wait::{PATIENCE, until};
+
+    const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
+
+    /// Waits until the named readers have a warning, and the others of the three need no records.
+    async fn await_warnings(pipeline: &Pipeline, names: &[&str]) {
+        until(
+            &format!("status warns of {names:?}"),
+            PATIENCE,
+            async || {
+                let status = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
+                let status: Value = serde_json::from_str(&status).unwrap();
+                let readers = status["retention"]["readers"].as_array()?;
+                let warnings = status["retention"]["warnings"].as_array()?;
+                let is_expected = |reader: &Value| {
+                    let ratio = reader["used_ratio"].as_f64();
+                    if names.iter().any(|name| reader["name"] == *name) {
+                        ratio >= Some(0.6)
+                    } else {
+                        ratio == Some(0.0)
+                    }
+                };
+                let is_complete = readers.len() == 3 && warnings.len() == names.len();
+                (is_complete && readers.iter().all(is_expected)).then_some(())
+            },
+        )
+        .await;
+    }
+
+    async fn await_metric(pipeline: &Pipeline, reader: &str) {
+        let page = Process::start(&pipeline.config, &["status", "--listen", "127.0.0.1:0"]);
+        page.wait_for_log(event("status_page_served")).await;
+        let log = page.log().join("\n");
+        let rest = log.split_once("served at http://").unwrap().1;
+        let address = rest.split(['/', ' ', '\n']).next().unwrap();
+        let label = format!("reader=\"{reader}\"}} ");
+        until(
+            "the metric reaches the alert's limit",
+            PATIENCE,
+            async || {
+                let mut socket = TcpStream::connect(address).ok()?;
+                let mut text = String::new();
+                socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
+                socket.read_to_string(&mut text).ok()?;
+                let (series, value) = text.lines().find_map(|line| line.split_once(&label))?;
+                assert!(series.starts_with("walbraid_stream_retention_used_ratio{"));
+                (value.parse::<f64>().ok()? >= 0.6).then_some(())
+            },
+        )
+        .await;
+        page.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn retention_threatens_only_the_stopped_readers_that_have_a_backlog() {
+        let bed = Bed::new().await;
+        let other = Bed::new().await;
+        bed.both(TABLE).await;
+        other.subscriber().await.run(TABLE).await;
+        let mut config = bed.config();
+        // The heartbeats keep the only segment new, so Kafka deletes nothing.
+        config.set("producer", "heartbeat_idle_interval_ms", 1_000);
+        config.text("export", "topic_prefix", &bed.name);
+        let mut first = bed.pipeline_with(&config).await;
+        let exporter = Process::start(&first.config, &["export"]);
+        first.catch_up().await;
+        let mut config = other.config();
+        config
+            .text("publisher", "url", &bed.publisher_url)
+            .text("publisher", "slot", &bed.name)
+            .text("kafka", "topic", &bed.topic.name);
+        let mut second = other.not_set_up(&config);
+        second.run(&["setup"]).await.expect(0);
+        second.start_consumer();
+        let publisher = bed.publisher().await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        first.catch_up().await;
+        second.catch_up().await;
+        let check = first.run(&["check"]).await.expect(0).stdout;
+        let note = check.lines().find(|line| line.contains("records forever"));
+        assert!(note.is_some_and(|line| line.contains("roughly")), "{check}");
+
+        let own = format!("subscriber walbraid.{}", bed.name);
+        let further = format!("subscriber walbraid.{}", other.name);
+        let export = format!("export {}", bed.name);
+        bed.topic.configure("retention.ms", "20000").await;
+        await_warnings(&first, &[]).await;
+        second.consumer.take().unwrap().terminate().await;
+        publisher.run("INSERT INTO t VALUES (2)").await;
+        first.catch_up().await;
+        exporter.terminate().await;
+        first.consumer.take().unwrap().terminate().await;
+        await_warnings(&first, &[&further]).await;
+
+        publisher.run("INSERT INTO t VALUES (3)").await;
+        await_warnings(&first, &[&own, &further, &export]).await;
+        await_metric(&first, &own).await;
+
+        // This also resets retention.ms to the broker's default.
+        bed.topic.configure("retention.bytes", "100").await;
+        until("status names the size limit", PATIENCE, async || {
+            let text = first.run(&["status"]).await.expect(0).stdout;
+            text.contains("topic's retention.bytes").then_some(())
+        })
+        .await;
+        first.start_consumer();
+        await_warnings(&first, &[&further, &export]).await;
+        first.terminate().await;
+    }
+}
