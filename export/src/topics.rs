@@ -11,7 +11,7 @@ use rdkafka::admin::AdminClient;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use walbraid_kafka::client::{self, Client, LastError, TopicDescription};
 use walbraid_kafka::error::{classify, classify_call};
-use walbraid_kafka::topic::{TopicRefusal, TopicResponse, find_twice};
+use walbraid_kafka::topic::{TopicRefusal, TopicResponse, TopicSpec, find_twice};
 use walbraid_kafka::{Error, topic};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
@@ -24,22 +24,22 @@ pub use compaction::check_state_topic;
 
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const PROPAGATION_POLL: Duration = Duration::from_millis(5);
-/// Limits one request. A controller refuses one that needs over 10,000 metadata records.
-const BATCH_TOPICS_MAX: usize = 200;
-const BATCH_PARTITIONS_MAX: usize = 1_000;
-
-/// The state topic gets a record and a transaction marker with every commit. Compaction removes
-/// both only from closed segments, and the markers only after `delete.retention.ms`.
-const STATE_SETTINGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact"),
-    ("segment.bytes", "8388608"),
-    ("delete.retention.ms", "600000"),
-];
 
 /// The privileges of an export.
-pub(crate) const PRIVILEGES_HINT: &str = "An export needs READ on the stream's topics and WRITE on \
-    its control topic, and CREATE, READ and WRITE on its table topics and its state topic. Under \
-    the name of the latter, it needs READ on the group and WRITE on the transactional id.";
+pub(crate) const PRIVILEGES_HINT: &str = "Ask the Kafka administrator for the topics and ACLs that \
+    \"walbraid init --print-kafka\" lists. Creating a topic needs CREATE.";
+
+impl ExportConfig {
+    /// The partitions and settings of a new topic for events.
+    #[doc(hidden)]
+    pub fn specify_event_topic(&self) -> TopicSpec {
+        TopicSpec::for_events(
+            self.partitions,
+            self.replication_factor,
+            self.message_bytes_max,
+        )
+    }
+}
 
 /// A client for the export's topics.
 pub(crate) struct TopicAdmin(Client<AdminClient<LastError>>);
@@ -86,8 +86,8 @@ impl TopicAdmin {
 
     /// Creates the state topic, and returns false if it exists.
     pub(crate) async fn create_state_topic(&self, config: &ExportConfig) -> Result<bool, Error> {
-        let (names, shape) = ([config.state_topic()], (1, config.replication_factor));
-        let created = self.create(&names, shape, &STATE_SETTINGS).await?;
+        let spec = TopicSpec::for_export_state(config.replication_factor);
+        let created = self.create(&[config.state_topic()], &spec).await?;
         Ok(!created.is_empty())
     }
 
@@ -107,29 +107,22 @@ impl TopicAdmin {
         config: &ExportConfig,
         names: &[String],
     ) -> Result<HashSet<String>, Error> {
-        let limit = config.message_bytes_max.to_string();
-        let shape = (config.partitions, config.replication_factor);
-        let topics = BATCH_PARTITIONS_MAX / config.partitions.max(1) as usize;
-        let (settings, mut created) = ([("max.message.bytes", &*limit)], HashSet::new());
-        for batch in names.chunks(topics.clamp(1, BATCH_TOPICS_MAX)) {
-            created.extend(self.create(batch, shape, &settings).await?);
+        let spec = config.specify_event_topic();
+        let mut created = HashSet::new();
+        for batch in names.chunks(spec.count_per_request()) {
+            created.extend(self.create(batch, &spec).await?);
         }
         Ok(created)
     }
 
     /// Asks only for the missing topics, because the user may lack CREATE on the others.
-    async fn create(
-        &self,
-        names: &[String],
-        shape: (i32, i32),
-        settings: &[(&'static str, &str)],
-    ) -> Result<Vec<String>, Error> {
+    async fn create(&self, names: &[String], spec: &TopicSpec) -> Result<Vec<String>, Error> {
         let (existing, mut missing) = (self.describe(names).await?, names.to_vec());
         missing.retain(|name| !existing.contains_key(name));
         if missing.is_empty() {
             return Ok(missing);
         }
-        let results = topic::create_all(&self.0, &missing, shape, settings).await;
+        let results = spec.create_all(&self.0, &missing).await;
         let mut created = Vec::new();
         for (name, result) in missing.iter().zip(results) {
             match result {
@@ -151,8 +144,8 @@ impl TopicAdmin {
         let mut error = with_privileges(classify(refusal.code, &refusal.reason, Some(name)));
         if error.stop.kind == StopKind::Usage {
             error.stop = error.stop.hint(
-                "Change \"export.message_bytes_max\", \"export.partitions\" or \
-                 \"kafka.replication_factor\", or create the topic yourself.",
+                "Change \"export.partitions\" or \"kafka.replication_factor\", or ask the Kafka \
+                 administrator for the topics that \"walbraid init --print-kafka\" lists.",
             );
         }
         error

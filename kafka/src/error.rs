@@ -198,8 +198,9 @@ fn hint(kind: StopKind, code: Code) -> Option<&'static str> {
             "Set \"kafka.replication_factor\" to at most the number of brokers."
         }
         (_, Code::PolicyViolation) => {
-            "The brokers enforce a topic policy. Change \"kafka.replication_factor\" or \
-             \"kafka.retention_ms\", or ask the Kafka administrator to create the topic."
+            "The brokers enforce a topic policy or a limit. Change \"kafka.replication_factor\", \
+             \"kafka.partitions\" or \"kafka.retention_ms\", or ask the Kafka administrator for \
+             the topics that \"walbraid init --print-kafka\" lists."
         }
         (_, Code::TopicDeletionDisabled) => {
             "The brokers have delete.topic.enable = false. Ask the Kafka administrator to delete \

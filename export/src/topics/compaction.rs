@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use rdkafka::admin::{AdminOptions, AlterConfig, ConfigResource, ConfigSource, ResourceSpecifier};
 use walbraid_kafka::Error;
 use walbraid_kafka::error::classify_call;
+use walbraid_kafka::topic::TopicSpec;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::{REQUEST_TIMEOUT, STATE_SETTINGS, TopicAdmin};
+use super::{REQUEST_TIMEOUT, TopicAdmin};
 use crate::config::ExportConfig;
 use crate::state_topic::accepts_keyless_record;
 
@@ -79,9 +80,12 @@ impl TopicAdmin {
         {
             return Ok(());
         }
+        let settings = TopicSpec::for_export_state(config.replication_factor).list_all();
         // The request replaces all of the topic's own settings.
         let mut request = AlterConfig::new(ResourceSpecifier::Topic(&topic));
-        request.entries.extend(STATE_SETTINGS);
+        for (key, value) in &settings {
+            request.entries.insert(*key, value.as_str());
+        }
         request.entries.extend(
             own.iter()
                 .filter_map(|one| Some((&*one.name, one.value.as_deref()?))),

@@ -1,12 +1,12 @@
 //! The librdkafka calls that rdkafka lacks: new credentials, the reason for a refused topic,
-//! topic ids, cached end offsets, a flush that lasts, and record headers of any name.
+//! topic ids and privileges, cached offsets, a flush that lasts, and record headers of any name.
 //!
 //! rdkafka's token callback is no substitute: it runs only while a client is polled, which an admin
 //! client never is, and it cannot send SASL extensions.
 
 #![allow(unsafe_code)]
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ffi::{CStr, CString, c_char};
 use std::time::Duration;
 
@@ -149,6 +149,21 @@ pub fn flush<C: ProducerContext>(producer: &ThreadedProducer<C>, timeout: Durati
 
 /// A partition's high watermark in the client's last fetch response. It sends no request.
 pub fn cached_end_offset(client: &impl Handle, topic: &str, partition: i32) -> Option<i64> {
+    let (_, end) = read_cached_offsets(client, topic, partition)?;
+    (end >= 0).then_some(end)
+}
+
+/// Like [`cached_end_offset`], for the partition's first offset.
+pub(crate) fn cached_start_offset(
+    client: &impl Handle,
+    topic: &str,
+    partition: i32,
+) -> Option<i64> {
+    let (start, _) = read_cached_offsets(client, topic, partition)?;
+    (start >= 0).then_some(start)
+}
+
+fn read_cached_offsets(client: &impl Handle, topic: &str, partition: i32) -> Option<(i64, i64)> {
     let topic = CString::new(topic).ok()?;
     let (mut start, mut end) = (-1, -1);
     // SAFETY: the client, the name and both integers outlive the call, which is thread-safe.
@@ -161,7 +176,7 @@ pub fn cached_end_offset(client: &impl Handle, topic: &str, partition: i32) -> O
             &raw mut end,
         )
     };
-    (code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR && end >= 0).then_some(end)
+    (code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR).then_some((start, end))
 }
 
 /// The names and values of a record's headers, without those whose name is not UTF-8 or whose
@@ -205,7 +220,8 @@ pub(crate) fn create_topics(
     client: &impl Handle,
     names: &[String],
     (partitions, replicas): (i32, i32),
-    settings: &[(&str, String)],
+    settings: &BTreeMap<&str, String>,
+    only_validates: bool,
     timeout: Duration,
 ) -> Result<HashMap<String, AdminError>, AdminError> {
     let invalid = |reason: String| (RDKafkaErrorCode::InvalidArgument, reason);
@@ -216,7 +232,7 @@ pub(crate) fn create_topics(
         pairs.push((text(key)?, text(value)?));
     }
     let (handle, mut reason) = (client.handle().native_ptr(), [0u8; 512]);
-    // SAFETY: the client and the strings outlive the calls, which copy them, and both lengths are
+    // SAFETY: the client and the strings outlive the calls, which copy them, and all lengths are
     // those of `reason`. Each object is destroyed once, after its last use. The request has its own
     // timeout, so the poll returns its result event, which owns the strings read from it.
     unsafe {
@@ -243,6 +259,12 @@ pub(crate) fn create_topics(
         bindings::rd_kafka_AdminOptions_set_operation_timeout(
             options,
             timeout.as_millis() as i32,
+            reason.as_mut_ptr().cast(),
+            reason.len(),
+        );
+        bindings::rd_kafka_AdminOptions_set_validate_only(
+            options,
+            i32::from(only_validates),
             reason.as_mut_ptr().cast(),
             reason.len(),
         );
@@ -287,12 +309,35 @@ pub struct TopicDescription {
     pub id: String,
     /// The number of its partitions.
     pub partitions: usize,
+    /// What the user may do, if that was asked for and the broker reports it.
+    pub(crate) operations: Option<Vec<AclOperation>>,
+}
+
+/// An operation that walbraid needs an ACL for.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum AclOperation {
+    /// Fetching records, or joining a group.
+    Read,
+    /// Producing records, or using a transactional id.
+    Write,
+    /// Reading a topic's settings.
+    DescribeConfigs,
 }
 
 /// The description or the error of each topic, by name. Blocks for the request timeout at most.
 pub(crate) fn describe_topics(
     client: &impl Handle,
     names: &[String],
+) -> Result<HashMap<String, Result<TopicDescription, RDKafkaErrorCode>>, RDKafkaErrorCode> {
+    describe_topics_with(client, names, false)
+}
+
+/// Like [`describe_topics`]. Asking for the operations makes the broker authorize each of them.
+pub(crate) fn describe_topics_with(
+    client: &impl Handle,
+    names: &[String],
+    wants_operations: bool,
 ) -> Result<HashMap<String, Result<TopicDescription, RDKafkaErrorCode>>, RDKafkaErrorCode> {
     let names: Result<Vec<_>, _> = names.iter().map(|name| CString::new(&**name)).collect();
     let names = names.map_err(|_| RDKafkaErrorCode::InvalidArgument)?;
@@ -305,7 +350,15 @@ pub(crate) fn describe_topics(
         let request =
             bindings::rd_kafka_TopicCollection_of_topic_names(pointers.as_mut_ptr(), names.len());
         let queue = bindings::rd_kafka_queue_new(handle);
-        bindings::rd_kafka_DescribeTopics(handle, request, std::ptr::null(), queue);
+        let operation = bindings::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS;
+        let options = bindings::rd_kafka_AdminOptions_new(handle, operation);
+        // This fails only with the options of another request.
+        bindings::rd_kafka_AdminOptions_set_include_authorized_operations(
+            options,
+            i32::from(wants_operations),
+        );
+        bindings::rd_kafka_DescribeTopics(handle, request, options, queue);
+        bindings::rd_kafka_AdminOptions_destroy(options);
         bindings::rd_kafka_TopicCollection_destroy(request);
         let event = bindings::rd_kafka_queue_poll(queue, -1);
         bindings::rd_kafka_queue_destroy(queue);
@@ -325,7 +378,11 @@ pub(crate) fn describe_topics(
                     let low = bindings::rd_kafka_Uuid_least_significant_bits(id);
                     let (id, mut partitions) = (format!("{high:016x}{low:016x}"), 0);
                     bindings::rd_kafka_TopicDescription_partitions(topic, &raw mut partitions);
-                    Ok(TopicDescription { id, partitions })
+                    Ok(TopicDescription {
+                        id,
+                        partitions,
+                        operations: read_operations(topic),
+                    })
                 } else {
                     Err(bindings::rd_kafka_error_code(error).into())
                 };
@@ -341,6 +398,35 @@ pub(crate) fn describe_topics(
             code => Err(code),
         }
     }
+}
+
+/// # Safety
+///
+/// `topic` must point to a live description.
+unsafe fn read_operations(
+    topic: *const bindings::rd_kafka_TopicDescription_t,
+) -> Option<Vec<AclOperation>> {
+    use bindings::rd_kafka_AclOperation_t as Native;
+    let mut count = 0;
+    // SAFETY: the description owns the list, which has `count` elements unless it is null.
+    let granted = unsafe {
+        let list = bindings::rd_kafka_TopicDescription_authorized_operations(topic, &raw mut count);
+        if list.is_null() || count == 0 {
+            return None;
+        }
+        std::slice::from_raw_parts(list, count)
+    };
+    // The topic was described, so a list without that operation is not a real one.
+    if !granted.contains(&Native::RD_KAFKA_ACL_OPERATION_DESCRIBE) {
+        return None;
+    }
+    let known = granted.iter().filter_map(|operation| match operation {
+        Native::RD_KAFKA_ACL_OPERATION_READ => Some(AclOperation::Read),
+        Native::RD_KAFKA_ACL_OPERATION_WRITE => Some(AclOperation::Write),
+        Native::RD_KAFKA_ACL_OPERATION_DESCRIBE_CONFIGS => Some(AclOperation::DescribeConfigs),
+        _ => None,
+    });
+    Some(known.collect())
 }
 
 /// # Safety

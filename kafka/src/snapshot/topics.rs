@@ -12,11 +12,8 @@ use super::clients::{Client, REQUEST_TIMEOUT, classify, partition_list};
 use super::writer::Writer;
 use crate::client::{self, LastError, Probe};
 use crate::error::Error;
-use crate::topic::{self, TopicRefusal, TopicResponse};
+use crate::topic::{self, SIDE_MESSAGE_BYTES_MAX, TopicRefusal, TopicResponse, TopicSpec};
 
-/// Kafka frees disk space by whole segments, which have 1 GB by default.
-const SEGMENT_BYTES: &str = "134217728";
-const MESSAGE_BYTES_MAX: &str = "1048588";
 const PROPAGATION_POLL: Duration = Duration::from_millis(25);
 
 /// Properties that are tuned for the main topic, by prefix.
@@ -87,7 +84,7 @@ impl SideTopics {
         client::configure_reading(&mut config, &format!("walbraid-snapshot-{}", self.main));
         config
             .set("isolation.level", "read_uncommitted")
-            .set("message.max.bytes", MESSAGE_BYTES_MAX)
+            .set("message.max.bytes", SIDE_MESSAGE_BYTES_MAX)
             .set("queued.max.messages.kbytes", "8192")
             .set("fetch.max.bytes", "8388608")
             .set("fetch.queue.backoff.ms", "10")
@@ -109,28 +106,20 @@ impl SideTopics {
     }
 
     /// Creates the missing topics with the main topic's replication factor, and returns whether
-    /// there were any. Control messages are small and never expire.
+    /// there were any.
     pub async fn create(&self, settings: &SnapshotSettings) -> Result<bool, Error> {
         let admin = SideTopicAdmin::new(&self.config)?;
         let (mut has_created, mut missing) = (false, Vec::new());
-        for (name, partitions, retention_ms) in [
-            (&self.snapshot, settings.partitions, settings.retention_ms),
-            (&self.control, 1, -1),
+        for (name, mut spec) in [
+            (&self.snapshot, TopicSpec::for_snapshot(settings, -1)),
+            (&self.control, TopicSpec::for_control(settings, -1)),
         ] {
             if visible(admin.replicas(name).await)? {
                 continue;
             }
             let replicas = admin.replicas(&self.main).await.unwrap_or_default();
-            let replicas = replicas.into_iter().min().map_or(-1, |count| count as i32);
-            let retention_ms = retention_ms.to_string();
-            let settings = [
-                ("cleanup.policy", "delete"),
-                ("retention.ms", &retention_ms),
-                ("retention.bytes", "-1"),
-                ("segment.bytes", SEGMENT_BYTES),
-                ("max.message.bytes", MESSAGE_BYTES_MAX),
-            ];
-            let created = topic::create(&admin, name, (partitions, replicas), &settings).await;
+            spec.replicas = replicas.into_iter().min().map_or(-1, |count| count as i32);
+            let created = spec.create(&admin, name).await;
             has_created |= created.map_err(|refusal| {
                 with_reason(classify(&KafkaError::AdminOp(refusal.code), name), &refusal)
             })?;
@@ -193,11 +182,19 @@ impl SideTopics {
 /// Adds the broker's reason to the error for a side topic that was not created.
 pub(super) fn with_reason(mut error: Error, refusal: &TopicRefusal) -> Error {
     error.stop.detail = Some(format!("Kafka reported: {}", refusal.reason));
-    if error.stop.kind == StopKind::Usage {
-        let hint = "Ask the Kafka administrator to create the topic. Its settings are in \
-                    \"walbraid help formats topics\".";
-        error.stop.hint = Some(hint.to_owned());
-    }
+    let hint = match error.stop.kind {
+        StopKind::Usage => {
+            "Ask the Kafka administrator to create the topic. Its settings are in \
+             \"walbraid help formats topics\". For the topics of table copies, you can also lower \
+             \"snapshot.retention_ms\" or \"snapshot.partitions\"."
+        }
+        StopKind::KafkaAuthorization => {
+            "Grant the Kafka user CREATE on the topic, or ask the Kafka administrator for the \
+             topics and ACLs that \"walbraid init --print-kafka\" lists."
+        }
+        _ => return error,
+    };
+    error.stop.hint = Some(hint.to_owned());
     error
 }
 

@@ -13,10 +13,10 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::producer::{BaseRecord, DeliveryResult, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 
-use crate::client::{self, LastError, Probe, Verbosity};
+use crate::client::{self, AclOperation, Handle, LastError, Probe, Verbosity};
 use crate::error::{Error, classify_call};
 
-const CLIENT_ID: &str = "walbraid-check";
+pub(super) const CLIENT_ID: &str = "walbraid-check";
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The waits for a group's coordinator. A refusal is noticed only between them.
 const COORDINATOR_WAITS_MS: [u64; 6] = [500, 1_000, 2_000, 4_000, 8_000, 16_000];
@@ -74,6 +74,8 @@ fn find_coordinator(probe: &Probe, offsets: &TopicPartitionList) -> KafkaResult<
 
 /// Whether the user has WRITE on an existing topic. Sends a record with `acks=2`, which the
 /// protocol does not allow. The record has no key, so readers would skip it if a broker stored it.
+///
+/// Redpanda refuses that value before it looks at ACLs, so the reported operations count first.
 pub fn may_write(properties: &BTreeMap<String, String>, topic: &str) -> Result<bool, Error> {
     let mut config = ClientConfig::new();
     client::configure(&mut config, CLIENT_ID, properties);
@@ -88,6 +90,11 @@ pub fn may_write(properties: &BTreeMap<String, String>, topic: &str) -> Result<b
         let (report, reported) = mpsc::channel();
         let producer: Arc<ThreadedProducer<ProbeDelivery>> =
             client::create(&config, ProbeDelivery(report))?;
+        if is_write_denied(&*producer, topic) {
+            return Err(KafkaError::MessageProduction(
+                Code::TopicAuthorizationFailed,
+            ));
+        }
         let record = BaseRecord::to(topic).partition(0);
         producer
             .send::<(), ()>(record)
@@ -101,6 +108,14 @@ pub fn may_write(properties: &BTreeMap<String, String>, topic: &str) -> Result<b
         Some(Code::InvalidRequiredAcks) => Ok(true),
         _ => Err(classify_call(&error, Some(topic))),
     }
+}
+
+fn is_write_denied(producer: &impl Handle, topic: &str) -> bool {
+    let response = client::describe_topics_with(producer, &[topic.to_owned()], true);
+    let granted = response
+        .ok()
+        .and_then(|mut found| found.remove(topic)?.ok()?.operations);
+    granted.is_some_and(|operations| !operations.contains(&AclOperation::Write))
 }
 
 struct ProbeDelivery(mpsc::Sender<KafkaResult<()>>);

@@ -1,4 +1,4 @@
-//! Creates topics, and keeps the broker's reason for a refusal.
+//! Creates topics with the settings that the brokers accept, and keeps their reason for a refusal.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use rdkafka::error::RDKafkaErrorCode as Code;
 
+use super::spec::{SettingNeed, TopicSettings, TopicSpec};
 use crate::client::{self, AdminError, Handle};
 
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A setting that only saves disk space. Hosted services such as MSK Serverless refuse it.
-const OPTIONAL_SETTING: &str = "segment.bytes";
 
 /// Why a topic was not created.
 #[derive(Clone, Debug)]
@@ -30,60 +28,86 @@ pub async fn create(
     (partitions, replicas): (i32, i32),
     settings: &[(&'static str, &str)],
 ) -> Result<bool, TopicRefusal> {
-    let mut results = create_all(admin, &[name.to_owned()], (partitions, replicas), settings).await;
-    results.swap_remove(0)
+    let mut spec = TopicSpec::new(partitions, replicas);
+    for &(key, value) in settings {
+        let need = match key {
+            "segment.bytes" => SettingNeed::Optional,
+            _ => SettingNeed::Required,
+        };
+        spec = spec.with(need, key, value);
+    }
+    spec.create(admin, name).await
 }
 
-/// Like [`create`], and leaves out the setting named `optional` if Kafka refuses the settings.
+impl TopicSpec {
+    /// Creates a topic, and returns false if it exists. Look for the topic first: Kafka demands
+    /// CREATE even then.
+    pub async fn create(&self, admin: &Arc<impl Handle>, name: &str) -> Result<bool, TopicRefusal> {
+        let mut results = self.create_all(admin, &[name.to_owned()]).await;
+        results.swap_remove(0)
+    }
+
+    /// Creates several topics in one request. The results are in the order of `names`.
+    pub async fn create_all(
+        &self,
+        admin: &Arc<impl Handle>,
+        names: &[String],
+    ) -> Vec<Result<bool, TopicRefusal>> {
+        self.request_all(admin, names, false).await
+    }
+
+    /// Gives the results of [`Self::create_all`], and creates nothing.
+    pub(super) async fn validate_all(
+        &self,
+        admin: &Arc<impl Handle>,
+        names: &[String],
+    ) -> Vec<Result<bool, TopicRefusal>> {
+        self.request_all(admin, names, true).await
+    }
+
+    async fn request_all(
+        &self,
+        admin: &Arc<impl Handle>,
+        names: &[String],
+        only_validates: bool,
+    ) -> Vec<Result<bool, TopicRefusal>> {
+        let admin = Arc::clone(admin);
+        let wanted = names.to_vec();
+        let shape = (self.partitions, self.replicas);
+        let choices = self.list_choices();
+        let task = tokio::task::spawn_blocking(move || {
+            try_choices(wanted, &choices, |names, settings| {
+                client::create_topics(
+                    &*admin,
+                    names,
+                    shape,
+                    settings,
+                    only_validates,
+                    OPERATION_TIMEOUT,
+                )
+                .unwrap_or_else(|error| fail_all(names, &error))
+            })
+        });
+        let errors = task.await;
+        let errors =
+            errors.unwrap_or_else(|error| fail_all(names, &(Code::Unknown, error.to_string())));
+        let read_result = |name| match errors.get(name).cloned() {
+            None => Ok(true),
+            Some((Code::TopicAlreadyExists, _)) => Ok(false),
+            Some((code, reason)) => Err(TopicRefusal { code, reason }),
+        };
+        names.iter().map(read_result).collect()
+    }
+}
+
+/// The meaning of an error in a request for topics or partitions. Amazon MSK reports its partition
+/// limit as an invalid request, which elsewhere counts as temporary.
 #[doc(hidden)]
-pub async fn create_with_optional(
-    admin: &Arc<impl Handle>,
-    name: &str,
-    shape: (i32, i32),
-    settings: &[(&'static str, &str)],
-    optional: &'static str,
-) -> Result<bool, TopicRefusal> {
-    let mut results = request_all(admin, &[name.to_owned()], shape, settings, optional).await;
-    results.swap_remove(0)
-}
-
-/// Like [`create`], for several topics in one request. The results are in the order of `names`.
-#[doc(hidden)]
-pub async fn create_all(
-    admin: &Arc<impl Handle>,
-    names: &[String],
-    shape: (i32, i32),
-    settings: &[(&'static str, &str)],
-) -> Vec<Result<bool, TopicRefusal>> {
-    request_all(admin, names, shape, settings, OPTIONAL_SETTING).await
-}
-
-async fn request_all(
-    admin: &Arc<impl Handle>,
-    names: &[String],
-    shape: (i32, i32),
-    settings: &[(&'static str, &str)],
-    optional: &'static str,
-) -> Vec<Result<bool, TopicRefusal>> {
-    let (admin, wanted) = (Arc::clone(admin), names.to_vec());
-    let own = |(key, value): &(&'static str, &str)| (*key, (*value).to_owned());
-    let settings = settings.iter().map(own).collect();
-    let task = tokio::task::spawn_blocking(move || {
-        with_fallback(wanted, settings, optional, |names, settings| {
-            let response =
-                client::create_topics(&*admin, names, shape, settings, OPERATION_TIMEOUT);
-            response.unwrap_or_else(|error| fail_all(names, &error))
-        })
-    });
-    let errors = task.await;
-    let errors =
-        errors.unwrap_or_else(|error| fail_all(names, &(Code::Unknown, error.to_string())));
-    let read_result = |name| match errors.get(name).cloned() {
-        None => Ok(true),
-        Some((Code::TopicAlreadyExists, _)) => Ok(false),
-        Some((code, reason)) => Err(TopicRefusal { code, reason }),
-    };
-    names.iter().map(read_result).collect()
+pub fn normalize_refusal(code: Code) -> Code {
+    match code {
+        Code::InvalidRequest => Code::PolicyViolation,
+        _ => code,
+    }
 }
 
 fn fail_all(names: &[String], error: &AdminError) -> HashMap<String, AdminError> {
@@ -91,51 +115,114 @@ fn fail_all(names: &[String], error: &AdminError) -> HashMap<String, AdminError>
     names.iter().map(fail).collect()
 }
 
-/// Repeats the request for the refused topics without the optional setting. Returns the errors.
-fn with_fallback(
+/// Repeats the request with the next choice for the topics that a policy refused. Returns the last
+/// error of each topic.
+fn try_choices(
     mut names: Vec<String>,
-    mut settings: Vec<(&str, String)>,
-    optional: &str,
-    request: impl Fn(&[String], &[(&str, String)]) -> HashMap<String, AdminError>,
+    choices: &[TopicSettings],
+    mut request: impl FnMut(&[String], &TopicSettings) -> HashMap<String, AdminError>,
 ) -> HashMap<String, AdminError> {
-    use Code::{InvalidConfig, InvalidRequest, PolicyViolation};
-    let mut errors = request(&names, &settings);
-    names.retain(|name| {
-        let code = errors.get(name).map(|(code, _)| *code);
-        matches!(code, Some(PolicyViolation | InvalidConfig | InvalidRequest))
-    });
-    if !names.is_empty() && settings.iter().any(|(key, _)| *key == optional) {
-        settings.retain(|(key, _)| *key != optional);
+    let mut errors = HashMap::<String, AdminError>::new();
+    for settings in choices {
+        if names.is_empty() {
+            break;
+        }
         errors.retain(|name, _| !names.contains(name));
-        errors.extend(request(&names, &settings));
+        for (name, (code, reason)) in request(&names, settings) {
+            errors.insert(name, (normalize_refusal(code), reason));
+        }
+        names.retain(|name| {
+            matches!(
+                errors.get(name),
+                Some((Code::PolicyViolation | Code::InvalidConfig, _))
+            )
+        });
     }
     errors
 }
 
 #[cfg(test)]
 mod tests {
+    use walbraid_schemas::SnapshotSettings;
+
     use super::*;
 
+    /// The accepted settings, under a policy that refuses those with a `forbidden` start.
+    fn negotiate(spec: &TopicSpec, forbidden: &str, code: Code) -> Result<String, Code> {
+        let mut sent = String::new();
+        let errors = try_choices(
+            vec!["t".to_owned()],
+            &spec.list_choices(),
+            |names, settings| {
+                let words =
+                    Vec::from_iter(settings.iter().map(|(key, value)| format!("{key}={value}")));
+                sent = words.join(" ");
+                let mut starts = forbidden.split_whitespace();
+                if starts.any(|start| words.iter().any(|word| word.starts_with(start))) {
+                    fail_all(names, &(code, String::new()))
+                } else {
+                    HashMap::new()
+                }
+            },
+        );
+        errors.get("t").map_or(Ok(sent), |(code, _)| Err(*code))
+    }
+
     #[test]
-    fn only_the_optional_setting_is_given_up() {
-        let create = |optional: &str, forbidden: &str| {
-            let keys = ["cleanup.policy", "segment.bytes", "max.message.bytes"];
-            let settings = Vec::from(keys.map(|key| (key, "1".to_owned())));
-            with_fallback(
-                vec!["t".to_owned()],
-                settings,
-                optional,
-                |names, settings| {
-                    let is_refused = settings.iter().any(|(key, _)| *key == forbidden);
-                    let refused = if is_refused { names } else { &[] };
-                    fail_all(refused, &(Code::PolicyViolation, forbidden.to_owned()))
-                },
-            )
-        };
-        for optional in [OPTIONAL_SETTING, "max.message.bytes"] {
-            assert_eq!(create(optional, optional), HashMap::new());
-            assert_eq!(create(optional, "cleanup.policy")["t"].1, "cleanup.policy");
+    fn only_the_refused_settings_are_omitted() {
+        let main = TopicSpec::for_main(1, -1, 7, Some(9));
+        let control = TopicSpec::for_control(&SnapshotSettings::default(), -1);
+        let state = TopicSpec::for_export_state(-1);
+        let events = TopicSpec::for_events(1, -1, 9);
+        for (spec, forbidden, expected) in [
+            (
+                &main,
+                "max",
+                "cleanup.policy=delete retention.bytes=-1 retention.ms=7",
+            ),
+            (
+                &main,
+                "retention.bytes",
+                "cleanup.policy=delete max.message.bytes=9 retention.ms=7",
+            ),
+            (
+                &control,
+                "segment max",
+                "cleanup.policy=delete retention.bytes=-1 retention.ms=-1",
+            ),
+            (
+                &control,
+                "segment max retention.ms=-1 retention.bytes",
+                "cleanup.policy=delete retention.ms=604800000",
+            ),
+            (
+                &state,
+                "delete",
+                "cleanup.policy=compact segment.bytes=8388608",
+            ),
+            (&state, "delete segment", "cleanup.policy=compact"),
+            (&events, "", "max.message.bytes=9"),
+            (&events, "max", ""),
+        ] {
+            for code in [
+                Code::PolicyViolation,
+                Code::InvalidConfig,
+                Code::InvalidRequest,
+            ] {
+                assert_eq!(negotiate(spec, forbidden, code), Ok(expected.to_owned()));
+            }
         }
-        assert!(create(OPTIONAL_SETTING, "max.message.bytes").contains_key("t"));
+    }
+
+    #[test]
+    fn a_required_setting_or_another_error_ends_the_creation() {
+        let main = TopicSpec::for_main(1, -1, 7, Some(9));
+        for (forbidden, code, expected) in [
+            ("retention.ms", Code::InvalidConfig, Code::InvalidConfig),
+            ("cleanup", Code::InvalidRequest, Code::PolicyViolation),
+            ("max", Code::RequestTimedOut, Code::RequestTimedOut),
+        ] {
+            assert_eq!(negotiate(&main, forbidden, code), Err(expected));
+        }
     }
 }

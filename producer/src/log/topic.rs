@@ -17,7 +17,8 @@ use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
 use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::{
-    TopicResponse, await_propagation, create_with_optional, delete, fetch_layout, find_twice,
+    TopicResponse, TopicSpec, await_propagation, delete, fetch_layout, find_twice,
+    normalize_refusal,
 };
 use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
@@ -227,18 +228,8 @@ pub async fn create_with_limits(kafka: &Kafka, limits: &Limits) -> Result<bool, 
     if metadata(&admin, kafka).await?.is_some() {
         return Ok(false);
     }
-    let retention_ms = kafka.retention_ms.to_string();
-    let message_bytes = MESSAGE_BYTES.to_string();
-    let mut settings = vec![
-        ("cleanup.policy", "delete"),
-        ("retention.ms", &retention_ms),
-        ("retention.bytes", "-1"),
-    ];
-    if may_batch_more(kafka.partitions, limits) {
-        settings.push((SIZE_SETTING, message_bytes.as_str()));
-    }
-    let size = (kafka.partitions, kafka.replication_factor);
-    let created = create_with_optional(&admin.client, &kafka.topic, size, &settings, SIZE_SETTING);
+    let spec = specify_main_topic(kafka, limits);
+    let created = spec.create(&admin.client, &kafka.topic);
     let is_new = created.await.map_err(|refusal| {
         error::topic_refused(refusal.code, TopicOperation::Make, &kafka.topic)
             .detail(format!("Kafka reported: {}", refusal.reason))
@@ -247,6 +238,18 @@ pub async fn create_with_limits(kafka: &Kafka, limits: &Limits) -> Result<bool, 
         await_partitions(&admin, kafka, |found| found.is_some()).await?;
     }
     Ok(is_new)
+}
+
+/// The partitions and settings of a new main topic.
+#[doc(hidden)]
+pub fn specify_main_topic(kafka: &Kafka, limits: &Limits) -> TopicSpec {
+    let message_bytes = may_batch_more(kafka.partitions, limits).then_some(MESSAGE_BYTES);
+    TopicSpec::for_main(
+        kafka.partitions,
+        kafka.replication_factor,
+        kafka.retention_ms,
+        message_bytes,
+    )
 }
 
 /// Waits until the broker reports a number of partitions that `is_wanted` accepts; `None` means no
@@ -278,6 +281,7 @@ pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), ProducerFailure>
         // Another process has just added them.
         Some(Ok(_) | Err((_, RDKafkaErrorCode::InvalidPartitions))) | None => {}
         Some(Err((name, code))) => {
+            let code = normalize_refusal(code);
             return Err(match error::kafka(code, "", &name) {
                 ProducerFailure::Definite(_) => {
                     error::topic_refused(code, TopicOperation::Grow, &name).into()
