@@ -1,11 +1,85 @@
-//! Checks the Kafka privileges that reading the topic does not exercise.
+//! Checks the Kafka privileges that reading the topic does not exercise, and the listed topics.
 
+use walbraid_export::{ExportWatch, check_state_topic, check_transactions};
 use walbraid_kafka::Error;
 use walbraid_kafka::topic::{may_join, may_write};
+use walbraid_producer::log::topic;
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
+use crate::copies::copy_targets;
+use crate::export::list_tables;
+use crate::kafka_needs::findings::{SUBJECT, TestedStream};
+use crate::kafka_needs::{KafkaNeeds, derive_reverse};
+use crate::text::append_sentence;
+use crate::text::warnings::unchecked;
+
+/// Tests the stream's topics, and those of the way back if `init` has prepared one.
+pub(super) async fn check_topics(config: &Config, tables: &[TableName]) -> Vec<Finding> {
+    let tested = async {
+        let needs = KafkaNeeds::list(config, tables);
+        let mut findings = needs.test_topics(config, TestedStream::Configured).await?;
+        if config.init.is_reversible
+            && let Some(reverse) = derive_reverse(config)
+        {
+            let mut further = KafkaNeeds::list(&reverse, tables);
+            further.subtract(&needs);
+            findings.extend(further.test_topics(config, TestedStream::Planned).await?);
+        }
+        Ok::<_, Stop>(findings)
+    };
+    tested
+        .await
+        .unwrap_or_else(|cause| vec![unchecked(SUBJECT, &cause)])
+}
+
+/// Fails unless Kafka is ready for the `successor` that a cutover derives from `former`.
+pub(crate) async fn rehearse_kafka(former: &Config, successor: &Config) -> Result<(), Stop> {
+    let tables = match &former.export {
+        Some(export) => list_tables(former, export).await?,
+        None => Vec::new(),
+    };
+    let needs = KafkaNeeds::list(successor, &tables);
+    let mut findings = needs
+        .test_topics(successor, TestedStream::Rehearsed)
+        .await?;
+    findings.extend(needs.test_groups(successor).await?);
+    findings.extend(copy_targets::side_topic_policies(successor).await);
+    require_no_error(&findings)?;
+    let producer = &successor.producer;
+    if let Some(found) = topic::inspect(&producer.kafka).await?
+        && let Some(stop) = topic::unfit_for_new(Some(&found), &producer.kafka, &producer.limits)
+    {
+        return Err(stop);
+    }
+    let Some(export) = &successor.export else {
+        return Ok(());
+    };
+    require_no_error(check_state_topic(export).await?.as_slice())?;
+    // The test would interrupt a running exporter.
+    if let Some(watch) = ExportWatch::open(export).await?
+        && watch.has_exporter().await?
+    {
+        return Ok(());
+    }
+    check_transactions(export).await
+}
+
+/// Fails with the first error, and names the others in its detail.
+fn require_no_error(findings: &[Finding]) -> Result<(), Stop> {
+    let mut stops = findings.iter().filter_map(Finding::stop);
+    let Some(mut first) = stops.next().cloned() else {
+        return Ok(());
+    };
+    let others = Vec::from_iter(stops.map(|stop| &stop.message));
+    if !others.is_empty() {
+        let sentence = format!("Also, {}.", copy_targets::list(&others));
+        append_sentence(&mut first.detail, &sentence);
+    }
+    Err(first)
+}
 
 /// Checks that the producer may write to the topic.
 pub(super) async fn writing(config: &Config) -> Finding {

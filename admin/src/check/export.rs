@@ -30,9 +30,14 @@ const STATE: &str = "export: state";
 const TRANSACTIONS: &str = "export: Kafka transactions";
 
 /// The findings about the export, if there is one. Other checks report unreachable servers.
-pub(super) async fn check(config: &Config, has_kafka: bool, findings: &mut Vec<Finding>) {
+/// Returns the exported tables, as far as they are known.
+pub(super) async fn check(
+    config: &Config,
+    has_kafka: bool,
+    findings: &mut Vec<Finding>,
+) -> Vec<TableName> {
     let Some(export) = &config.export else {
-        return;
+        return Vec::new();
     };
     let mut tables = Vec::new();
     if config.sides.publisher {
@@ -56,6 +61,7 @@ pub(super) async fn check(config: &Config, has_kafka: bool, findings: &mut Vec<F
     if has_kafka && let Err(stop) = check_kafka(export, findings).await {
         findings.push(Finding::error(STATE, stop));
     }
+    tables
 }
 
 /// Returns the exported tables.

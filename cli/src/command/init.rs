@@ -1,5 +1,6 @@
 //! `walbraid init`: writes a first configuration file and each server's SQL, or prints that SQL
-//! again, or its undo. It connects to no server, and overwrites no file.
+//! again, its undo, or Kafka's topics and ACLs. It overwrites no file, and connects to a server
+//! only to list an export's tables.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use walbraid_admin::config::{self, Config, ConfigViolations, ServerSides};
 use walbraid_admin::init::request::{SCHEMA_MAP_KEY, SqlRequest, read_schema_map};
 use walbraid_admin::init::{goal, grants, script};
+use walbraid_admin::kafka_needs::script::compose_list;
 use walbraid_admin::options::SqlServer;
 use walbraid_admin::options::init::{InitArgs, StreamGoal};
 use walbraid_schemas::schema_map::SchemaMap;
@@ -24,7 +26,12 @@ use crate::report::output::{block, line};
 const REVERSALS_MAX: usize = 100;
 
 /// Runs init.
-pub(crate) fn run(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
+pub(crate) async fn run(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
+    if let Some(format) = options.print_kafka {
+        let config = load_config(&shared.file(), shared, ServerSides::EITHER)?;
+        block(Box::pin(compose_list(&config, format)).await);
+        return Ok(());
+    }
     match options.print_sql {
         Some(server) => print_sql(shared, options, server),
         None => write_files(shared, options),
@@ -98,10 +105,7 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, mut server: SqlServer) -> 
         SqlServer::Publisher => ServerSides::PUBLISHER,
         SqlServer::Subscriber => ServerSides::SUBSCRIBER,
     };
-    let config = config::load(&path, &shared.settings, needs).map_err(|invalid| {
-        let message = format!("configuration \"{}\" is not valid", invalid.file());
-        refuse(&message, &invalid).hint("\"walbraid help configuration\" describes every key.")
-    })?;
+    let config = load_config(&path, shared, needs)?;
     if recorded.is_none() && options.schemas.is_empty() && options.goals.is_empty() {
         let covered = match config.schema_map().is_empty() {
             true => "schema \"public\"",
@@ -137,6 +141,13 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, mut server: SqlServer) -> 
     io::stdout().write_all(script.as_bytes()).map_err(|error| {
         Stop::new(StopKind::Usage, format!("cannot print the SQL: {error}"))
             .hint("Check the program or file that receives standard output.")
+    })
+}
+
+fn load_config(path: &Path, shared: &GlobalArgs, needs: ServerSides) -> Result<Config, Stop> {
+    config::load(path, &shared.settings, needs).map_err(|invalid| {
+        let message = format!("configuration \"{}\" is not valid", invalid.file());
+        refuse(&message, &invalid).hint("\"walbraid help configuration\" describes every key.")
     })
 }
 

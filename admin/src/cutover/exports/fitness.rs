@@ -10,6 +10,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::ExportMove;
 use super::handover::{await_export, is_live, record_baseline};
+use crate::check::access::rehearse_kafka;
 use crate::config::Config;
 use crate::copies::copy_targets::{list, require_readable};
 use crate::cutover::reverse::publication::{ASK_ADMINISTRATOR, ReversePublication};
@@ -104,6 +105,7 @@ impl ExportMove {
             return Ok(());
         }
         Box::pin(self.require_current(cutover)).await?;
+        Box::pin(rehearse_kafka(&self.former, &self.successor)).await?;
         Box::pin(self.refuse_leftovers(&cutover.subscriber)).await?;
         let examined = Box::pin(self.try_new_server(cutover)).await;
         examined.map_err(|stop| self.advise_script(stop))

@@ -1,0 +1,167 @@
+//! Tests the list. A topic must exist with its ACLs, or the user must be able to create it.
+
+use rdkafka::error::RDKafkaErrorCode;
+use walbraid_kafka::client::AclOperation;
+use walbraid_kafka::topic::{TopicAvailability, TopicInspector, TopicRefusal, may_join};
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::script::{spell_operation, spell_topic_options};
+use super::{AclResource, KafkaNeeds, NeededTopics, TopicRole};
+use crate::config::Config;
+use crate::text::warnings::warn_of;
+
+pub(crate) const SUBJECT: &str = "kafka: topics and ACLs";
+const SEE_LIST: &str = "\"walbraid init --print-kafka\" prints the whole list.";
+
+/// The stream whose topics are tested.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum TestedStream {
+    /// The configured one. Other checks try the privileges on its main topic.
+    Configured,
+    /// One that a cutover is about to create.
+    Rehearsed,
+    /// The way back, long before a cutover. Its problems are only warnings.
+    Planned,
+}
+
+impl KafkaNeeds {
+    /// One finding for each topic that has a problem.
+    pub(crate) async fn test_topics(
+        &self,
+        config: &Config,
+        stream: TestedStream,
+    ) -> Result<Vec<Finding>, Stop> {
+        let inspector = TopicInspector::new(&config.producer.kafka.properties)?;
+        let mut findings = Vec::new();
+        for topics in &self.topics {
+            let found = inspector
+                .examine_topics(&topics.names, &topics.spec)
+                .await?;
+            for name in &topics.names {
+                if let Some(availability) = found.get(name) {
+                    findings.extend(topics.judge(name, availability, stream));
+                }
+            }
+        }
+        Ok(findings)
+    }
+
+    /// One error for each consumer group that the user may not join.
+    pub(crate) async fn test_groups(&self, config: &Config) -> Result<Vec<Finding>, Stop> {
+        let mut findings = Vec::new();
+        for acl in &self.acls {
+            if acl.resource != AclResource::Group {
+                continue;
+            }
+            let kafka = config.consumer.kafka.clone();
+            let group = acl.name.clone();
+            let test = move || may_join(&kafka.properties, &group, &kafka.topic);
+            let ended = tokio::task::spawn_blocking(test).await;
+            if !ended.map_err(|error| Stop::new(StopKind::Internal, error.to_string()))?? {
+                let stop = describe_denial("consumer group", &acl.name, acl.operations);
+                findings.push(Finding::error(SUBJECT, stop));
+            }
+        }
+        Ok(findings)
+    }
+}
+
+impl NeededTopics {
+    pub(super) fn judge(
+        &self,
+        name: &str,
+        availability: &TopicAvailability,
+        stream: TestedStream,
+    ) -> Option<Finding> {
+        let is_main = self.role == TopicRole::Main;
+        let (summary, stop) = match availability {
+            TopicAvailability::Creatable => return None,
+            TopicAvailability::Refused(refusal) => (
+                "topics cannot be created",
+                self.describe_refusal(name, refusal),
+            ),
+            TopicAvailability::Present(None) => {
+                let message = format!(
+                    "not checked: the brokers do not report the privileges on topic \"{name}\""
+                );
+                let warning = Finding::warning(SUBJECT, message, SEE_LIST);
+                return Some(warning.grouped(SUBJECT, "privileges were not checked", name));
+            }
+            _ if is_main && stream == TestedStream::Configured => return None,
+            TopicAvailability::Hidden => (
+                "topics lack ACLs",
+                describe_denial("topic", name, self.operations),
+            ),
+            TopicAvailability::Present(Some(granted)) => {
+                let mut lacking = self.operations.to_vec();
+                lacking.retain(|operation| !granted.contains(operation));
+                // The checks of the other topics' settings warn if they cannot read them.
+                if lacking.is_empty() || !is_main && lacking == [AclOperation::DescribeConfigs] {
+                    return None;
+                }
+                ("topics lack ACLs", describe_denial("topic", name, &lacking))
+            }
+        };
+        let urgency = match stream {
+            TestedStream::Planned => Some(" Only \"cutover --reverse\" needs it."),
+            _ if !self.is_due => Some(" The stream can start without it."),
+            _ => None,
+        };
+        let stop = stop.detail(format!(
+            "The topic is for {}.{}",
+            self.role.describe(),
+            urgency.unwrap_or_default()
+        ));
+        let finding = match urgency {
+            Some(_) => warn_of(SUBJECT, stop),
+            None => Finding::error(SUBJECT, stop),
+        };
+        // Only these can be many, and a group does not show every name.
+        Some(if self.role == TopicRole::Events {
+            finding.grouped(SUBJECT, summary, name)
+        } else {
+            finding
+        })
+    }
+
+    fn describe_refusal(&self, name: &str, refusal: &TopicRefusal) -> Stop {
+        let problem = format!("topic \"{name}\" does not exist");
+        let creation = format!(
+            "the Kafka administrator to create it with `{}`. {SEE_LIST}",
+            spell_topic_options(&self.spec)
+        );
+        let keys = match (refusal.code, self.role) {
+            (
+                RDKafkaErrorCode::TopicAuthorizationFailed
+                | RDKafkaErrorCode::ClusterAuthorizationFailed,
+                _,
+            ) => {
+                let message = format!("{problem}, and the Kafka user may not create it");
+                return Stop::new(StopKind::KafkaAuthorization, message)
+                    .hint(format!("Ask {creation}"));
+            }
+            (RDKafkaErrorCode::InvalidTopic, _) => "the topic's name",
+            (_, TopicRole::Main) => {
+                "\"kafka.retention_ms\", \"kafka.partitions\" or \"kafka.replication_factor\""
+            }
+            (_, TopicRole::Copies) => {
+                "\"snapshot.retention_ms\", \"snapshot.partitions\" or \"kafka.replication_factor\""
+            }
+            (_, TopicRole::Events | TopicRole::Routed) => {
+                "\"export.partitions\" or \"kafka.replication_factor\""
+            }
+            (_, TopicRole::Roster | TopicRole::ExportState) => "\"kafka.replication_factor\"",
+        };
+        let message = format!("{problem}, and Kafka would refuse it: {}", refusal.reason);
+        Stop::new(StopKind::Usage, message).hint(format!("Change {keys}, or ask {creation}"))
+    }
+}
+
+fn describe_denial(kind: &str, name: &str, lacking: &[AclOperation]) -> Stop {
+    let operations = Vec::from_iter(lacking.iter().copied().map(spell_operation)).join(", ");
+    let message = format!("the Kafka user lacks {operations} on {kind} \"{name}\"");
+    Stop::new(StopKind::KafkaAuthorization, message).hint(format!(
+        "Ask the Kafka administrator for that ACL. {SEE_LIST}"
+    ))
+}
