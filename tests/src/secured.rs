@@ -19,23 +19,41 @@ pub struct SecuredKafka {
 impl SecuredKafka {
     /// Starts the brokers.
     pub async fn start(brokers: usize) -> Self {
-        Self::launch(brokers, 0, brokers).await
+        Self::launch(brokers, 0, brokers, &[]).await
     }
 
     /// Starts one broker that demands a new login every four seconds. On a busy machine, a client
     /// can miss that deadline and be disconnected.
     pub async fn with_short_sessions() -> Self {
-        Self::launch(1, 4_000, 1).await
+        Self::launch(1, 4_000, 1, &[]).await
     }
 
     /// Starts one broker that, as by Kafka's default, wants three replicas of its transaction log.
     pub async fn without_transaction_log() -> Self {
-        Self::launch(1, 0, 3).await
+        Self::launch(1, 0, 3, &[]).await
     }
 
-    async fn launch(brokers: usize, session_ms: usize, log_replicas: usize) -> Self {
+    /// Starts one broker with the topic policy of `stack/ProviderPolicy.java` and with further
+    /// `properties`, such as `delete.topic.enable=false`. It enforces retention every second.
+    pub async fn with_policy(properties: &[&str]) -> Self {
+        let mut all = vec![
+            "create.topic.policy.class.name=ProviderPolicy",
+            "log.retention.check.interval.ms=1000",
+            "log.initial.task.delay.ms=1000",
+        ];
+        all.extend_from_slice(properties);
+        Self::launch(1, 0, 1, &all).await
+    }
+
+    async fn launch(
+        brokers: usize,
+        session_ms: usize,
+        log_replicas: usize,
+        properties: &[&str],
+    ) -> Self {
         let arguments = [brokers, session_ms, log_replicas].map(|number| number.to_string());
-        let arguments = arguments.each_ref().map(String::as_str);
+        let mut arguments = Vec::from(arguments.each_ref().map(String::as_str));
+        arguments.extend_from_slice(properties);
         Self {
             service: Service::start("secured_kafka", &arguments).await,
         }
@@ -68,6 +86,31 @@ impl SecuredKafka {
         self.service
             .call(json!(["allow", user, resource, name, operation]))
             .await;
+    }
+
+    /// Grants `operations` on the topics with `prefix`, and the use of the groups and
+    /// transactional ids with it. A group may have `walbraid.` before the prefix.
+    pub async fn allow_prefix(&self, user: &str, prefix: &str, operations: &[&str]) {
+        let command = json!(["allow_prefix", user, prefix, operations]);
+        self.service.call(command).await;
+    }
+
+    /// Creates a topic with settings such as `cleanup.policy=compact`, unless it exists.
+    pub async fn create_topic(&self, name: &str, partitions: u32, settings: &[&str]) {
+        let command = json!(["create_topic", name, partitions, settings]);
+        self.service.call(command).await;
+    }
+
+    /// Sets a user's `producer_byte_rate` or `consumer_byte_rate`.
+    pub async fn set_quota(&self, user: &str, key: &str, bytes_per_second: u32) {
+        let command = json!(["set_quota", user, key, bytes_per_second]);
+        self.service.call(command).await;
+    }
+
+    /// Applies the output of `init --print-kafka`, whose ACLs must be for `user`.
+    pub async fn apply_commands(&self, user: &str, script: &str) {
+        let command = json!(["apply_commands", user, script]);
+        self.service.call(command).await;
     }
 
     /// Suspends the leader of the topic's first partition. Its connections stay open.

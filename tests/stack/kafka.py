@@ -20,6 +20,8 @@ READY_S = 180
 STOP_S = 30
 CLEAN_STOP = signal.SIGTERM
 HEAP = "512m"
+# A folder of the stack for the broker's plugins. It need not exist.
+CLASSES = "kafka-classes"
 
 PROPERTIES = """\
 process.roles=broker,controller
@@ -99,7 +101,7 @@ def _java(stack, name, *arguments):
     return ["java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
             *(TEST_JVM if _is_for_tests() else ()),
             f"-Dlog4j2.configurationFile={logging}",
-            "-cp", f"{binaries.kafka()}/libs/*", *arguments]
+            "-cp", f"{binaries.kafka()}/libs/*:{stack.home / CLASSES}", *arguments]
 
 
 def _initialize(stack, name, text, cluster):

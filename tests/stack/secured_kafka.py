@@ -1,15 +1,18 @@
 """A Kafka cluster with TLS, SASL and ACLs.
 
     python3 -m stack.secured_kafka DIRECTORY BROKERS SESSION_MS TRANSACTION_LOG_REPLICAS
+        [PROPERTY...]
 
 Clients log in by SCRAM-SHA-512, or by OAUTHBEARER with unsigned JWTs. `admin` is a superuser. A
 plaintext listener serves the brokers and the test itself. A broker demands a new login after
 SESSION_MS, unless that is 0. Kafka's timeouts keep their defaults, so that a failover takes its
-real time.
+real time. Further broker properties can name the class in `ProviderPolicy.java`.
 """
 
+import argparse
 import hashlib
 import os
+import shlex
 import signal
 import socket
 import struct
@@ -17,17 +20,20 @@ import subprocess
 import sys
 import time
 from functools import partial
+from itertools import product
 from pathlib import Path
 
-from . import certificates, kafka, ports, processes, service
+from . import binaries, certificates, kafka, layout, packages, ports, processes, service
 from .layout import Stack
 from .report import Failure
 
 READY_S = 180
-CREATE_ACLS, ALTER_SCRAM_CREDENTIALS = 30, 51
+CREATE_TOPICS, CREATE_ACLS, ALTER_CLIENT_QUOTAS, ALTER_SCRAM_CREDENTIALS = 19, 30, 49, 51
+TOPIC_ALREADY_EXISTS = 36
+POLICY = Path(__file__).with_name("ProviderPolicy.java")
 RESOURCES = {"topic": 2, "group": 3, "transactional_id": 5}
-OPERATIONS = {"READ": 3, "WRITE": 4, "CREATE": 5, "DELETE": 6, "DESCRIBE": 8,
-              "DESCRIBE_CONFIGS": 10}
+OPERATIONS = {"ALL": 2, "READ": 3, "WRITE": 4, "CREATE": 5, "DELETE": 6, "ALTER": 7, "DESCRIBE": 8,
+              "DESCRIBECONFIGS": 10}
 LITERAL, PREFIXED, ALLOW, SHA_512, ITERATIONS = 3, 4, 3, 2, 4096
 # A node runs no registry, so its secured listener takes that port of its block.
 SECURED = "registry"
@@ -73,6 +79,44 @@ def compact(value: bytes) -> bytes:
     return struct.pack("b", len(value) + 1) + value
 
 
+def array(*items: bytes) -> bytes:
+    return struct.pack(">i", len(items)) + b"".join(items)
+
+
+def await_metadata() -> None:
+    """Brokers apply a committed change after their next metadata fetch, at most 500 ms later."""
+    time.sleep(1)
+
+
+def parse_command(words: list[str]) -> argparse.Namespace:
+    """Accepts only options that Kafka's own tools have."""
+    parser = argparse.ArgumentParser()
+    tools = parser.add_subparsers(dest="tool", required=True)
+    topics = tools.add_parser("kafka-topics.sh", allow_abbrev=False)
+    topics.add_argument("--create", action="store_true", required=True)
+    topics.add_argument("--if-not-exists", action="store_true", required=True)
+    topics.add_argument("--topic", required=True)
+    topics.add_argument("--partitions", type=int, default=-1)
+    topics.add_argument("--replication-factor", type=int, default=-1)
+    topics.add_argument("--config", action="append", default=[])
+    acls = tools.add_parser("kafka-acls.sh", allow_abbrev=False)
+    acls.add_argument("--add", action="store_true", required=True)
+    acls.add_argument("--allow-principal", required=True)
+    acls.add_argument("--operation", action="append", required=True)
+    acls.add_argument("--resource-pattern-type", choices=("literal", "prefixed"))
+    for resource in RESOURCES:
+        acls.add_argument(f"--{resource.replace('_', '-')}", action="append", default=[])
+    return parser.parse_args([word for word in words if word != "$@"])
+
+
+def compile_policy(node: Stack) -> None:
+    with layout.held(layout.cache() / "lock"):
+        packages.require(packages.JAVA_COMPILER)
+    subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none",
+                    "-cp", f"{binaries.kafka()}/libs/*", "-d", node.home / kafka.CLASSES, POLICY],
+                   stdout=sys.stderr, check=True)
+
+
 class Cluster:
     """Each node is a stack of its own, with its own ports and log."""
 
@@ -88,7 +132,7 @@ class Cluster:
             node.home.mkdir(parents=True)
             ports.choose(node)
 
-    def launch(self, number: int) -> "subprocess.Popen[bytes]":
+    def launch(self, number: int, overrides: str) -> "subprocess.Popen[bytes]":
         node, brokers = self.nodes[number], len(self.nodes)
         voters = ",".join(f"{index}@127.0.0.1:{voter.ports['kafka_controller']}"
                           for index, voter in enumerate(self.nodes))
@@ -97,12 +141,14 @@ class Cluster:
             number=number, voters=voters, listeners=listeners, data=node.home / "kafka",
             controller=node.ports["kafka_controller"], keystore=self.keystore, brokers=brokers,
             majority=brokers // 2 + 1, session_ms=self.session_ms, log_replicas=self.log_replicas)
+        if POLICY.stem in overrides:
+            compile_policy(node)
         process: subprocess.Popen[bytes] = kafka.launch(
-            node, "kafka", properties, "walbraid-secured-testA")
+            node, "kafka", properties + overrides, "walbraid-secured-testA")
         return process
 
-    def start(self) -> None:
-        launched = [self.launch(number) for number in range(len(self.nodes))]
+    def start(self, overrides: str) -> None:
+        launched = [self.launch(number, overrides) for number in range(len(self.nodes))]
         for node, process in zip(self.nodes, launched, strict=True):
             ready = partial(kafka.ready, node.ports["kafka"], len(self.nodes))
             processes.wait_until_ready(node, "kafka", process, ready, READY_S)
@@ -123,10 +169,8 @@ class Cluster:
             connection.sendall(struct.pack(">i", len(request)) + request)
             reader = connection.makefile("rb")
             response = reader.read(int.from_bytes(reader.read(4), "big"))
-        if response[error_at:error_at + 2] != b"\0\0":
+        if struct.unpack_from(">h", response, error_at)[0] not in (0, TOPIC_ALREADY_EXISTS):
             raise Failure(f"Kafka refused request {api}: {response!r}")
-        # Brokers apply a committed change after their next metadata fetch, at most 500 ms later.
-        time.sleep(1)
 
     def set_password(self, user: str, password: str) -> None:
         salt = os.urandom(16)
@@ -135,12 +179,56 @@ class Cluster:
                   + compact(salt) + compact(salted))
         # No tags, no deletions, one upsert.
         self.alter(ALTER_SCRAM_CREDENTIALS, 0, b"\0\1\2" + upsert + b"\0\0", 11 + len(user))
+        await_metadata()
+
+    def send_acl(self, user: str, resource: str, name: str, pattern: int, operation: str) -> None:
+        code = OPERATIONS[operation.upper().replace("_", "")]
+        acl = (bytes([RESOURCES[resource]]) + string(name) + bytes([pattern])
+               + string(f"User:{user}") + string("*") + bytes([code, ALLOW]))
+        self.alter(CREATE_ACLS, 1, array(acl), 12)
+
+    def send_topic(self, name: str, partitions: int, replicas: int, settings: list[str]) -> None:
+        pairs = (b"".join(map(string, setting.split("=", 1))) for setting in settings)
+        topic = string(name) + struct.pack(">ih", partitions, replicas) + array() + array(*pairs)
+        body = array(topic) + struct.pack(">i?", 30_000, False)
+        self.alter(CREATE_TOPICS, 4, body, 12 + len(string(name)))
 
     def allow(self, user: str, resource: str, name: str, operation: str) -> None:
-        pattern = PREFIXED if name.endswith(".") else LITERAL
-        acl = (bytes([RESOURCES[resource]]) + string(name) + bytes([pattern])
-               + string(f"User:{user}") + string("*") + bytes([OPERATIONS[operation], ALLOW]))
-        self.alter(CREATE_ACLS, 1, struct.pack(">i", 1) + acl, 12)
+        self.send_acl(user, resource, name, PREFIXED if name.endswith(".") else LITERAL, operation)
+        await_metadata()
+
+    def allow_prefix(self, user: str, prefix: str, operations: list[str]) -> None:
+        for operation in operations:
+            self.send_acl(user, "topic", prefix, PREFIXED, operation)
+        for group in (prefix, f"walbraid.{prefix}"):
+            self.send_acl(user, "group", group, PREFIXED, "READ")
+        self.send_acl(user, "transactional_id", prefix, PREFIXED, "WRITE")
+        await_metadata()
+
+    def create_topic(self, name: str, partitions: int, settings: list[str]) -> None:
+        self.send_topic(name, partitions, -1, settings)
+        await_metadata()
+
+    def set_quota(self, user: str, key: str, bytes_per_second: int) -> None:
+        entity = array(string("user") + string(user))
+        change = array(string(key) + struct.pack(">d?", bytes_per_second, False))
+        self.alter(ALTER_CLIENT_QUOTAS, 0, array(entity + change) + b"\0", 12)
+        await_metadata()
+
+    def apply_commands(self, user: str, script: str) -> None:
+        lines = (shlex.split(line, comments=True) for line in script.splitlines())
+        for command in (parse_command(words) for words in lines if words):
+            if command.tool == "kafka-topics.sh":
+                self.send_topic(command.topic, command.partitions, command.replication_factor,
+                                command.config)
+                continue
+            if command.allow_principal != f"User:{user}":
+                raise Failure(f"an ACL is for {command.allow_principal} instead of User:{user}")
+            pattern = PREFIXED if command.resource_pattern_type == "prefixed" else LITERAL
+            for resource, operation in product(RESOURCES, command.operation):
+                for name in getattr(command, resource):
+                    self.send_acl(user, resource, name, pattern, operation)
+        await_metadata()
 
     def freeze(self, number: int) -> None:
         os.kill(processes.running(self.nodes[number], "kafka"), signal.SIGSTOP)
@@ -150,11 +238,13 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     cluster = Cluster(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]), int(sys.argv[4]))
     try:
-        cluster.start()
+        cluster.start("\n".join(sys.argv[5:]))
         for user in ("admin", "alice"):
             cluster.set_password(user, f"{user}-secret")
         addresses = {"plain": cluster.addresses("kafka"), "secured": cluster.addresses(SECURED)}
-        service.serve(addresses, cluster.set_password, cluster.allow, cluster.freeze)
+        service.serve(addresses, cluster.set_password, cluster.allow, cluster.allow_prefix,
+                      cluster.create_topic, cluster.set_quota, cluster.apply_commands,
+                      cluster.freeze)
     finally:
         cluster.stop()
 
