@@ -27,6 +27,7 @@ mod triggers;
 mod unapplied;
 
 use walbraid_consumer::table_sync;
+use walbraid_kafka::snapshot::{SideTopics, TopicRemoval};
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
@@ -37,7 +38,7 @@ use self::consumers::{refuse_consumed, refuse_consumed_elsewhere};
 use self::export::ExportTeardown;
 use self::kept_export::ExportFate;
 pub use self::kept_export::remove_subscriber_section;
-use self::report::TeardownReport;
+use self::report::{NO_DELETION, TeardownReport};
 use self::shared::StreamSharing;
 use crate::config::Config;
 use crate::extensions::jobs;
@@ -327,14 +328,44 @@ async fn remove_shared(
         report.kept.push(kept);
         return Ok(());
     }
-    if made && topic::drop(&producer.kafka).await? {
-        report.removed.push(topic_name);
-    } else if !made && topic::find(&producer.kafka).await?.is_some() {
-        let kept = format!("{topic_name}: setup did not create it");
-        report.kept.push(kept);
+    let has_records = whose == TopicOwnership::Own;
+    remove_main_topic(&producer.kafka, made, has_records, report).await?;
+    Box::pin(sharing.remove_side_topics(subscriber, stream, report)).await
+}
+
+/// Deletes the topic if setup created it and Kafka permits that.
+async fn remove_main_topic(
+    kafka: &Kafka,
+    was_created: bool,
+    mut has_records: bool,
+    report: &mut TeardownReport,
+) -> Result<(), Stop> {
+    let name = &kafka.topic;
+    let reason = if was_created {
+        let topics = SideTopics::new(name, &kafka.properties);
+        let removal = topics.remove_topic(name).await?;
+        if removal != TopicRemoval::Kept {
+            report.note_topic(name, removal);
+            return Ok(());
+        }
+        // Brokers with delete.topic.enable = false still delete records.
+        if has_records && topics.empty_main_topic().await.is_ok() {
+            has_records = false;
+            report
+                .removed
+                .push(format!("the records of topic \"{name}\""));
+        }
+        NO_DELETION
+    } else if topic::find(kafka).await?.is_some() {
+        "setup did not create it"
+    } else {
+        return Ok(());
+    };
+    let mut kept = format!("topic \"{name}\": {reason}");
+    if has_records {
+        kept.push_str("; a new stream can use it once its records have expired or are deleted");
     }
-    let side_topics = sharing.remove_side_topics(subscriber, stream).await?;
-    report.removed.extend(side_topics);
+    report.kept.push(kept);
     Ok(())
 }
 

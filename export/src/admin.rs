@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use walbraid_kafka::snapshot::Control;
+use walbraid_kafka::snapshot::{Control, TopicRemoval};
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
 use walbraid_schemas::inventory::{Inventory, TableName};
@@ -10,7 +10,7 @@ use walbraid_schemas::snapshot::Message;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::ExportConfig;
-use crate::handover::remove_predecessor;
+use crate::handover::{remove_predecessor, remove_state_topic};
 use crate::listing::has_followed;
 use crate::producer::TransactionalProducer;
 use crate::state::{
@@ -132,6 +132,13 @@ impl ExportWatch {
         })
     }
 
+    /// Whether the topic holds no state. An administrator may have created it, or a teardown may
+    /// have emptied it.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.state.is_empty()
+    }
+
     /// Whether the last status reflects every migration that `inventory` shows.
     #[doc(hidden)]
     pub fn has_followed(&self, inventory: &Inventory) -> bool {
@@ -179,8 +186,15 @@ impl ExportWatch {
     }
 
     /// Cancels the export's copies and deletes its state topic, and the sealed one of a
-    /// predecessor whose stream is gone. The table topics stay.
+    /// predecessor whose stream is gone. If Kafka forbids that, they are emptied. The table topics
+    /// stay.
     pub async fn remove_export(self, config: &ExportConfig) -> Result<(), Stop> {
+        self.remove_state(config).await.map(drop)
+    }
+
+    /// Like [`Self::remove_export`]. Returns what has become of the state topic.
+    #[doc(hidden)]
+    pub async fn remove_state(self, config: &ExportConfig) -> Result<TopicRemoval, Stop> {
         let (topics, progress) = (config.side_topics(), self.state.progress.as_ref());
         let position = progress.and_then(|one| ReadPosition::from_json(&one.position).ok());
         drop(self.reader);
@@ -194,10 +208,7 @@ impl ExportWatch {
             let subscriber = self.group;
             control.send(&[Message::Leave { subscriber }]).await?;
         }
-        TopicAdmin::new(config)?
-            .delete(&config.state_topic())
-            .await?;
-        Ok(())
+        Box::pin(remove_state_topic(config, &self.state)).await
     }
 }
 

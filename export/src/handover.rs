@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use walbraid_kafka::snapshot::TopicRemoval;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -14,7 +15,7 @@ use crate::config::ExportConfig;
 use crate::listing::{mark_table, rebase_state};
 use crate::producer::TransactionalProducer;
 use crate::state::{ExportEnd, ExportPredecessor, ExportState, StateRecord};
-use crate::state_topic::StateReader;
+use crate::state_topic::{StateReader, write_records};
 use crate::topics::TopicAdmin;
 
 /// How long a step is tried again while an exporter takes the state back, or Kafka fails.
@@ -89,23 +90,42 @@ pub async fn end_export(config: &ExportConfig) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Deletes the sealed state that `config` has taken over, unless its stream still has a topic.
+/// Removes the sealed state that `config` has taken over, unless its stream still has a topic.
 pub(crate) async fn remove_predecessor(
     config: &ExportConfig,
     predecessor: &ExportPredecessor,
 ) -> Result<(), Stop> {
-    let admin = TopicAdmin::new(config)?;
-    if admin.exists(&predecessor.topic).await? {
+    if TopicAdmin::new(config)?.exists(&predecessor.topic).await? {
         return Ok(());
     }
     let mut former = config.clone();
     former.source.kafka.topic.clone_from(&predecessor.topic);
-    let state = read_state(&former).await?;
-    let successor_topic = state.and_then(|one| one.end?.successor_topic);
-    if successor_topic.as_ref() == Some(&config.source.kafka.topic) {
-        admin.delete(&former.state_topic()).await?;
+    let state = read_state(&former).await?.unwrap_or_default();
+    let successor_topic = (state.end.as_ref()).and_then(|end| end.successor_topic.as_ref());
+    if successor_topic == Some(&config.source.kafka.topic) {
+        remove_state_topic(&former, &state).await?;
     }
     Ok(())
+}
+
+/// Deletes the topic that holds `state`, or empties it if Kafka forbids that.
+pub(crate) async fn remove_state_topic(
+    config: &ExportConfig,
+    state: &ExportState,
+) -> Result<TopicRemoval, Stop> {
+    let topics = config.side_topics();
+    let removal = topics.remove_topic(&config.state_topic()).await?;
+    if removal != TopicRemoval::Kept || state.is_empty() {
+        return Ok(removal);
+    }
+    if state.has_owner() {
+        // A part of the state would pass for a whole one, so the tombstones share a transaction.
+        Box::pin(update_state(config, |state| Ok(state.encode_removal()))).await?;
+    } else {
+        // It has only requests and a stop, perhaps because Kafka refuses transactions.
+        write_records(config, &state.encode_removal()).await?;
+    }
+    Ok(removal)
 }
 
 /// The committed state, if its topic exists. No exporter is fenced.
@@ -155,8 +175,10 @@ fn require_unused(config: &ExportConfig, state: &ExportState) -> Result<(), Stop
     }
     let topic = config.state_topic();
     let message = format!("topic \"{topic}\" holds the state of another export");
-    Err(Stop::new(StopKind::Usage, message)
-        .hint("Stop that export, delete this topic, and repeat the command."))
+    Err(Stop::new(StopKind::Usage, message).hint(
+        "Stop that export, run \"walbraid teardown --export-only\" with its configuration or \
+         delete this topic, and repeat the command.",
+    ))
 }
 
 /// Fences the exporters, and commits the records that `plan` derives from the state. Returns the

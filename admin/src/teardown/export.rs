@@ -4,7 +4,7 @@
 //! state that it has sealed, so that a restarted exporter ends instead of starting again.
 
 use walbraid_export::{ExportConfig, ExportWatch};
-use walbraid_kafka::snapshot::Subscriber;
+use walbraid_kafka::snapshot::{Subscriber, TopicRemoval};
 use walbraid_producer::log::survey;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::Stream;
@@ -110,10 +110,12 @@ impl<'a> ExportTeardown<'a> {
     ) -> Result<(), Stop> {
         let (config, export) = (self.config, self.export);
         if let Some(state) = self.state {
-            state.remove_export(export).await?;
-            report
-                .removed
-                .push(format!("topic \"{}\"", export.state_topic()));
+            let was_empty = state.is_empty();
+            let removal = state.remove_state(export).await?;
+            if removal == TopicRemoval::Kept && !was_empty {
+                report.removed.push("the export's state".to_owned());
+            }
+            report.note_topic(&export.state_topic(), removal);
             let prefix = &export.events.topic_prefix;
             report.kept.push(format!(
                 "the table topics \"{prefix}.*\" and their subjects"

@@ -1,5 +1,6 @@
 //! What a teardown removed, and what it leaves.
 
+use walbraid_kafka::snapshot::TopicRemoval;
 use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
 use walbraid_schemas::Stop;
@@ -9,6 +10,8 @@ use crate::copies::copy_targets::list;
 use crate::publisher::keyless;
 use crate::publisher::whole_rows::WholeRowRule;
 use crate::session::{OrStop, Session};
+
+pub(super) const NO_DELETION: &str = "the Kafka user may not delete the stream's topics";
 
 /// The outcome of a teardown. Each entry completes "removed ..." or "kept ...".
 #[derive(Debug, Default)]
@@ -63,6 +66,15 @@ impl TeardownReport {
         }
         self.kept.push(describe_role("publisher"));
         Ok(())
+    }
+
+    /// Names a topic as removed or as kept.
+    pub(super) fn note_topic(&mut self, name: &str, removal: TopicRemoval) {
+        match removal {
+            TopicRemoval::Deleted => self.removed.push(format!("topic \"{name}\"")),
+            TopicRemoval::Kept => self.kept.push(format!("topic \"{name}\": {NO_DELETION}")),
+            TopicRemoval::Missing => {}
+        }
     }
 
     /// Names what stays on the subscriber once the stream is gone.

@@ -7,6 +7,7 @@ use walbraid_schemas::snapshot::Message;
 use walbraid_subscriber::store::clones;
 use walbraid_subscriber::store::streams::{self, Stream};
 
+use super::report::TeardownReport;
 use crate::config::Config;
 use crate::copies::copy_targets::{list, side_topics};
 use crate::export::roster_id;
@@ -160,8 +161,9 @@ impl StreamSharing {
         &self,
         subscriber: Option<&Session>,
         stream: &Stream,
-    ) -> Result<Vec<String>, Stop> {
-        let (topics, mut names) = (side_topics(&self.config), Vec::new());
+        report: &mut TeardownReport,
+    ) -> Result<(), Stop> {
+        let topics = side_topics(&self.config);
         let roster = fan_out::roster(&self.config);
         let mut are_ours = self.config.consumer_options.snapshot.initial
             || self.config.export.is_some()
@@ -169,17 +171,15 @@ impl StreamSharing {
         if let Some(subscriber) = subscriber.filter(|_| !are_ours) {
             are_ours = has_copied(subscriber, stream).await?;
         }
-        if are_ours && topics.delete().await? {
-            names.extend([topics.control(), topics.snapshot()]);
+        if are_ours {
+            for (name, removal) in topics.remove().await? {
+                report.note_topic(name, removal);
+            }
         }
         if !self.roster.is_empty() {
-            roster.delete().await?;
-            names.push(roster.name());
+            report.note_topic(roster.name(), roster.remove().await?);
         }
-        Ok(names
-            .iter()
-            .map(|name| format!("topic \"{name}\""))
-            .collect())
+        Ok(())
     }
 }
 

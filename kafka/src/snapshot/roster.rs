@@ -1,8 +1,8 @@
 //! The topic `<topic>.subscribers`, which lists the subscribers that share a slot and a topic.
 //!
 //! It is created when the second subscriber joins, and only administrative commands use it. Each
-//! record is one [`Subscriber`] as JSON, keyed by its id; the last record of an id counts. Consumer
-//! group offsets cannot serve as this list, because they expire.
+//! record is one [`Subscriber`] as JSON, keyed by its id; the last record of an id counts, and a
+//! tombstone removes it. Consumer group offsets cannot serve as this list, because they expire.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::StopKind;
 
 use super::clients::{self, Client, READ_TIMEOUT, REQUEST_TIMEOUT, partition_list};
+use super::removal::TopicRemoval;
 use super::topics::{
     SideTopicAdmin, SideTopics, delete_if_present, until_propagated, visible, with_reason,
 };
@@ -100,9 +101,12 @@ impl Roster {
             .set("fetch.wait.max.ms", "10");
         let mut reader = clients::open_reader(&config, &self.name, [WHOLE_PARTITION], false)?;
         let failed = |error: ReadError| self.error(&error.into());
-        let mut latest = BTreeMap::new();
+        let mut latest = BTreeMap::<String, Subscriber>::new();
         while let Some(record) = reader.receive().await.map_err(failed)? {
-            let value = record.payload().unwrap_or_default();
+            let Some(value) = record.payload() else {
+                latest.remove(&*String::from_utf8_lossy(record.key().unwrap_or_default()));
+                continue;
+            };
             if let Ok(subscriber) = serde_json::from_slice::<Subscriber>(value) {
                 latest.insert(subscriber.id.clone(), subscriber);
             }
@@ -145,6 +149,26 @@ impl Roster {
         let deleted = delete_if_present(&admin, &self.name).await;
         deleted.map_err(|error| self.error(&error))?;
         until_propagated(&admin, &self.name, false).await
+    }
+
+    /// Deletes the topic, or empties it if Kafka forbids that.
+    #[doc(hidden)]
+    pub async fn remove(&self) -> Result<TopicRemoval, Error> {
+        let removal = self.topics.remove_topic(&self.name).await?;
+        if removal == TopicRemoval::Kept {
+            let mut subscribers = self.read().await?;
+            // Only a present subscriber can repeat an interrupted teardown, so those go last.
+            subscribers.sort_by_key(|one| !one.has_left);
+            let writer = Writer::for_topic(&self.topics, &self.name)?;
+            let mut receipts = Vec::new();
+            for one in subscribers {
+                receipts.push(writer.send_optional(0, one.id.as_bytes(), None).await?);
+            }
+            for receipt in receipts {
+                receipt.acknowledged().await?;
+            }
+        }
+        Ok(removal)
     }
 
     /// Whether a consumer group has members, or a committed offset in the main topic.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::{facts, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
@@ -135,6 +136,7 @@ impl ReverseStream {
         let has_slot = slot.or_stop("subscriber")?.is_some()
             && !stream_slot::is_adoptable(config, &new).await?;
         self.refuse_leftovers(set_up, has_slot)?;
+        Box::pin(self.refuse_used_topic()).await?;
         let facts = facts::facts(&new).await.or_stop("subscriber")?;
         facts::require_usable(&facts, &config.producer.publisher)?;
         session::identify(config).await?;
@@ -176,6 +178,19 @@ impl ReverseStream {
             }
         };
         Err(Stop::new(StopKind::Usage, message).hint(hint))
+    }
+
+    /// A topic that an earlier teardown has kept can still hold the records of its stream.
+    async fn refuse_used_topic(&self) -> Result<(), Stop> {
+        let kafka = &self.config.producer.kafka;
+        if topic::find(kafka).await?.is_none() || reader::inspect(kafka).await?.newest.is_none() {
+            return Ok(());
+        }
+        let message = format!("topic \"{}\" holds records of another stream", kafka.topic);
+        Err(Stop::new(StopKind::TopicMismatch, message).hint(
+            "If that stream is gone, have the topic emptied or recreated. Otherwise omit \
+             --reverse.",
+        ))
     }
 
     /// Comes first, so that `teardown` can remove whatever an interrupted cutover leaves.
