@@ -1,0 +1,172 @@
+//! The tutorials on a platform team's Kafka, without a schema registry.
+//!
+//! The broker has an authorizer and a topic policy. It gets exactly the topics and ACLs that `init
+//! --print-kafka` prints, so its user can neither create nor delete a topic.
+
+mod long {
+    use std::fs;
+
+    use walbraid_tests::secured::SecuredKafka;
+
+    use crate::ddl_commands::assert_has;
+    use crate::export::reader::{FoldingReader, assert_adds_up};
+    use crate::tutorials::reader::{TutorialBed, TutorialReader};
+    use crate::tutorials::{WORK, assert_no_leftovers, await_exit, switch, upgrade};
+
+    /// Two rules of the policy apply to this name.
+    const TOPIC: &str = "serverless.capped.shop";
+    const REVERSE: &str = "walbraid --config walbraid.reverse.toml";
+    const COMPLETE: &str = "The switch is complete.";
+    const CUTOVER: &str = r#"
+[cutover]
+switch_command = "true $TARGET_HOST $TARGET_PORT $TARGET_DBNAME"
+pause_limit = "50s"
+"#;
+    /// The rows of the three tables in `application.sql`.
+    const ROWS: usize = 60;
+
+    /// Opens a tutorial whose `init` names the broker and no registry.
+    async fn open_page(kafka: &SecuredKafka, page: &str, user: &str) -> TutorialReader {
+        let mut reader = TutorialReader::open(page, None).await;
+        let service = &kafka.service;
+        if let TutorialBed::Separate(bed) = &mut reader.bed {
+            service.address("plain").clone_into(&mut bed.topic.kafka);
+        }
+        let options = format!(
+            "{} --set kafka.topic={TOPIC} --set kafka.security.protocol=sasl_ssl \
+             --set 'kafka.ssl.ca.location={}' --set kafka.sasl.mechanisms=SCRAM-SHA-512 \
+             --set kafka.sasl.username={user} --set 'kafka.sasl.password_file={}'",
+            service.address("secured"),
+            service.path("tls/ca.crt"),
+            service.write(user, &format!("{user}-secret")),
+        );
+        reader.adapt("kafka.example:9092", &options);
+        if page == "events.md" {
+            let registry = "--registry http://registry.example:8081";
+            reader.adapt(registry, "--set export.format=json");
+        }
+        reader
+    }
+
+    /// Follows a tutorial with the printed topics and ACLs, until its stream has caught up.
+    async fn start_tutorial(kafka: &SecuredKafka, page: &str) -> TutorialReader {
+        let mut reader = open_page(kafka, page, "alice").await;
+        reader.follow_until("walbraid.publisher.sql").await;
+        let config = fs::read_to_string(reader.locate("walbraid.toml")).unwrap();
+        assert!(!config.contains("[registry]"), "{config}");
+        let script = run_command(&reader, "walbraid init --print-kafka").await;
+        for operation in ["Create", "Delete", "All"] {
+            let grant = format!("--operation {operation}");
+            assert!(!script.contains(&grant), "{script}");
+        }
+        kafka.apply_commands("alice", &script).await;
+        reader.follow_until("walbraid wait").await;
+        run_command(&reader, "walbraid check").await;
+        reader
+    }
+
+    /// Returns the output of a command that must succeed.
+    async fn run_command(reader: &TutorialReader, command: &str) -> String {
+        reader.type_command(command).await.expect(0).stdout
+    }
+
+    /// Migrates the application's schema on the server of `url`, and changes some rows.
+    async fn deploy_release(reader: &TutorialReader, url: &str, release: u32) {
+        let application = reader.open_application(url).await;
+        application.run(&upgrade(release)).await;
+        application.run(WORK).await;
+    }
+
+    #[tokio::test]
+    async fn a_replica_needs_only_the_printed_topics_and_acls() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = start_tutorial(&kafka, "replica.md").await;
+        deploy_release(&reader, &reader.bed.publisher_url, 1).await;
+        run_command(&reader, "walbraid wait --timeout 100").await;
+        reader.assert_equal().await;
+        let report = reader.follow_until("walbraid teardown").await.stdout;
+        let kept = reader.localize(&format!("kept topic \"{TOPIC}.control\""));
+        assert_has(&report, &["removed slot", &kept]);
+        reader.finish().await;
+    }
+
+    #[tokio::test]
+    async fn an_export_needs_only_the_printed_topics_and_acls() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = start_tutorial(&kafka, "events.md").await;
+        let application = reader.open_application(&reader.bed.publisher_url).await;
+        application.run(WORK).await;
+        run_command(&reader, "walbraid wait --timeout 100").await;
+        assert_adds_up(&reader.bed, &["orders", "visits"]).await;
+        let report = reader.follow_until("walbraid teardown").await.stdout;
+        assert_has(&report, &["removed slot", "removed the export's state"]);
+        let repeated = run_command(&reader, "walbraid teardown").await;
+        assert_has(&repeated, &["nothing to remove"]);
+        // A teardown that still finds the export in the list of subscribers names that topic.
+        assert!(report.contains(".subscribers") && !repeated.contains(".subscribers"));
+        reader.finish().await;
+    }
+
+    #[tokio::test]
+    async fn a_migration_needs_only_the_printed_topics_and_acls() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = start_tutorial(&kafka, "migration.md").await;
+        deploy_release(&reader, &reader.bed.publisher_url, 1).await;
+        let reversed = reader.follow_until("cutover --verify --reverse").await;
+        assert_has(&reversed.stdout, &["removed   stream", "kept      topic"]);
+        await_exit(&mut reader).await;
+        deploy_release(&reader, &reader.bed.subscriber_url, 2).await;
+        reader.follow_until("cutover --verify").await;
+        reader.assert_equal().await;
+        reader.finish().await;
+        assert_no_leftovers(&reader).await;
+    }
+
+    #[tokio::test]
+    async fn a_switch_and_the_switch_back_need_only_the_printed_topics_and_acls() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = start_tutorial(&kafka, "migration.md").await;
+        let file = reader.locate("walbraid.toml");
+        fs::write(&file, fs::read_to_string(&file).unwrap() + CUTOVER).unwrap();
+        run_command(&reader, "walbraid cutover --switch --reverse --check").await;
+        let switched = run_command(&reader, "walbraid cutover --switch --reverse").await;
+        assert_has(&switched, &[COMPLETE, "kept      topic"]);
+        switch::await_exit(&mut reader).await;
+
+        reader.start(&format!("{REVERSE} run"));
+        deploy_release(&reader, &reader.bed.subscriber_url, 1).await;
+        run_command(&reader, &format!("{REVERSE} wait --timeout 100")).await;
+        // A third stream would need the first one's topic, which nobody has emptied.
+        let rehearsal = format!("{REVERSE} cutover --switch --reverse --check");
+        let refused = reader.type_command(&rehearsal).await;
+        assert_ne!(refused.code, 0);
+        assert_has(&(refused.stdout + &refused.stderr), &["holds records"]);
+
+        let returned = run_command(&reader, &format!("{REVERSE} cutover --switch --verify")).await;
+        assert_has(&returned, &[COMPLETE]);
+        switch::await_exit(&mut reader).await;
+        assert!(switch::is_open(&reader.bed.publisher_url).await);
+        run_command(&reader, &format!("{REVERSE} teardown")).await;
+        reader.assert_equal().await;
+    }
+
+    #[tokio::test]
+    async fn a_new_export_reuses_the_topics_that_the_broker_cannot_delete() {
+        let kafka = SecuredKafka::with_policy(&["delete.topic.enable=false"]).await;
+        let mut reader = open_page(&kafka, "events.md", "admin").await;
+        let report = reader.follow_until("walbraid teardown").await.stdout;
+        assert_has(&report, &["removed the records of topic", "kept topic"]);
+        assert!(!report.contains("removed topic"), "{report}");
+        // The teardown has removed the capture.
+        let script = "psql postgres://admin@db1.example/shop -f walbraid.publisher.sql";
+        run_command(&reader, script).await;
+        let mut events = FoldingReader::new(&reader.bed);
+        assert_eq!(events.read().await, ROWS);
+        run_command(&reader, "walbraid setup").await;
+        reader.start("walbraid run");
+        run_command(&reader, "walbraid wait --timeout 100").await;
+        assert_eq!(events.read().await, ROWS);
+        run_command(&reader, "walbraid status --strict").await;
+        reader.background.take().unwrap().terminate().await;
+    }
+}
