@@ -1,11 +1,13 @@
 //! Configures and creates librdkafka clients. Every client must come from [`create`].
 
 mod events;
+mod fetch_size;
 mod lifecycle;
 mod native;
 mod probe;
 mod refresh;
 mod sasl;
+mod throttle;
 mod timeouts;
 
 use std::collections::BTreeMap;
@@ -16,11 +18,15 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, ClientContext};
 
 pub use events::{Verbosity, log_line, on_error};
+#[doc(hidden)]
+pub use fetch_size::{BatchCodec, adopt_topic_codec, find_user_fetch_bytes};
 pub use lifecycle::{Client, close, prompt_producer_id};
 pub(crate) use native::{AdminError, create_topics, describe_topics};
 pub use native::{Handle, TopicDescription, cached_end_offset, flush, read_headers};
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
+#[doc(hidden)]
+pub use throttle::{ThrottleListener, listen_to_throttle};
 #[doc(hidden)]
 pub use timeouts::{LARGE_BATCH_FACTOR, extend_timeout, is_request_timeout};
 
@@ -54,11 +60,13 @@ pub fn configure(
     for (name, value) in properties {
         config.set(name, value);
     }
+    config.remove(fetch_size::FETCH_SIZE_PROPERTY);
     config.set("allow.auto.create.topics", "false");
 }
 
 /// Forces the settings of a client that reads: offsets are explicit and checksums are verified.
 pub fn configure_reading(config: &mut ClientConfig, group_id: &str) {
+    fetch_size::remove_codec(config);
     config
         .set("group.id", group_id)
         .set("check.crcs", "true")

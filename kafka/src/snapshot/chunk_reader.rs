@@ -3,20 +3,21 @@
 //! Deleted and damaged records are skipped. The caller detects both in the same way: the reader
 //! has passed the copy's manifest, and chunks are still missing.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
-use rdkafka::{Message, Offset};
+use rdkafka::{ClientConfig, Message, Offset};
 use tokio::time::{Instant, timeout_at};
 use walbraid_schemas::snapshot::{Chunk, ChunkHeader, Joiner, Manifest, PieceKey};
 
 use super::clients::{self, REQUEST_TIMEOUT, SideTopicReader, classify_read, partition_list};
 use super::topics::SideTopics;
-use crate::client::limit_fetch;
+use crate::client::{BatchCodec, find_user_fetch_bytes, limit_fetch};
 use crate::error::Error;
 
 /// A whole fetch response is decompressed at once, and rows can shrink a hundredfold.
-const COMPRESSED_FETCH_BYTES: usize = 256 << 10;
+const LZ4_FETCH_BYTES: usize = 256 << 10;
 const IDLE: Duration = Duration::from_millis(500);
 /// After this long without a record, the reader checks whether its offsets were deleted.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -43,20 +44,22 @@ pub struct ChunkReader {
 impl ChunkReader {
     /// Starts at `offsets`, which are indexed by partition.
     pub async fn open(topics: &SideTopics, offsets: &[i64]) -> Result<Self, Error> {
-        let mut config = topics.reader_config();
-        config
-            .set("auto.offset.reset", "earliest")
-            .set("fetch.wait.max.ms", "100")
-            // Chunks have their own checksum.
-            .set("check.crcs", "false");
-        let codec = config
-            .get("compression.codec")
-            .or(config.get("compression.type"));
-        if codec.is_some_and(|codec| codec != "none") {
-            limit_fetch(&mut config, COMPRESSED_FETCH_BYTES);
-        } else {
-            config.set("max.partition.fetch.bytes", "2097152");
-        }
+        let config = topics.config();
+        let names = ["compression.codec", "compression.type"].into_iter();
+        let codecs = names.filter_map(|name| Some((name.to_owned(), config.get(name)?.to_owned())));
+        let properties = BTreeMap::from_iter(codecs);
+        Self::open_with(topics, offsets, &properties).await
+    }
+
+    /// Like [`Self::open`], with the user's codec and fetch settings in `properties`.
+    #[doc(hidden)]
+    pub async fn open_with(
+        topics: &SideTopics,
+        offsets: &[i64],
+        properties: &BTreeMap<String, String>,
+    ) -> Result<Self, Error> {
+        let topic_codec = BatchCodec::of_topic(&topics.config(), topics.snapshot()).await;
+        let config = configure_reader(topics, topic_codec, properties);
         let ranges = offsets.iter().map(|start| *start..*start);
         let reader = clients::open_reader(&config, topics.snapshot(), ranges, true)?;
         reader.client().replicas(topics.snapshot()).await?;
@@ -132,5 +135,61 @@ impl ChunkReader {
             }
         }
         Ok(())
+    }
+}
+
+fn configure_reader(
+    topics: &SideTopics,
+    topic_codec: Option<BatchCodec>,
+    properties: &BTreeMap<String, String>,
+) -> ClientConfig {
+    let mut config = topics.reader_config();
+    config
+        .set("auto.offset.reset", "earliest")
+        .set("fetch.wait.max.ms", "100")
+        // Chunks have their own checksum.
+        .set("check.crcs", "false");
+    for name in ["fetch.wait.max.ms", "fetch.min.bytes"] {
+        if let Some(value) = properties.get(name) {
+            config.set(name, value);
+        }
+    }
+    // Assuming the worst codec costs little, because every fetch still returns a whole chunk.
+    let codec = BatchCodec::of_properties(properties).max(topic_codec.unwrap_or(BatchCodec::Zstd));
+    if let Some(bytes) = find_user_fetch_bytes(properties) {
+        limit_fetch(&mut config, bytes);
+    } else if codec == BatchCodec::Uncompressed {
+        config.set("max.partition.fetch.bytes", "2097152");
+    } else {
+        limit_fetch(&mut config, codec.scale_fetch(LZ4_FETCH_BYTES));
+    }
+    config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fetch_size_follows_the_strongest_codec_unless_the_user_sets_it() {
+        use BatchCodec::{Gzip, Uncompressed, Zstd};
+        for (topic_codec, name, value, expected) in [
+            (Some(Uncompressed), "compression.codec", "none", "8388608"),
+            (Some(Uncompressed), "compression.type", "lz4", "262144"),
+            (Some(Gzip), "compression.codec", "lz4", "65536"),
+            (Some(Zstd), "compression.codec", "none", "8192"),
+            (None, "compression.codec", "none", "8192"),
+            (Some(Zstd), "fetch.max.bytes", "50000000", "50000000"),
+            (None, "fetch.max.bytes", "0", "1000"),
+        ] {
+            let properties = BTreeMap::from([(name.to_owned(), value.to_owned())]);
+            let topics = SideTopics::new("t", &properties);
+            let config = configure_reader(&topics, topic_codec, &properties);
+            assert_eq!(
+                config.get("fetch.max.bytes"),
+                Some(expected),
+                "{topic_codec:?} {value}"
+            );
+        }
     }
 }

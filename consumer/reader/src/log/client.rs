@@ -16,7 +16,7 @@ use rdkafka::client::ClientContext;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
-use walbraid_kafka::client::{self, Verbosity};
+use walbraid_kafka::client::{self, BatchCodec, Verbosity};
 use walbraid_kafka::error::{Error, classify_call, classify_refusal};
 
 use crate::error::Failure;
@@ -67,7 +67,7 @@ impl Clients {
         }
         self.shared(&mut config);
         // It holds nothing, should a broker send it something before it has paused.
-        client::limit_fetch(&mut config, SMALL_FETCH_BYTES);
+        client::limit_fetch(&mut config, self.scale_fetch(SMALL_FETCH_BYTES));
         config
             .set("queued.max.messages.kbytes", "1")
             .set("queued.min.messages", "1");
@@ -98,8 +98,10 @@ impl Clients {
 
     /// Like [`Self::merged_reader`], for a distant Kafka whose records compress little.
     pub(crate) fn wide_reader(&self, lanes: usize) -> ClientConfig {
-        let bytes = (WIDE_FACTOR * self.fetch_bytes()).min(FETCH_BYTES_MAX);
-        self.sized_reader(lanes, bytes)
+        // The codec makes little difference to such records.
+        let bytes = (WIDE_FACTOR * self.lz4_fetch_bytes()).min(FETCH_BYTES_MAX);
+        let chosen = client::find_user_fetch_bytes(&self.properties);
+        self.sized_reader(lanes, chosen.unwrap_or(bytes))
     }
 
     /// Like [`Self::merged_reader`], for a link that is too slow for a large batch.
@@ -128,7 +130,7 @@ impl Clients {
     /// The configuration of a client that looks at single records: it fetches little at a time.
     pub fn looker(&self) -> ClientConfig {
         let mut config = self.reader();
-        client::limit_fetch(&mut config, SMALL_FETCH_BYTES);
+        client::limit_fetch(&mut config, self.scale_fetch(SMALL_FETCH_BYTES));
         config
             // Each look waits until the previous one's last fetch has returned.
             .set("fetch.wait.max.ms", "5")
@@ -139,8 +141,17 @@ impl Clients {
 
     /// The compressed size of a response. It fits its half of the budget up to a compression ratio
     /// of 32, and takes four times `queue_bytes` at the highest ratio of lz4.
-    fn fetch_bytes(&self) -> usize {
+    fn lz4_fetch_bytes(&self) -> usize {
         (self.queue_bytes / 64).clamp(SMALL_FETCH_BYTES, FETCH_BYTES_MAX)
+    }
+
+    fn fetch_bytes(&self) -> usize {
+        let chosen = client::find_user_fetch_bytes(&self.properties);
+        chosen.unwrap_or_else(|| self.scale_fetch(self.lz4_fetch_bytes()))
+    }
+
+    fn scale_fetch(&self, lz4_bytes: usize) -> usize {
+        BatchCodec::of_properties(&self.properties).scale_fetch(lz4_bytes)
     }
 
     fn shared(&self, config: &mut ClientConfig) {
@@ -265,6 +276,28 @@ mod tests {
         for config in [clients(&[]).member(Some("a")), clients(&[]).reader()] {
             for name in config.config_map().keys() {
                 assert!(text.contains(&format!("`{name}`")), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_fetch_size_follows_the_codec_unless_the_user_sets_it() {
+        for (property, expected) in [
+            (
+                ("compression.codec", "none"),
+                ["16384", "262144", "1048576"],
+            ),
+            (("compression.type", "gzip"), ["4096", "65536", "1048576"]),
+            (("compression.codec", "zstd"), ["1000", "8192", "1048576"]),
+            (
+                ("fetch.max.bytes", "50000000"),
+                ["16384", "50000000", "50000000"],
+            ),
+        ] {
+            let clients = clients(&[property]);
+            let configs = [clients.looker(), clients.reader(), clients.wide_reader(1)];
+            for (config, bytes) in configs.iter().zip(expected) {
+                assert_eq!(config.get("fetch.max.bytes"), Some(bytes), "{property:?}");
             }
         }
     }
