@@ -29,10 +29,10 @@ const NOTICE_DELAY: Duration = Duration::from_secs(10);
 /// The state of the requested copies.
 pub(crate) enum CopyProgress {
     Incomplete,
-    /// The producer cannot make one of them.
+    /// The producer cannot make one of them, or it keeps expiring.
     Failed {
         failure: Transient,
-        /// The producer does not attempt the copy again until it is restarted.
+        /// The copy is not attempted again before a restart.
         is_stopped: bool,
     },
     /// All are complete, and the next rows are due at this LSN. It is 0 for a table's first rows.
@@ -74,7 +74,7 @@ impl<'a> CopyExporter<'a> {
         let unwanted = own.filter(|one| find_request(state, &one.table) != Some(one.request));
         let mut messages = Vec::from_iter(unwanted.map(release));
         for (table, request) in list_requests(state) {
-            if ledger.get(request, table).is_none() {
+            if ledger.get(request, table).is_none() && !keeps_expiring(state, table) {
                 self.waiting_since = Some(Instant::now());
                 messages.push(Message::Request {
                     request,
@@ -102,7 +102,13 @@ impl<'a> CopyExporter<'a> {
         for (table, request) in Vec::from_iter(list_requests(state).map(to_owned)) {
             let entry = self.control.ledger().get(request, &table);
             let failure = entry.and_then(|entry| entry.failure.as_ref());
-            if let Some(failure) = failure.filter(|one| one.kind != FailureKind::NotPublished) {
+            if keeps_expiring(state, &table) {
+                let mut stop = self.config.side_topics().describe_expiry("exporter");
+                stop.message = format!("cannot copy table {table}: {}", stop.message);
+                failed.push((table, stop, true));
+            } else if let Some(failure) =
+                failure.filter(|one| one.kind != FailureKind::NotPublished)
+            {
                 let message = format!("cannot copy table {table}: {}", failure.message);
                 let kind = if failure.is_stopped() {
                     StopKind::Undecodable
@@ -170,7 +176,9 @@ impl<'a> CopyExporter<'a> {
             own.map(|span| span.first).min().unwrap_or(end)
         };
         let ends = (0..).zip(held.iter().map(|range| range.end));
-        let reader = ChunkReader::open(&topics, &Vec::from_iter(ends.map(first_offset))).await?;
+        let offsets = Vec::from_iter(ends.map(first_offset));
+        let properties = &self.config.source.kafka.properties;
+        let reader = ChunkReader::open_with(&topics, &offsets, properties).await?;
         Ok(Some(RowExporter::new(reader, due)))
     }
 
@@ -204,6 +212,7 @@ impl<'a> CopyExporter<'a> {
             let Some(state) = state else { continue };
             if state.copy != copy.id.to_string() {
                 (state.copy, state.chunks, state.rows) = (copy.id.to_string(), Vec::new(), 0);
+                state.split_chunks.clear();
             }
             let (copy, manifest, output) = (copy.clone(), manifest.clone(), None);
             due.insert(
@@ -223,6 +232,10 @@ impl<'a> CopyExporter<'a> {
 
 fn find_copy<'s>(state: &'s ExportState, table: &TableName) -> Option<&'s CopyState> {
     state.tables().get(table)?.find_due_copy()
+}
+
+fn keeps_expiring(state: &ExportState, table: &TableName) -> bool {
+    find_copy(state, table).is_some_and(CopyState::keeps_expiring)
 }
 
 fn find_request(state: &ExportState, table: &TableName) -> Option<Id> {
@@ -257,7 +270,10 @@ fn request_again<'s>(state: &'s mut ExportState, table: &TableName) -> &'s mut C
     if copy.is_first && !entry.has_events {
         entry.copied_lsn = Lsn::INVALID;
     }
-    entry.copy.insert(CopyState::request(copy.is_first))
+    entry.copy.insert(CopyState {
+        expired_copies: copy.expired_copies,
+        ..CopyState::request(copy.is_first)
+    })
 }
 
 fn release(entry: &Entry) -> Message {

@@ -6,6 +6,7 @@
 mod activity;
 mod sessions;
 mod stops;
+mod throttling;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

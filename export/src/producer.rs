@@ -7,6 +7,7 @@ mod delivery;
 #[cfg(test)]
 mod tests;
 mod transaction_log;
+mod window;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,18 +19,21 @@ use rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
 use walbraid_debezium::{EventBuffer, OutboxRecord};
 use walbraid_kafka::client::{self, Client};
 use walbraid_kafka::error::{classify, classify_call};
-use walbraid_reader::error::{Cause, Failure};
+use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_schemas::{Stop, StopKind};
 
 use self::delivery::DeliveryWatch;
+use self::window::{SendWindow, WINDOW_BYTES_MIN};
 use crate::config::ExportConfig;
-use crate::state::StateRecord;
+use crate::state::{StateRecord, THROTTLE_HINT, ThrottleWatch};
 use crate::topics::{PRIVILEGES_HINT, REQUEST_TIMEOUT, with_privileges};
 
 const QUEUE_BYTES: usize = 24 << 20;
 const QUEUE_POLL: Duration = Duration::from_millis(1);
 /// A failure to write is reported after this long, although the transaction may stay open longer.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Requests and deliveries get this many times longer in a session that follows a throttled one.
+const THROTTLED_TIMEOUT_FACTOR: u32 = 6;
 /// Below the brokers' default `message.max.bytes`, which existing topics may have.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 
@@ -41,11 +45,27 @@ pub(crate) struct TransactionalProducer {
     state_topic: String,
     opened_at: Mutex<Option<Instant>>,
     records: AtomicU64,
+    /// The size of the keys and values of all records that were queued.
+    sent_bytes: AtomicU64,
+    window: Mutex<SendWindow>,
+    delivery_timeout: Duration,
 }
 
 impl TransactionalProducer {
     /// Fences earlier exporters, and lets Kafka finish or abort their last transaction.
     pub(crate) async fn open(config: &ExportConfig) -> Result<Self, Failure> {
+        Self::open_watched(config, Arc::default()).await
+    }
+
+    /// Like [`Self::open`], for a producer that shares `throttle` with its predecessors.
+    pub(crate) async fn open_watched(
+        config: &ExportConfig,
+        throttle: Arc<ThrottleWatch>,
+    ) -> Result<Self, Failure> {
+        let factor = throttle
+            .find_recent()
+            .map_or(1, |_| THROTTLED_TIMEOUT_FACTOR);
+        let delivery_timeout = DELIVERY_TIMEOUT * factor;
         let (mut settings, state_topic) = (config.configure_writing(), config.state_topic());
         if ["compression.type", "compression.codec"]
             .iter()
@@ -56,13 +76,13 @@ impl TransactionalProducer {
         let milliseconds = |time: Duration| time.as_millis().to_string();
         let (timeout, limit) = (config.transaction_timeout, config.message_bytes_max);
         let socket_timeout =
-            REQUEST_TIMEOUT.min(timeout.saturating_sub(Duration::from_millis(100)));
+            (REQUEST_TIMEOUT * factor).min(timeout.saturating_sub(Duration::from_millis(100)));
         settings
             .set("transactional.id", &state_topic)
             .set("transaction.timeout.ms", milliseconds(timeout))
             .set(
                 "message.timeout.ms",
-                milliseconds(timeout.min(DELIVERY_TIMEOUT)),
+                milliseconds(timeout.min(delivery_timeout)),
             )
             .set("socket.timeout.ms", milliseconds(socket_timeout))
             .set("enable.idempotence", "true")
@@ -78,12 +98,17 @@ impl TransactionalProducer {
                 "queue.buffering.max.kbytes",
                 (QUEUE_BYTES.max(2 * limit) >> 10).to_string(),
             );
+        let context = DeliveryWatch::new(throttle);
         let producer = Self {
-            client: client::create::<_, KafkaProducer>(&settings, DeliveryWatch::default())?.into(),
+            client: client::create::<_, KafkaProducer>(&settings, context)?.into(),
             state_topic,
             opened_at: Mutex::new(None),
             records: AtomicU64::default(),
+            sent_bytes: AtomicU64::default(),
+            window: Mutex::default(),
+            delivery_timeout,
         };
+        client::listen_to_throttle(producer.client.client());
         client::prompt_producer_id(&*producer.client, &producer.state_topic);
         producer.init_transactions().await?;
         Ok(producer)
@@ -141,9 +166,16 @@ impl TransactionalProducer {
                 .map_err(|error| self.classify(&error))?;
             *self.lock_opened_at() = Some(Instant::now());
         }
+        while !self.has_room() {
+            tokio::time::sleep(QUEUE_POLL).await;
+        }
+        let bytes = record.key.map_or(0, <[u8]>::len) + record.payload.map_or(0, <[u8]>::len);
         loop {
             record = match self.client.send(record) {
-                Ok(()) => return Ok(()),
+                Ok(()) => {
+                    self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+                    return Ok(());
+                }
                 Err((KafkaError::MessageProduction(Code::QueueFull), record)) => record,
                 Err((KafkaError::MessageProduction(Code::MessageSizeTooLarge), record)) => {
                     return Err(Failure::Definite(too_large(record.topic)));
@@ -154,6 +186,20 @@ impl TransactionalProducer {
         }
     }
 
+    /// Every record is reported by its timeout at the latest, which makes room.
+    fn has_room(&self) -> bool {
+        let reported = self.client.context().count_reported_bytes();
+        let pending = self
+            .sent_bytes
+            .load(Ordering::Relaxed)
+            .saturating_sub(reported);
+        if pending < WINDOW_BYTES_MIN {
+            return true;
+        }
+        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+        pending < window.measure_limit(Instant::now(), reported)
+    }
+
     /// Adds records to the state topic, and commits.
     pub(crate) async fn commit(&self, records: &[StateRecord]) -> Result<(), Failure> {
         for (key, value) in records {
@@ -161,12 +207,13 @@ impl TransactionalProducer {
             (record.key, record.payload) = (Some(key.as_bytes()), value.as_deref());
             self.send_record(record).await?;
         }
-        self.call(|client| {
-            await_deliveries(client)?;
+        let timeout = self.delivery_timeout;
+        self.call(move |client| {
+            await_deliveries(client, timeout)?;
             if client.context().has_unproven_record() {
                 return Err(KafkaError::Flush(Code::OutOfOrderSequenceNumber));
             }
-            client.commit_transaction(DELIVERY_TIMEOUT)
+            client.commit_transaction(timeout)
         })
         .await?;
         *self.lock_opened_at() = None;
@@ -222,7 +269,17 @@ impl TransactionalProducer {
             _ => return classify_call(error, None).into(),
         };
         let topic = topic.as_deref().unwrap_or(&self.state_topic);
+        let is_throttled = self.client.context().throttle.find_recent().is_some();
         Failure::Definite(match code {
+            Code::MessageTimedOut | Code::OperationTimedOut | Code::TimedOutQueue
+                if is_throttled =>
+            {
+                let message = "writing has timed out while Kafka throttles the export";
+                return Failure::Transient(Transient {
+                    cause: Cause::Kafka,
+                    stop: Stop::new(StopKind::KafkaUnreachable, message).hint(THROTTLE_HINT),
+                });
+            }
             Code::Fenced | Code::ProducerFenced | Code::InvalidProducerEpoch => {
                 return Failure::Fenced;
             }
@@ -263,9 +320,9 @@ impl TransactionalProducer {
 
 /// Succeeds once the context has seen every record's report. The library's own wait sleeps for
 /// 100 ms at a time.
-fn await_deliveries(client: &KafkaProducer) -> KafkaResult<()> {
+fn await_deliveries(client: &KafkaProducer, timeout: Duration) -> KafkaResult<()> {
     // A record's timeout normally ends the wait first, and its report names the topic.
-    let deadline = Instant::now() + 2 * DELIVERY_TIMEOUT;
+    let deadline = Instant::now() + 2 * timeout;
     loop {
         let flushed = client.flush(Duration::ZERO);
         if flushed.is_ok() || Instant::now() >= deadline {

@@ -13,6 +13,7 @@ mod schemas;
 mod stop;
 mod succession;
 mod table;
+mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +34,7 @@ pub use stop::*;
 pub use succession::ExportEnd;
 pub(crate) use succession::ExportPredecessor;
 pub(crate) use table::*;
+pub(crate) use throttle::*;
 
 /// The last record of each commit.
 pub(crate) const PROGRESS_KEY: &str = "progress";
@@ -68,6 +70,7 @@ pub(crate) struct ExportState {
     /// The progress before the last reset, from which outbox records and messages continue.
     pub(crate) before_reset: Option<ExportProgress>,
     pub(crate) stop: Option<ExportStop>,
+    throttle: Option<BrokerThrottle>,
     /// Set once a cutover has sealed the state.
     pub(crate) end: Option<ExportEnd>,
     /// Whether `inventory` is the baseline of a hand-over that has not happened yet.
@@ -95,6 +98,8 @@ impl ExportState {
             if self.progress.as_ref().is_some_and(|one| !one.is_readable()) {
                 return Err(unreadable(key));
             }
+        } else if key == THROTTLE_KEY {
+            self.throttle = parse(key, value)?;
         } else if key == RESET_KEY {
             self.before_reset = parse(key, value)?;
         } else if key == BASELINE_KEY {
@@ -150,6 +155,11 @@ impl ExportState {
             };
         }
         Ok(())
+    }
+
+    /// The last delay, if a broker's quota has recently slowed the exporter.
+    pub(crate) fn find_throttle_ms(&self) -> Option<u64> {
+        Some(self.throttle.filter(BrokerThrottle::is_recent)?.delay_ms)
     }
 
     /// Discards the progress, so that the export starts like a new one.
@@ -393,6 +403,9 @@ mod tests {
         assert_eq!(serde_json::json!(progress)["format"], 2);
         let read = replay(&[("progress".to_owned(), Some(encode(&progress)))]);
         assert_eq!(encode(read.find_replay().unwrap()), before);
+        progress.note_split_chunk();
+        assert_eq!(serde_json::json!(progress)["format"], 4);
+        assert!(progress.is_readable());
         progress.end_replay();
         assert_eq!(encode(&progress), before);
     }

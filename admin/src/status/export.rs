@@ -135,6 +135,7 @@ impl ExportReport {
             "lag_bytes": self.measure_lag(link_lsn),
             "last_commit_time": status.commit_time.map(rfc3339),
             "stop": status.stop,
+            "throttle_ms": status.throttle_ms,
             "tables": Vec::from_iter(tables),
             "former_tables": Vec::from_iter(former),
         })
@@ -161,7 +162,9 @@ impl ExportReport {
 
     fn explain_stall(&self) -> Option<Reason> {
         let seconds = self.stalled_for?.as_secs();
-        let hint = if self.count_pending() > 0 {
+        let hint = if self.status.throttle_ms.is_some() {
+            "Kafka throttles it. Ask the Kafka administrator to raise the user's quota."
+        } else if self.count_pending() > 0 {
             "It waits for existing rows. Their copy needs a running producer, and the end of the \
              publisher's open transactions. Also check the exporter's log."
         } else {
@@ -183,6 +186,11 @@ impl ExportReport {
         let lag = self.measure_lag(link_lsn).map(HumanBytes);
         facts.extend(lag.map(|lag| format!("{lag} behind the topic")));
         let mut lines = vec![format!("export \"{}\": {}", self.prefix, facts.join(", "))];
+        if let Some(delay_ms) = status.throttle_ms {
+            lines.push(format!(
+                "  Kafka throttles it, because it exceeds a quota (last delay: {delay_ms} ms)"
+            ));
+        }
         if let pending @ 1.. = self.count_pending() {
             let rows: u64 = status.tables.iter().filter_map(|one| one.copied_rows).sum();
             let tables = count(pending);

@@ -87,10 +87,10 @@ impl RowExporter {
             {
                 tracing::warn!(
                     event = "export_copy_expired",
-                    "the copy of table {} has expired; requesting a new one",
+                    "the copy of table {} has expired before it was exported",
                     lost.table
                 );
-                request_again(&mut writer.state, &lost.table);
+                request_again(&mut writer.state, &lost.table).expired_copies += 1;
             }
             return Ok(());
         };
@@ -143,7 +143,8 @@ impl RowExporter {
     }
 }
 
-/// Returns whether the chunk completes its copy.
+/// Returns whether the chunk completes its copy. A chunk that could outlast a Kafka transaction is
+/// committed in parts.
 async fn write_chunk(
     writer: &mut ExportWriter<'_>,
     due: &mut DueCopy,
@@ -155,7 +156,26 @@ async fn write_chunk(
     let (mut source, now_us) = (EventSource::default(), read_clock_us());
     (source.commit_lsn, source.commit_time_us, source.now_us) = (due.copy.lsn, now_us, now_us);
     let lines = chunk.data.strip_suffix(b"\n").unwrap_or(&chunk.data);
-    for line in lines.split(|byte| *byte == b'\n') {
+    let number = chunk.header.number;
+    let split = find_copy(&writer.state, &due.table).and_then(|one| one.split_chunks.get(&number));
+    let committed = split.copied().unwrap_or_default();
+    let rows_before = rows;
+    for (index, line) in lines
+        .split(|byte| *byte == b'\n')
+        .enumerate()
+        .skip(committed)
+    {
+        if writer.is_chunk_split_due() {
+            if let Some(copy) = &mut writer.state.change_table(&due.table).copy {
+                copy.split_chunks.insert(number, index);
+                copy.rows = rows;
+            }
+            if let Some(progress) = &mut writer.state.progress {
+                progress.note_split_chunk();
+            }
+            writer.state.clear_stop();
+            Box::pin(writer.commit()).await?;
+        }
         rows += 1;
         source.snapshot = match (rows == 1, rows == due.manifest.rows) {
             (_, true) if is_last_table => SnapshotMark::Last,
@@ -166,10 +186,10 @@ async fn write_chunk(
         };
         writer.write_existing_row(output, line, &source).await?;
     }
-    writer.metrics.existing_rows.inc_by(chunk.header.rows);
+    writer.metrics.existing_rows.inc_by(rows - rows_before);
     let state = &mut writer.state.change_table(&due.table).copy;
     if let Some(copy) = state {
-        copy.add_chunk(chunk.header.number);
+        copy.add_chunk(number);
         copy.rows = rows;
     }
     state.take_if(|copy| copy.count_chunks() >= due.manifest.chunks);

@@ -1,6 +1,7 @@
 //! Runs one session after another while the exporter owns the state topic's partition.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -10,10 +11,11 @@ use walbraid_schemas::StopKind;
 
 use super::activity::report_activity;
 use super::stops::{StopTracker, record_stop};
+use super::throttling::report_throttling;
 use crate::context::SessionContext;
 use crate::producer::TransactionalProducer;
 use crate::session::SessionEnd;
-use crate::state::ExportStop;
+use crate::state::{ExportStop, ThrottleWatch};
 use crate::takeover::open_session;
 use crate::topics::TopicAdmin;
 
@@ -30,16 +32,19 @@ pub(super) async fn run_sessions(
     stops: &mut StopTracker<'_>,
 ) -> Result<(), Failure> {
     let writes = AtomicU64::default();
+    let throttle = Arc::new(ThrottleWatch::default());
     let runner = SessionRunner {
         context,
         stops,
         writes: &writes,
+        throttle: Arc::clone(&throttle),
         retry: Retry::new("the export"),
         has_failed: false,
     };
     tokio::select! {
         ended = Box::pin(runner.run()) => ended,
         never = report_activity(context, &writes) => match never {},
+        never = Box::pin(report_throttling(&context.config, &throttle)) => match never {},
     }
 }
 
@@ -49,6 +54,7 @@ struct SessionRunner<'a, 'c> {
     stops: &'a mut StopTracker<'c>,
     /// Changes while a long Kafka transaction grows.
     writes: &'a AtomicU64,
+    throttle: Arc<ThrottleWatch>,
     retry: Retry,
     /// Whether a session has met a definite error since the last success.
     has_failed: bool,
@@ -105,7 +111,8 @@ impl SessionRunner<'_, '_> {
         admin.enable_compaction(config).await?;
         admin.require_compaction(config).await?;
         drop(admin);
-        let producer = TransactionalProducer::open(config).await?;
+        let producer =
+            TransactionalProducer::open_watched(config, Arc::clone(&self.throttle)).await?;
         let ended = async {
             let session = Box::pin(open_session(context, &producer)).await?;
             let is_active = !self.stops.is_stopped();

@@ -5,14 +5,17 @@
 //! it creates the partition, and store the second. librdkafka concludes that the first was stored
 //! too, and reports it as delivered, without an offset.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::{DeliveryResult, ProducerContext};
 use rdkafka::{ClientContext, Message};
-use walbraid_kafka::client::{self, Verbosity};
+use walbraid_kafka::client::{self, ThrottleListener, Verbosity};
+
+use crate::state::ThrottleWatch;
 
 /// The producer's context.
 #[derive(Default)]
@@ -20,9 +23,23 @@ pub(super) struct DeliveryWatch {
     /// The error and the topic of the first record that failed.
     first_error: Mutex<Option<(Code, String)>>,
     has_unproven_record: AtomicBool,
+    reported_bytes: AtomicU64,
+    pub(super) throttle: Arc<ThrottleWatch>,
 }
 
 impl DeliveryWatch {
+    pub(super) fn new(throttle: Arc<ThrottleWatch>) -> Self {
+        Self {
+            throttle,
+            ..Self::default()
+        }
+    }
+
+    /// The size of the keys and values of all records that were delivered, failed or were purged.
+    pub(super) fn count_reported_bytes(&self) -> u64 {
+        self.reported_bytes.load(Ordering::Relaxed)
+    }
+
     pub(super) fn take_error(&self) -> Option<(Code, String)> {
         self.first_error
             .lock()
@@ -46,6 +63,12 @@ impl ClientContext for DeliveryWatch {
     }
 }
 
+impl ThrottleListener for DeliveryWatch {
+    fn note_throttle(&self, delay: Duration) {
+        self.throttle.note_delay(delay);
+    }
+}
+
 impl ProducerContext for DeliveryWatch {
     type DeliveryOpaque = ();
 
@@ -63,5 +86,9 @@ impl ProducerContext for DeliveryWatch {
                 .unwrap_or_else(PoisonError::into_inner);
             first.get_or_insert_with(|| (code, record.topic().to_owned()));
         }
+        let (Ok(record) | Err((_, record))) = result;
+        let bytes = record.key_len() + record.payload_len();
+        self.reported_bytes
+            .fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }

@@ -1,6 +1,11 @@
 //! The durable progress of exporting a table's existing rows.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+
+/// After so many expired copies, a table is not requested again.
+const EXPIRED_COPIES_MAX: u32 = 2;
 
 /// The export of a table's existing rows.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -14,7 +19,13 @@ pub(crate) struct CopyState {
     pub(crate) copy: String,
     /// One bit for each chunk that has been exported.
     pub(crate) chunks: Vec<u64>,
+    /// The exported rows of each chunk that has been committed in part.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) split_chunks: BTreeMap<u64, usize>,
     pub(crate) rows: u64,
+    /// The earlier copies that have expired. It is not stored, so that a restart tries again.
+    #[serde(skip)]
+    pub(crate) expired_copies: u32,
     /// The producer could not make the copy, so it is requested again after the current replay.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_postponed: bool,
@@ -30,6 +41,10 @@ impl CopyState {
         }
     }
 
+    pub(crate) fn keeps_expiring(&self) -> bool {
+        self.expired_copies >= EXPIRED_COPIES_MAX
+    }
+
     pub(crate) fn has_chunk(&self, number: u64) -> bool {
         let word = self.chunks.get((number / 64) as usize);
         word.is_some_and(|word| word & 1 << (number % 64) != 0)
@@ -39,6 +54,7 @@ impl CopyState {
         let word = (number / 64) as usize;
         self.chunks.resize(self.chunks.len().max(word + 1), 0);
         self.chunks[word] |= 1 << (number % 64);
+        self.split_chunks.remove(&number);
     }
 
     pub(crate) fn count_chunks(&self) -> u64 {

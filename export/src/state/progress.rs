@@ -9,6 +9,8 @@ const FORMAT: u32 = 1;
 const REPLAY_FORMAT: u32 = 2;
 /// The version of a sealed state. Version 0.4.0 would go on exporting, and refuses it.
 const SEALED_FORMAT: u32 = 3;
+/// The version of a replay that has split a chunk. Version 0.4.0 would repeat rows, and refuses it.
+const SPLIT_CHUNK_FORMAT: u32 = 4;
 
 /// How far the stream has been exported.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -64,7 +66,7 @@ impl ExportProgress {
     pub(super) fn is_readable(&self) -> bool {
         match self.format {
             FORMAT => self.replay.is_none(),
-            REPLAY_FORMAT => self.replay.is_some(),
+            REPLAY_FORMAT | SPLIT_CHUNK_FORMAT => self.replay.is_some(),
             format => format == SEALED_FORMAT,
         }
     }
@@ -78,6 +80,12 @@ impl ExportProgress {
     pub(crate) fn begin_replay(&mut self) {
         if self.replay.is_none() {
             (self.replay, self.format) = (Some(Box::new(self.clone())), REPLAY_FORMAT);
+        }
+    }
+
+    pub(crate) fn note_split_chunk(&mut self) {
+        if self.format == REPLAY_FORMAT {
+            self.format = SPLIT_CHUNK_FORMAT;
         }
     }
 
