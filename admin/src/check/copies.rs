@@ -1,5 +1,7 @@
 //! Checks the side topics and, if copies are automatic, the other needs of table copies.
 
+mod capacity;
+
 use walbraid_kafka::snapshot::Control;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Incarnation, Stop, StopKind};
@@ -45,6 +47,14 @@ pub(super) async fn check(
     };
     let may_use_topics = has_kafka && policies.iter().all(|one| one.stop().is_none());
     findings.extend(policies);
+    let exports_rows = config
+        .export
+        .as_ref()
+        .is_some_and(|one| one.exports_existing_rows);
+    let has_copies = config.consumer_options.snapshot.initial || exports_rows;
+    if has_copies && may_use_topics && config.sides.publisher {
+        findings.extend(Box::pin(capacity::check_capacity(config)).await);
+    }
     if !config.consumer_options.snapshot.initial {
         return;
     }
