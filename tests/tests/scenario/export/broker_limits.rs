@@ -1,0 +1,289 @@
+//! A broker's quota, retention and compression slow a stream down, or are named.
+
+mod long {
+    use rdkafka::Message;
+    use serde_json::Value;
+    use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::log::event;
+    use walbraid_tests::process::{Process, peak_resident_bytes};
+    use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::topic::Topic;
+    use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING};
+    use walbraid_tests::wait::{PATIENCE, until};
+
+    use super::super::{
+        CommittedReader, TABLE, alone, events, read_more, start, status, topic, wait,
+        with_subscriber,
+    };
+
+    const QUOTA_BYTES_PER_SECOND: u32 = 256 << 10;
+    const LONG_WAIT: [&str; 3] = ["wait", "--timeout", "300"];
+
+    /// Inserts rows of 10 kB that lz4 cannot compress.
+    async fn insert_random(bed: &Bed, first: u32, last: u32) {
+        let insert = format!(
+            "INSERT INTO t SELECT id, string_agg(md5(id || ' ' || n), '')
+             FROM generate_series({first}, {last}) id, generate_series(1, 320) n GROUP BY id"
+        );
+        bed.publisher().await.run(&insert).await;
+    }
+
+    fn side_topic(bed: &Bed, suffix: &str) -> Topic {
+        let mut side = bed.topic.clone();
+        side.name += suffix;
+        side
+    }
+
+    /// Waits until the control topic has `count` messages of a type.
+    async fn await_messages(bed: &Bed, kind: &str, count: usize) {
+        let control = side_topic(bed, ".control");
+        until("the control messages are written", PATIENCE, async || {
+            let records = control.records().await;
+            let parsed = (records.iter())
+                .filter_map(|one| serde_json::from_slice::<Value>(one.payload()?).ok());
+            (parsed.filter(|one| one["type"] == kind).count() >= count).then_some(())
+        })
+        .await;
+    }
+
+    async fn await_capacity_warning(pipeline: &Pipeline) {
+        until("check names the retention", PATIENCE, async || {
+            let checked = pipeline.run(&["check"]).await;
+            checked.stdout.contains("retention.bytes").then_some(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn an_export_finishes_under_a_quota_and_names_it() {
+        let bed = Bed::new().await;
+        let kafka = SecuredKafka::start(1).await;
+        bed.publisher().await.run(TABLE).await;
+        insert_random(&bed, 1, 300).await;
+        let mut config = alone(&bed);
+        kafka.configure(&mut config, "admin");
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        // Only the exporter has the quota, so that the producer does not set its pace.
+        for prefix in [&bed.name, &bed.topic.name] {
+            kafka.allow_prefix("alice", prefix, &["ALL"]).await;
+        }
+        kafka
+            .set_quota("alice", "producer_byte_rate", QUOTA_BYTES_PER_SECOND)
+            .await;
+        kafka.configure(&mut config, "alice");
+        let exporter = Process::start(&bed.write(&config, "alice"), &["export"]);
+        wait(&pipeline).await;
+
+        insert_random(&bed, 301, 2_300).await;
+        exporter.wait_for_log(event("export_throttled")).await;
+        until("status names the throttling", PATIENCE, async || {
+            status(&pipeline).await["throttle_ms"].as_u64()
+        })
+        .await;
+        let text = pipeline.run(&["status"]).await.stdout;
+        assert!(text.contains("Kafka throttles"), "{text}");
+        pipeline.run(&LONG_WAIT).await.expect(0);
+        let mut table = topic(&bed, "t");
+        kafka.service.address("plain").clone_into(&mut table.kafka);
+        let events = read_more(&CommittedReader::open(&table), Vec::new()).await;
+        assert_eq!(events.len(), 2_300);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_quota_only_slows_the_producer_and_its_copies() {
+        let bed = Bed::new().await;
+        let kafka = SecuredKafka::start(1).await;
+        bed.both(TABLE).await;
+        insert_random(&bed, 1, 1_000).await;
+        let mut config = bed.config();
+        kafka.configure(config.text("snapshot", "mode", "initial"), "admin");
+        kafka
+            .set_quota("admin", "producer_byte_rate", QUOTA_BYTES_PER_SECOND)
+            .await;
+        let mut pipeline = bed.pipeline_with(&config).await;
+        pipeline.producer().expect(&[ACKNOWLEDGEMENT, CARRYING]);
+        pipeline.run(&LONG_WAIT).await.expect(0);
+        insert_random(&bed, 1_001, 2_000).await;
+        pipeline.run(&LONG_WAIT).await.expect(0);
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_chunk_that_is_committed_in_parts_is_continued_after_a_kill() {
+        const ROWS: usize = 100_000;
+        let bed = Bed::new().await;
+        let rows = format!("{TABLE}; INSERT INTO t SELECT generate_series(1, {ROWS}), ''");
+        bed.publisher().await.run(&rows).await;
+        let mut config = alone(&bed);
+        config.set("export", "transaction_timeout_ms", 4_000);
+        let mut pipeline = bed.set_up(&config).await;
+        pipeline.start_producer();
+        let mut exporter = start(&pipeline, "export");
+        exporter.expect_in_log(event("retry_started"));
+        let table = topic(&bed, "t");
+        until("the table has a topic", PATIENCE, async || {
+            table.exists().await.then_some(())
+        })
+        .await;
+        let reader = CommittedReader::open(&table);
+        // The exporter is paused during each `status`, which makes its only chunk slow.
+        until("rows are committed", PATIENCE, async || {
+            exporter.pause();
+            status(&pipeline).await;
+            exporter.resume();
+            (reader.find_stable_offset() > 0).then_some(())
+        })
+        .await;
+        exporter.kill().await;
+        let exporter = start(&pipeline, "export");
+        pipeline.run(&LONG_WAIT).await.expect(0);
+        let mut events = read_more(&reader, Vec::new()).await;
+        assert_eq!(events.len(), ROWS);
+        events.sort();
+        events.dedup();
+        assert_eq!(events.len(), ROWS);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn an_export_stops_after_two_expired_copies_until_it_is_restarted() {
+        let bed = Bed::new().await;
+        bed.publisher().await.run(TABLE).await;
+        insert_random(&bed, 1, 40).await;
+        let mut config = alone(&bed);
+        config.set("snapshot", "max_bytes_per_second", 100_000);
+        let mut pipeline = bed.set_up(&config).await;
+        let snapshot = side_topic(&bed, ".snapshot");
+        snapshot.configure("retention.bytes", "1000").await;
+        await_capacity_warning(&pipeline).await;
+        pipeline.start_producer();
+        let mut exporter = start(&pipeline, "export");
+        exporter
+            .expect_in_log(event("export_copy_expired"))
+            .expect_in_log(event("retry_started"));
+        let stopped = until("the export stops", PATIENCE, async || {
+            // The broker applies the retention only every few minutes.
+            snapshot.empty(0).await;
+            Some(status(&pipeline).await).filter(|status| status["state"] == "stopped")
+        })
+        .await;
+        let hint = stopped["stop"]["hint"].as_str().unwrap();
+        assert!(hint.contains("retention.bytes"), "{hint}");
+        assert_eq!(exporter.count_in_log(event("export_copy_expired")), 2);
+        pipeline.run(&["status", "--check"]).await.expect(4);
+
+        snapshot.configure("retention.bytes", "-1").await;
+        exporter.terminate().await;
+        let exporter = start(&pipeline, "export");
+        wait(&pipeline).await;
+        let mut events = events(&bed, "t").await;
+        events.sort();
+        events.dedup();
+        assert_eq!(events.len(), 40);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_subscribers_copy_stops_after_it_has_expired_twice_until_a_restart() {
+        let bed = Bed::new().await;
+        bed.both(TABLE).await;
+        insert_random(&bed, 1, 10).await;
+        let mut config = bed.config();
+        config
+            .text("snapshot", "mode", "initial")
+            .set("kafka", "session.timeout.ms", 30_000);
+        let mut pipeline = bed.set_up(&config).await;
+        let snapshot = side_topic(&bed, ".snapshot");
+        snapshot.configure("retention.bytes", "1000").await;
+        await_capacity_warning(&pipeline).await;
+        pipeline.start_consumer();
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_copy_failed").with("expired"));
+        for copies in 1..=2 {
+            await_messages(&bed, "request", copies).await;
+            pipeline.consumer().pause();
+            let producer = start(&pipeline, "produce");
+            await_messages(&bed, "finish", copies).await;
+            producer.terminate().await;
+            snapshot.empty(0).await;
+            pipeline.consumer().resume();
+        }
+        let stopped = event("table_copy_failed").with("two copies");
+        pipeline.consumer().wait_for_log(stopped).await;
+        pipeline.start_producer();
+        let waited = pipeline.run(&["wait", "--timeout", "55"]).await.stderr;
+        assert!(
+            waited.contains("has stopped") && waited.contains("retention.bytes"),
+            "{waited}"
+        );
+        pipeline.run(&["status", "--check"]).await.expect(4);
+
+        snapshot.configure("retention.bytes", "-1").await;
+        pipeline.terminate().await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        wait(&pipeline).await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+
+    /// Each reader finds 240 MB of chunks and 240 MB of changes, in less than 256 KiB each.
+    #[tokio::test]
+    async fn topics_with_their_own_zstd_are_read_in_bounded_memory() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        bed.both(TABLE).await;
+        publisher
+            .run(
+                "INSERT INTO t VALUES (1, repeat('x', 800000));
+                 INSERT INTO t SELECT n, v FROM t, generate_series(2, 300) n",
+            )
+            .await;
+        let mut config = with_subscriber(&bed);
+        config.text("snapshot", "mode", "initial").set(
+            "export",
+            "exclude_columns",
+            r#"["public.t.v"]"#,
+        );
+        let mut pipeline = bed.set_up(&config).await;
+        for suffix in ["", ".snapshot"] {
+            side_topic(&bed, suffix)
+                .configure("compression.type", "zstd")
+                .await;
+        }
+        let consumer = start(&pipeline, "consume");
+        await_messages(&bed, "request", 1).await;
+        consumer.terminate().await;
+        pipeline.start_producer();
+        await_messages(&bed, "finish", 1).await;
+        read_in_bounded_memory(&pipeline).await;
+
+        publisher
+            .run("INSERT INTO t SELECT id + 300, v FROM t")
+            .await;
+        let end = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
+        bed.until_confirmed(&end).await;
+        read_in_bounded_memory(&pipeline).await;
+        let count = "SELECT count(*) FROM t WHERE v = repeat('x', 800000)";
+        assert_eq!(bed.subscriber().await.value(count).await, "600");
+        assert_eq!(events(&bed, "t").await.len(), 600);
+        pipeline.terminate().await;
+    }
+
+    async fn read_in_bounded_memory(pipeline: &Pipeline) {
+        let readers = ["consume", "export"].map(|command| (command, start(pipeline, command)));
+        pipeline.run(&LONG_WAIT).await.expect(0);
+        for (command, process) in readers {
+            let bytes = peak_resident_bytes(process.pid()).unwrap();
+            assert!(bytes < 200_000_000, "{command} used {bytes} bytes");
+            process.terminate().await;
+        }
+    }
+}
