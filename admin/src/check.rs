@@ -4,7 +4,7 @@
 //! and the checks of the others go on. What `setup` always creates is no error while the stream is
 //! not set up, and one from then on.
 
-mod access;
+pub(crate) mod access;
 mod backlog;
 mod copies;
 pub(crate) mod ddl;
@@ -12,6 +12,7 @@ mod delay;
 mod differences;
 mod export;
 mod lifecycle;
+mod retention;
 mod routing;
 mod schema_map;
 mod sequences;
@@ -188,8 +189,17 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
         findings.push(access::group(config).await);
     }
     copies::check(config, set_up, has_kafka, findings).await;
-    Box::pin(export::check(config, has_kafka, findings)).await;
+    let tables = Box::pin(export::check(config, has_kafka, findings)).await;
+    if has_kafka {
+        let of_topics = Box::pin(access::check_topics(config, &tables)).await;
+        if !has_topic && of_topics.iter().any(|one| one.stop().is_some()) {
+            // That finding promises that setup creates the topic.
+            findings.retain(|one| one.check != Some(CheckId::Topic) || one.stop().is_some());
+        }
+        findings.extend(of_topics);
+    }
     if has_topic && set_up == SetUp::Yes {
+        findings.extend(Box::pin(retention::note_unlimited(config)).await);
         findings.extend(backlog::check(config, has_registry).await);
     }
 }

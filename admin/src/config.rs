@@ -221,8 +221,7 @@ pub fn parse(
             file: file.to_owned(),
             violations,
         })?;
-    config.requested_schemas =
-        init_comment::read_requested_schemas(text, &config.producer.publisher.publications);
+    config.init = init_comment::read_record(text, &config.producer.publisher.publications);
     Ok(config)
 }
 

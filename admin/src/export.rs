@@ -33,8 +33,11 @@ pub async fn require_state(export: &ExportConfig) -> Result<ExportWatch, Stop> {
 
 /// The id under which an export without a subscriber is in the list of subscribers.
 pub(crate) fn roster_id(export: &ExportConfig) -> String {
-    format!("export {}", export.events.topic_prefix)
+    format!("{ROSTER_ID_PREFIX}{}", export.events.topic_prefix)
 }
+
+/// The start of every [`roster_id`].
+pub(crate) const ROSTER_ID_PREFIX: &str = "export ";
 
 /// The published tables that the export selects. Fails if their topics' names collide.
 pub(crate) async fn list_tables(
@@ -70,6 +73,7 @@ pub(crate) fn describe_marks(status: &ExportStatus) -> impl Iterator<Item = (&Ta
 /// The export's state, if it has one.
 pub(crate) async fn read_status(export: &ExportConfig) -> Result<Option<ExportStatus>, Stop> {
     let watch = ExportWatch::open(export).await?;
+    let watch = watch.filter(|watch| !watch.is_empty());
     watch.map(|mut watch| watch.read_status()).transpose()
 }
 

@@ -19,6 +19,7 @@ pub mod drift;
 pub mod export;
 mod extensions;
 pub mod init;
+pub mod kafka_needs;
 pub mod lifecycle;
 pub mod operator;
 pub mod options;

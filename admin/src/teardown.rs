@@ -304,7 +304,9 @@ async fn remove_shared(
         made |= streams::made_topic(subscriber, &stream.name).await?;
     }
     let whose = whose_log(&producer.kafka, stream).await?;
-    if subjects_are_ours(whose, made, ready) {
+    if subjects_are_ours(whose, made, ready)
+        && let Some(registry) = config.registry(&stream.topic)?
+    {
         let mut tables = match publisher {
             Some(publisher) => {
                 let names = published::list_names(config, publisher).await?;
@@ -313,10 +315,7 @@ async fn remove_shared(
             None => Vec::new(),
         };
         tables.push((SHARED.0.to_owned(), SHARED.1.to_owned()));
-        let subjects = config
-            .registry(&stream.topic)?
-            .remove_subjects(&tables)
-            .await?;
+        let subjects = registry.remove_subjects(&tables).await?;
         let named = subjects
             .into_iter()
             .map(|name| format!("subject \"{name}\""));

@@ -82,7 +82,9 @@ fn execute(
         CliCommand::Demo(options) if options.only.is_none() => runtime
             .block_on(demo::run(&options))
             .map(|()| ExitCode::SUCCESS),
-        CliCommand::Init(options) => init::run(shared, &options).map(|()| ExitCode::SUCCESS),
+        CliCommand::Init(options) => runtime
+            .block_on(init::run(shared, &options))
+            .map(|()| ExitCode::SUCCESS),
         CliCommand::Completions(options) => {
             generate::completions(options.shell);
             Ok(ExitCode::SUCCESS)

@@ -8,7 +8,7 @@ rule_files: [alerts.yaml]
 scrape_configs:
   - job_name: walbraid
     static_configs:
-      - targets: ["producer:9464", "exporter:9464"]
+      - targets: ["producer:9464", "exporter:9464", "status:9464"]
     dns_sd_configs:
       - {names: [consumer], type: A, port: 9464, refresh_interval: 5s}
   - job_name: publisher

@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use walbraid_kafka::client::adopt_topic_codec;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Failure, Retry, in_time};
@@ -101,7 +102,11 @@ async fn follow_stream(
     let (config, options) = (Arc::new(config), Arc::new(options));
     while let Some(known) = prepare(&config, &options.schema_map, &shutdown).await? {
         let generation = known.generation;
-        let (shared, options) = (Arc::clone(&config), Arc::clone(&options));
+        let mut fitted = Config::clone(&config);
+        let adopted = adopt_topic_codec(&mut fitted.kafka.properties, &config.kafka.topic);
+        shutdown.run_until_cancelled(adopted).await;
+        let shared = Arc::new(fitted);
+        let options = Arc::clone(&options);
         let Err(stop) = consume(shared, options, known, &metrics, &shutdown).await else {
             break;
         };

@@ -43,6 +43,9 @@ pub struct ExportStatus {
     /// Set once a cutover has ended the export. It keeps its position, and has no stop.
     #[doc(hidden)]
     pub end: Option<ExportEnd>,
+    /// The last delay, if a broker's quota has recently slowed the exporter.
+    #[doc(hidden)]
+    pub throttle_ms: Option<u64>,
 }
 
 /// A table that is no longer exported.
@@ -126,6 +129,7 @@ impl ExportWatch {
             // An exporter of an earlier release reports the seal as an error.
             stop: state.stop.clone().filter(|_| state.end.is_none()),
             end: state.end.clone(),
+            throttle_ms: state.find_throttle_ms(),
             open_requests: state.requests.len() + renamed.count(),
             tables: tables.collect(),
             former_tables: former.collect(),

@@ -7,6 +7,7 @@
 mod copy;
 mod mark;
 mod progress;
+mod removal;
 mod request;
 mod route;
 mod schemas;
@@ -86,6 +87,8 @@ pub(crate) struct ExportState {
     /// The deltas that were written since the last whole inventory.
     delta_count: usize,
     reassembler: Reassembler,
+    /// The keys whose last applied record has a value.
+    stored_keys: BTreeSet<String>,
     changed_tables: BTreeSet<TableName>,
     changed_records: Vec<StateRecord>,
 }
@@ -93,6 +96,7 @@ pub(crate) struct ExportState {
 impl ExportState {
     /// Applies the next record of the topic.
     pub(crate) fn apply(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Stop> {
+        self.track_key(key, value.is_some());
         if key == PROGRESS_KEY {
             self.progress = parse(key, value)?;
             if self.progress.as_ref().is_some_and(|one| !one.is_readable()) {

@@ -151,22 +151,6 @@ impl TopicAdmin {
         error
     }
 
-    /// Deletes a topic, and returns false if it does not exist.
-    pub(crate) async fn delete(&self, name: &str) -> Result<bool, Error> {
-        if !self.exists(name).await? {
-            return Ok(false);
-        }
-        let failed = |error| with_privileges(classify_call(&error, Some(name)));
-        let response = topic::delete(&self.0, name, REQUEST_TIMEOUT)
-            .await
-            .map_err(failed)?;
-        if let TopicResponse::Missing(code) | TopicResponse::Refused(code) = response {
-            return Err(failed(KafkaError::AdminOp(code)));
-        }
-        self.await_existence(&[name.to_owned()], false).await;
-        Ok(true)
-    }
-
     /// Later requests report a broker that still disagrees at the deadline.
     async fn await_existence(&self, names: &[String], exists: bool) {
         let expected = if exists { names.len() } else { 0 };

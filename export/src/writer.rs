@@ -308,6 +308,11 @@ impl<'a> ExportWriter<'a> {
             .is_some_and(|time| time >= self.config.transaction_timeout * 3 / 4)
     }
 
+    /// The same for existing rows. They need no atomicity, so they leave more time for the queue.
+    pub(crate) fn is_chunk_split_due(&self) -> bool {
+        self.output.producer.open_time() >= Some(self.config.transaction_timeout / 4)
+    }
+
     /// Commits the written part of the open transaction.
     pub(crate) async fn split_transaction(&mut self) -> Result<(), Failure> {
         let (commit_lsn, changes) = (self.open.source.commit_lsn, self.open.changes);

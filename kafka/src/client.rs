@@ -21,8 +21,10 @@ pub use events::{Verbosity, log_line, on_error};
 #[doc(hidden)]
 pub use fetch_size::{BatchCodec, adopt_topic_codec, find_user_fetch_bytes};
 pub use lifecycle::{Client, close, prompt_producer_id};
-pub(crate) use native::{AdminError, create_topics, describe_topics};
-pub use native::{Handle, TopicDescription, cached_end_offset, flush, read_headers};
+pub use native::{AclOperation, Handle, TopicDescription, cached_end_offset, flush, read_headers};
+pub(crate) use native::{
+    AdminError, cached_start_offset, create_topics, describe_topics, describe_topics_with,
+};
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
 #[doc(hidden)]

@@ -5,12 +5,17 @@
 mod chunk_reader;
 mod clients;
 mod control;
+mod copy_expiry;
+mod removal;
+mod request_expiry;
 mod roster;
 mod topics;
 mod writer;
 
 pub use chunk_reader::{ChunkReader, Fetched};
 pub use control::Control;
+#[doc(hidden)]
+pub use removal::TopicRemoval;
 pub use roster::{Roster, Subscriber};
 pub use topics::{SideTopics, TopicWatch};
 pub use walbraid_schemas::snapshot::Chunk;

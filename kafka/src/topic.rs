@@ -1,17 +1,21 @@
 //! Requests about a topic: its creation, existence, offsets and ACLs, and the records in it.
 
 mod access;
+mod availability;
 mod creation;
 mod existence;
 mod ids;
 mod presence;
 mod reader;
 mod schema_scan;
+mod spec;
 mod unreadable;
 mod version;
 
 pub use access::{may_join, may_write};
-pub use creation::{TopicRefusal, create, create_all, create_with_optional};
+#[doc(hidden)]
+pub use availability::{TopicAvailability, TopicInspector};
+pub use creation::{TopicRefusal, create, normalize_refusal};
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use ids::{describe_all, find_ids};
 #[doc(hidden)]
@@ -19,6 +23,9 @@ pub use presence::{TopicLayout, TopicResponse, await_propagation, delete, fetch_
 #[doc(hidden)]
 pub use reader::{RangeReader, ReadError, WHOLE_PARTITION};
 pub use schema_scan::SchemaScan;
+pub(crate) use spec::SIDE_MESSAGE_BYTES_MAX;
+#[doc(hidden)]
+pub use spec::{TopicSettings, TopicSpec};
 pub use unreadable::UnreadableBatch;
 #[doc(hidden)]
 pub use version::check_version;

@@ -16,7 +16,8 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;
 use walbraid_kafka::error::{ErrorCode, classify, classify_call, is_from_registry};
 use walbraid_schemas::notice::{LaneStop, Remedy};
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Stop, StopKind, Table};
 use walbraid_wire::{Error, ServerRole, SqlState};
 
 use crate::hints;
@@ -34,6 +35,9 @@ pub(crate) enum ProducerFailure {
     /// The logical messages of a streamed transaction are uncertain. The next claim reads the
     /// existing WAL without streaming.
     UncertainMessages,
+    /// The registry is full or read-only. The claim ends with a notice, and the next one begins
+    /// when the registry has taken this schema.
+    BlockedSchema(Stop, Box<BlockedSchema>),
     /// A person must act.
     Definite(Stop),
     /// Kafka or the registry refused the login. That is definite only before the first one.
@@ -44,12 +48,33 @@ pub(crate) enum ProducerFailure {
     Shutdown,
 }
 
+/// A table's schema that the registry cannot take yet.
+#[derive(Debug)]
+pub(crate) struct BlockedSchema {
+    pub table: Table,
+    pub facts: Option<TableFacts>,
+}
+
 impl ProducerFailure {
+    /// Tells a full or read-only registry from the other failures of a table's registration.
+    pub(crate) fn detect_blocked_schema(self, table: &Table, facts: Option<&TableFacts>) -> Self {
+        match self {
+            Self::Transient(_, stop) if stop.kind == StopKind::RegistryIncompatible => {
+                let schema = BlockedSchema {
+                    table: table.clone(),
+                    facts: facts.cloned(),
+                };
+                Self::BlockedSchema(stop, Box::new(schema))
+            }
+            other => other,
+        }
+    }
+
     /// The error and its remedy, if an operator must act.
     pub(crate) fn as_definite(&self) -> Option<(&Stop, Remedy)> {
         match self {
             Self::Definite(stop) if !stop.kind.is_loss_of_stream() => Some((stop, Remedy::Other)),
-            Self::RefusedLogin(stop) => Some((stop, Remedy::Other)),
+            Self::RefusedLogin(stop) | Self::BlockedSchema(stop, _) => Some((stop, Remedy::Other)),
             Self::Definite(stop) | Self::StreamLost(stop) => Some((stop, Remedy::RecreateStream)),
             Self::Transient(..)
             | Self::UnsendableMessage(_)
@@ -73,6 +98,7 @@ impl From<ProducerFailure> for Stop {
             ProducerFailure::Transient(_, stop)
             | ProducerFailure::UnsendableMessage(stop)
             | ProducerFailure::SlowLink(stop)
+            | ProducerFailure::BlockedSchema(stop, _)
             | ProducerFailure::Definite(stop)
             | ProducerFailure::RefusedLogin(stop)
             | ProducerFailure::StreamLost(stop) => stop,

@@ -188,7 +188,9 @@ impl Producer {
             };
             let (cause, stop) = match ended {
                 Ok(ClaimEnd::Settled(_) | ClaimEnd::Reread)
-                | Err(ProducerFailure::UncertainMessages) => continue,
+                | Err(ProducerFailure::UncertainMessages | ProducerFailure::BlockedSchema(..)) => {
+                    continue;
+                }
                 Ok(ClaimEnd::Shutdown) | Err(ProducerFailure::Shutdown) => return Ok(()),
                 Err(
                     ProducerFailure::Definite(stop)
@@ -257,6 +259,15 @@ impl Producer {
         }
         if let Some(reader) = Arc::into_inner(preflight.reader) {
             reader.close().await;
+        }
+        if let Err(ProducerFailure::BlockedSchema(_, schema)) = &ended {
+            self.metrics.set_state(ProducerState::Waiting);
+            let pause_ms = self.config.intervals.retry_backoff_max_ms;
+            let registry = &preflight.registry;
+            let register = || registry.table(&schema.table, schema.facts.as_ref());
+            let taken = retry::until_done(&self.shutdown, &self.metrics, pause_ms, register);
+            // The next claim meets a shutdown or a permanent error again, and reports it.
+            drop(Box::pin(taken).await);
         }
         ended
     }

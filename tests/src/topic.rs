@@ -227,6 +227,14 @@ impl Topic {
         self.delete_records(0, Offset::Offset(offset)).await;
     }
 
+    /// Like [`Self::delete_before`], with an offset for each of its first partitions.
+    pub async fn delete_before_each(&self, offsets: &[i64]) {
+        for (partition, offset) in (0..).zip(offsets) {
+            self.delete_records(partition, Offset::Offset(*offset))
+                .await;
+        }
+    }
+
     /// Removes all records of a partition.
     pub async fn empty(&self, partition: i32) {
         self.delete_records(partition, Offset::End).await;

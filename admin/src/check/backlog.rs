@@ -85,6 +85,9 @@ async fn check_lane(config: &Config, has_registry: bool) -> Vec<Finding> {
                 .unwrap_or_else(|stop| Finding::error("registry: schemas", stop)),
         );
     }
+    if !config.has_registry() {
+        findings.push(sample.check_copies(applied).await);
+    }
     findings
 }
 

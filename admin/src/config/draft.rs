@@ -82,6 +82,10 @@ impl ConfigDraft {
         self.set_value(key, RawValue::Flag(is_on));
     }
 
+    pub(crate) fn set_number(&mut self, key: &str, number: i64) {
+        self.set_value(key, RawValue::Integer(number.to_string()));
+    }
+
     pub(crate) fn set_list(&mut self, key: &str, items: &[String]) {
         self.set_value(key, RawValue::List(items.to_vec()));
     }

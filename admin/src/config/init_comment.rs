@@ -1,30 +1,32 @@
-//! Reads the schemas that `init` was asked to publish from its comment in the configuration.
+//! Reads what `init` was asked for from its comment in the configuration.
 
 use serde::Deserialize;
 
 /// The start of the comment. The rest of its line is JSON.
 pub(crate) const PREFIX: &str = "# For walbraid init --print-sql: ";
 
-#[derive(Default, Deserialize)]
+/// The options of `init` that other commands use.
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-struct PublicationRequest {
-    schemas: Vec<String>,
+pub(crate) struct InitRecord {
+    /// The published schemas. Empty unless `init` has created a configured publication.
+    pub(crate) schemas: Vec<String>,
     publication: Option<String>,
+    pub(crate) has_goal: bool,
+    pub(crate) is_migration: bool,
+    pub(crate) is_reversible: bool,
+    pub(crate) is_clone: bool,
 }
 
-/// Empty unless `init` has created one of these publications. Only `init` refuses a bad comment.
-pub(super) fn read_requested_schemas(text: &str, publications: &[String]) -> Vec<String> {
+/// Only `init` refuses a bad comment.
+pub(super) fn read_record(text: &str, publications: &[String]) -> InitRecord {
     let json = text.lines().find_map(|line| line.strip_prefix(PREFIX));
-    let request: PublicationRequest =
-        serde_json::from_str(json.unwrap_or_default()).unwrap_or_default();
-    if request
-        .publication
-        .is_some_and(|name| publications.contains(&name))
-    {
-        request.schemas
-    } else {
-        Vec::new()
+    let mut record: InitRecord = serde_json::from_str(json.unwrap_or_default()).unwrap_or_default();
+    let created = record.publication.as_ref();
+    if created.is_none_or(|name| !publications.contains(name)) {
+        record.schemas.clear();
     }
+    record
 }
 
 #[cfg(test)]
@@ -43,7 +45,7 @@ mod tests {
             ("broken", ""),
         ] {
             let text = format!("# A header\n{PREFIX}{json}\n");
-            let found = read_requested_schemas(&text, &["p".to_owned()]);
+            let found = read_record(&text, &["p".to_owned()]).schemas;
             assert_eq!(found.join(" "), expected, "{json}");
         }
     }

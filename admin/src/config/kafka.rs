@@ -50,12 +50,12 @@ fn rule(name: &str) -> PropertyRule {
         | "offset.store.method"
         | "offset.store.path"
         | "offset.store.sync.interval.ms" => PropertyRule::Refused(OFFSETS),
-        "queued.max.messages.kbytes"
-        | "queued.min.messages"
-        | "fetch.max.bytes"
-        | "fetch.message.max.bytes"
-        | "max.partition.fetch.bytes"
-        | "receive.message.max.bytes" => PropertyRule::Refused(QUEUE),
+        "queued.max.messages.kbytes" | "queued.min.messages" | "receive.message.max.bytes" => {
+            PropertyRule::Refused(QUEUE)
+        }
+        "fetch.message.max.bytes" | "max.partition.fetch.bytes" => {
+            PropertyRule::Refused("Set \"fetch.max.bytes\", which also applies to each partition.")
+        }
         "group.protocol" | "group.protocol.type" | "group.remote.assignor" => {
             PropertyRule::Refused(MEMBERS)
         }
@@ -161,7 +161,15 @@ impl KafkaProperties {
 
     /// What a consumer takes.
     pub(crate) fn for_consumer(&self) -> BTreeMap<String, String> {
-        self.without(PropertyScope::Producer)
+        let mut properties = self.without(PropertyScope::Producer);
+        // The producer's codec decides how much a reader may fetch at once.
+        if let Some(codec) = self
+            .get("compression.codec")
+            .or(self.get("compression.type"))
+        {
+            properties.insert("compression.codec".to_owned(), codec.to_owned());
+        }
+        properties
     }
 
     fn without(&self, other: PropertyScope) -> BTreeMap<String, String> {

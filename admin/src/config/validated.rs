@@ -68,8 +68,8 @@ pub struct Config {
     pub(crate) has_first_copy: bool,
     /// The settings of `--switch`.
     pub(crate) cutover: CutoverSettings,
-    /// The schemas that `init` was asked to publish.
-    pub(crate) requested_schemas: Vec<String>,
+    /// What `init` was asked for.
+    pub(crate) init: super::init_comment::InitRecord,
     /// The keys as they were given.
     pub(crate) given: ConfigDraft,
 }
@@ -158,7 +158,7 @@ pub(crate) fn validate(
         given: ConfigDraft::of(&check.entries),
         sides: check.sides,
         keyless_tables,
-        requested_schemas: Vec::new(),
+        init: Default::default(),
         export: None,
         listen,
         cutover,

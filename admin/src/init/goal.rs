@@ -4,6 +4,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::request::{SCHEMA_MAP_KEY, SqlRequest};
+use super::retention::{RETENTION_KEY, choose_retention_ms};
 use crate::config::Config;
 use crate::config::draft::ConfigDraft;
 use crate::options::init::{EXAMPLE_REGISTRY, EXAMPLE_SUBSCRIBER, InitArgs, StreamGoal};
@@ -12,7 +13,7 @@ const PASSWORD_CHARS: usize = 32;
 const SUBJECT: &str = "the configuration";
 
 const HEADER: &str = "# \"walbraid help configuration\" describes every key.\n\
-    # The topic keeps records forever, unless you set kafka.retention_ms before setup.";
+    # Setup gives the topic kafka.retention_ms, which must exceed your longest outage.";
 
 /// Returns the configuration and the text of its file. `settings` are `--set` options.
 pub fn write_configuration(
@@ -29,6 +30,10 @@ pub fn write_configuration(
         refuse_contradictions(options, &config)?;
         if !config.schema_map().is_empty() {
             draft.set_list(SCHEMA_MAP_KEY, &config.schema_map().to_entries());
+        }
+        if draft.get(RETENTION_KEY).is_none() {
+            let delay = config.consumer_options.delay;
+            draft.set_number(RETENTION_KEY, choose_retention_ms(delay));
         }
         add_passwords(&mut draft, &config, request.is_clone);
         let config = draft.validate(SUBJECT)?;

@@ -85,6 +85,22 @@ pub struct InitArgs {
     /// teardown
     #[arg(long, requires = "print_sql")]
     pub undo: bool,
+    /// Prints the Kafka topics and ACLs that the existing configuration needs, and writes no file
+    #[arg(long, value_enum, value_name = "FORMAT")]
+    #[arg(num_args = 0..=1, default_missing_value = "commands")]
+    #[arg(conflicts_with_all = ["stream", "publisher", "subscriber", "kafka", "registry"])]
+    #[arg(conflicts_with_all = ["publication", "print_sql", "goals", "standby", "is_clone"])]
+    #[arg(conflicts_with_all = ["schemas", "owners", "roles", "undo", "no_reverse"])]
+    pub print_kafka: Option<KafkaListFormat>,
+}
+
+/// The output of `init --print-kafka`.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum KafkaListFormat {
+    /// A shell script with kafka-topics.sh and kafka-acls.sh
+    Commands,
+    /// Resources for Strimzi's operators
+    Strimzi,
 }
 
 impl InitArgs {

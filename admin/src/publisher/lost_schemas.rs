@@ -42,7 +42,7 @@ pub(crate) async fn list_lost_schemas(
     }
     let publications = &config.producer.publisher.publications;
     let rows = publisher
-        .fetch_all(LOST_SCHEMAS, &[publications, &config.requested_schemas])
+        .fetch_all(LOST_SCHEMAS, &[publications, &config.init.schemas])
         .await?;
     Ok(rows.iter().map(|row| row.get("name")).collect())
 }

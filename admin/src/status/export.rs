@@ -82,6 +82,10 @@ impl ExportReport {
         }
     }
 
+    pub(super) fn status(&self) -> &ExportStatus {
+        &self.status
+    }
+
     /// Whether a cutover has moved the export, or left it behind.
     pub(super) fn has_ended(&self) -> bool {
         self.status.end.is_some()

@@ -190,6 +190,10 @@ fn fill_template(
         None if options.slot_on_standby => standby += "slot_on_standby = true\n",
         None => {}
     }
+    let registry = match given.remove("registry.url").or(options.registry.as_deref()) {
+        Some(url) => format!("[registry]\nurl = {}\n\n", quoted(url)),
+        None => String::new(),
+    };
     given.remove(SCHEMA_MAP_KEY);
     let schemas = match map.is_empty() {
         true => String::new(),
@@ -214,7 +218,7 @@ fn fill_template(
         ddl = ddl,
         kafka = quoted(&options.kafka),
         topic = quoted(&format!("walbraid.{}", options.stream)),
-        registry = quoted(&options.registry),
+        registry = registry,
         subscriber = quoted(&options.subscriber),
         schemas = schemas,
     );

@@ -7,7 +7,8 @@ mod conflicts;
 pub mod copies;
 pub mod ddl;
 mod dependence;
-mod label;
+#[doc(hidden)]
+pub mod label;
 mod sequences;
 
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use rdkafka::Message as _;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
@@ -10,9 +11,14 @@ use walbraid_schemas::Incarnation;
 use walbraid_schemas::snapshot::{Ledger, Message};
 
 use super::clients::{self, SideTopicReader, classify, classify_read};
+use super::request_expiry::RequestOffsets;
 use super::topics::SideTopics;
 use super::writer::Writer;
+use crate::client::cached_start_offset;
 use crate::error::Error;
+
+/// How often an idle reader looks for expired requests.
+const EXPIRY_POLL: Duration = Duration::from_secs(10);
 
 /// A connection to the control topic, with the ledger of one incarnation.
 pub struct Control {
@@ -21,6 +27,7 @@ pub struct Control {
     topic: String,
     key: String,
     ledger: Ledger,
+    requests: RequestOffsets,
     is_used: bool,
     /// Whether the ledger has the subscribers' column types.
     keeps_types: bool,
@@ -55,6 +62,7 @@ impl Control {
             topic: topics.control().to_owned(),
             key: Message::key(incarnation),
             ledger: Ledger::default(),
+            requests: RequestOffsets::default(),
             is_used: false,
             keeps_types,
         };
@@ -86,7 +94,16 @@ impl Control {
 
     /// Waits for a record, then also reads those that have already been fetched. Cancel-safe.
     pub async fn changed(&mut self) -> Result<(), Error> {
-        self.read_one().await?;
+        loop {
+            if let Some(start) = cached_start_offset(&***self.reader.client(), &self.topic, 0) {
+                self.requests
+                    .require_retained(&self.ledger, &self.topic, start)?;
+            }
+            if let Ok(result) = tokio::time::timeout(EXPIRY_POLL, self.read_one()).await {
+                result?;
+                break;
+            }
+        }
         let mut context = Context::from_waker(Waker::noop());
         while let Poll::Ready(result) = pin!(self.read_one()).poll(&mut context) {
             result?;
@@ -131,6 +148,8 @@ impl Control {
             && let Some(message) = record.payload().and_then(Message::decode)
         {
             self.is_used = true;
+            self.requests
+                .note_message(&self.ledger, record.offset(), &message);
             if self.keeps_types || !matches!(message, Message::AcceptBinary { .. }) {
                 self.ledger.apply(message);
             }

@@ -21,7 +21,7 @@ use super::topics::{
 use super::writer::Writer;
 use crate::client::Probe;
 use crate::error::{Error, classify_call};
-use crate::topic::{ReadError, WHOLE_PARTITION};
+use crate::topic::{ReadError, TopicSpec, WHOLE_PARTITION};
 
 /// A present or former subscriber.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -83,7 +83,10 @@ impl Roster {
         let found = SideTopicAdmin::new(&self.topics.config())?
             .replicas(&self.name)
             .await;
-        Ok(found.is_err_and(|error| error.stop.kind == StopKind::KafkaAuthorization))
+        match found {
+            Err(error) if error.stop.kind == StopKind::KafkaAuthorization => Ok(true),
+            found => visible(found).map(|_| false),
+        }
     }
 
     /// All subscribers; none if the topic does not exist or the ACLs hide it.
@@ -135,8 +138,8 @@ impl Roster {
         }
         let replicas = admin.replicas(&self.main).await?.into_iter().min();
         let replicas = replicas.map_or(-1, |count| count as i32);
-        let settings = [("cleanup.policy", "compact")];
-        let created = crate::topic::create(&admin, &self.name, (1, replicas), &settings).await;
+        let spec = TopicSpec::for_roster(replicas);
+        let created = spec.create(&admin, &self.name).await;
         created.map_err(|refusal| {
             with_reason(self.error(&KafkaError::AdminOp(refusal.code)), &refusal)
         })?;

@@ -105,11 +105,19 @@ impl Writer {
 
     /// Queues a record, waiting while the queue is full.
     pub async fn send(&self, partition: i32, key: &[u8], value: &[u8]) -> Result<Receipt, Error> {
+        self.send_optional(partition, key, Some(value)).await
+    }
+
+    /// Like [`Self::send`]. A record without a value is a tombstone.
+    pub(super) async fn send_optional(
+        &self,
+        partition: i32,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<Receipt, Error> {
         loop {
-            let record = FutureRecord::to(&self.topic)
-                .partition(partition)
-                .key(key)
-                .payload(value);
+            let mut record = FutureRecord::to(&self.topic).partition(partition).key(key);
+            record.payload = value;
             let queued = self.client.send_result(record).map_err(|(error, _)| error);
             match queued {
                 Ok(delivery) => {

@@ -38,6 +38,10 @@ pub(super) const MESSAGE_BYTES: usize = 4 << 20;
 /// A batch leaves one part in so many of the topic's limit free, because compression can expand it.
 const MARGIN_PARTS: usize = 32;
 
+/// Seven days, which `init` writes. `check` warns of a shorter retention.
+#[doc(hidden)]
+pub const RECOMMENDED_RETENTION_MS: i64 = 604_800_000;
+
 /// A topic as it stands.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Topic {
@@ -369,14 +373,14 @@ pub(crate) fn check(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Ve
             "Add replicas, or lower min.insync.replicas.",
         );
     }
-    let limited = topic.retention_ms.is_some_and(|ms| ms >= 0)
+    let limited = matches!(topic.retention_ms, Some(0..RECOMMENDED_RETENTION_MS))
         || topic.retention_bytes.is_some_and(|bytes| bytes >= 0);
     if limited {
         warn(
             "kafka: retention",
-            format!("topic \"{name}\" removes records by age or size"),
+            format!("topic \"{name}\" removes records by size, or within seven days"),
             "If records are removed before they are applied, the stream must be recreated.",
-            "Set retention.ms and retention.bytes to -1, or watch the lag.",
+            "Raise retention.ms and set retention.bytes to -1, or watch \"walbraid status\".",
         );
     }
     findings

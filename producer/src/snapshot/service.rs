@@ -326,10 +326,10 @@ impl CopyService {
             self.trim_at = Some(Instant::now() + TRIM_RETRY);
             let is_lasting = !error.is_temporary && error.stop.kind != StopKind::TopicMissing;
             if is_lasting && !std::mem::replace(&mut self.has_trim_failed, true) {
-                tracing::warn!(
+                tracing::info!(
                     event = "chunks_not_deleted",
-                    "could not delete used chunks, so they stay until they expire: {}. The \
-                     producer needs DELETE on the snapshot topic.",
+                    "could not delete used chunks, so they stay until they expire: {}. DELETE on \
+                     the snapshot topic would free their space sooner.",
                     error.stop.message
                 );
             }

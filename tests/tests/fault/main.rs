@@ -36,4 +36,5 @@ mod topic;
 mod twophase;
 mod unreadable_batch;
 mod without_origins;
+mod without_registry;
 mod zombies;

@@ -1,5 +1,7 @@
 //! The Schema Registry away when a schema is needed, failing, or refusing one.
 
+mod providers;
+
 use walbraid_tests::bed::Bed;
 use walbraid_tests::front::Front;
 use walbraid_tests::log::event;

@@ -3,6 +3,7 @@
 //! These tests read JSON events. `debezium` compares the formats with the real connector.
 
 mod again;
+mod broker_limits;
 mod catch_up;
 mod defaults;
 mod exactly_once;
@@ -16,6 +17,7 @@ mod routes_and_masks;
 mod services;
 mod whole;
 mod whole_rows;
+mod without_registry;
 
 use std::collections::BTreeMap;
 

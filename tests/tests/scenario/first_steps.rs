@@ -95,6 +95,35 @@ async fn init_turns_streaming_on_unless_the_stream_has_an_export() {
 }
 
 #[tokio::test]
+async fn init_writes_a_registry_only_on_request_or_for_an_avro_export() {
+    let default = Some("http://registry.example:8081");
+    let given = Some("http://r.example");
+    for (options, expected) in [
+        ("", None),
+        ("--registry=http://r.example", given),
+        ("--set=registry.url=http://r.example", given),
+        ("--goal=migration --owner=app", None),
+        ("--goal=replica --no-ddl --registry=http://r.example", given),
+        ("--goal=export", default),
+        ("--goal=export --set=registry.url=http://r.example", given),
+        ("--goal=export --set=export.format=json", None),
+        (
+            "--goal=replica --no-ddl --set=export.topic_prefix=e",
+            default,
+        ),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("shop.toml");
+        let init = Vec::from_iter(["init"].into_iter().chain(options.split_whitespace()));
+        run(&file, &init).await.expect(0);
+        let text = fs::read_to_string(&file).unwrap();
+        let section = text.split_once("[registry]");
+        let written = section.and_then(|(_, keys)| keys.split('"').nth(1));
+        assert_eq!(written, expected, "{options}");
+    }
+}
+
+#[tokio::test]
 async fn the_script_for_a_migration_names_a_missing_owner_and_a_grant_that_may_differ() {
     let bed = Bed::new().await;
     let directory = tempfile::tempdir().unwrap();

@@ -6,6 +6,7 @@ mod bystanders;
 mod extensions;
 mod life;
 mod major_upgrade;
+mod platform_kafka;
 mod reader;
 mod remedies;
 mod reversal;

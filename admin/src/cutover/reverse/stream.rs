@@ -136,6 +136,8 @@ impl ReverseStream {
         let has_slot = slot.or_stop("subscriber")?.is_some()
             && !stream_slot::is_adoptable(config, &new).await?;
         self.refuse_leftovers(set_up, has_slot)?;
+        let of_kafka = Box::pin(check::access::rehearse_kafka(forward, config)).await;
+        findings.push(Finding::of("kafka: reverse stream", of_kafka.err()));
         Box::pin(self.refuse_used_topic()).await?;
         let facts = facts::facts(&new).await.or_stop("subscriber")?;
         facts::require_usable(&facts, &config.producer.publisher)?;

@@ -72,6 +72,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Reference", "reference", "verification"),
     page!("Reference", "reference", "configuration"),
     page!("Reference", "reference", "privileges"),
+    page!("Reference", "reference", "managed-kafka"),
     page!("Reference", "reference", "resources"),
     page!("Reference", "reference", "metrics"),
     page!("Reference", "reference", "errors"),

@@ -224,6 +224,7 @@ impl TransactionReader {
                 stop.hint("Check \"kafka.topic\", or run walbraid setup."),
             ));
         }
+        walbraid_kafka::client::adopt_topic_codec(&mut clients.properties, &topic).await;
         let Some(newest) = PartitionReader::open(&clients, &topic, 0)
             .await?
             .newest()

@@ -7,7 +7,7 @@ use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
 
 /// A label value that is escaped when it is encoded. The library writes strings unchanged.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
-pub(super) struct LabelText(Arc<str>);
+pub struct LabelText(Arc<str>);
 
 impl<T: Into<Arc<str>>> From<T> for LabelText {
     fn from(text: T) -> Self {

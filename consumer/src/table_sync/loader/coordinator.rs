@@ -93,6 +93,10 @@ pub(super) struct LoadCoordinator<'a> {
     /// For the same requests, the snapshot of the first attempt that failed. Until the lanes reach
     /// it, a replicated schema change on its way can be the cause.
     first_failed: HashMap<Uuid, Lsn>,
+    /// The ids of the tables that have lost a copy's chunks.
+    expired_tables: HashSet<i32>,
+    /// Requests that follow a table's second expired copy. Only the next loader sends them.
+    stopped_requests: HashSet<Uuid>,
     paused_at: Instant,
     failed_pauses: u32,
 }
@@ -126,6 +130,8 @@ impl<'a> LoadCoordinator<'a> {
             chunks_first: false,
             delayed: HashMap::new(),
             first_failed: HashMap::new(),
+            expired_tables: HashSet::new(),
+            stopped_requests: HashSet::new(),
             paused_at: Instant::now(),
             failed_pauses: 0,
         })
@@ -249,7 +255,10 @@ impl<'a> LoadCoordinator<'a> {
             if let Some(table) = self.tables.get_mut(&request) {
                 table.row.is_parked = row.is_parked;
                 table.row.has_backlog = row.has_backlog;
-            } else if !busy.contains(&row.id) && !self.delayed.contains_key(&row.request) {
+            } else if !busy.contains(&row.id)
+                && !self.delayed.contains_key(&row.request)
+                && !self.stopped_requests.contains(&row.request)
+            {
                 if self
                     .context
                     .options
@@ -326,7 +335,16 @@ impl<'a> LoadCoordinator<'a> {
                     table.reported = Some(failure.message);
                 }
                 Some(_) => {}
-                None if feed.has_lost_chunks(request, table) => incomplete.push(request),
+                None if feed.has_lost_chunks(request, table) => {
+                    // A finished copy or a user's resync resets the failures.
+                    if self.expired_tables.insert(table.row.id) || table.row.failures == 0 {
+                        incomplete.push(request);
+                    } else {
+                        let stop = feed.topics.describe_expiry("consumer");
+                        let next = stop_copy(&self.sql, table, &stop).await?;
+                        self.stopped_requests.insert(next);
+                    }
+                }
                 None => table.reported = None,
             }
         }
@@ -526,6 +544,30 @@ impl<'a> LoadCoordinator<'a> {
         self.delayed.insert(next, Instant::now() + delay);
         store::restart(&self.sql, &table.row, next, Some(stop)).await
     }
+}
+
+/// Discards a copy, and stores that no further attempt follows. Returns the table's new request.
+async fn stop_copy(sql: &Sql, table: &mut SyncTable, stop: &Stop) -> Result<Uuid, Failure> {
+    let hint = stop.hint.as_deref();
+    tracing::error!(
+        event = "table_copy_failed",
+        hint,
+        "cannot copy table {}: {}",
+        table.row.name,
+        stop.message
+    );
+    table.is_obsolete = true;
+    let mut next = table.row.clone();
+    next.request = Uuid::new_v4();
+    store::restart(sql, &table.row, next.request, None).await?;
+    errors::fail(
+        sql,
+        &next,
+        &store::error_text(sql, &stop.message, hint),
+        true,
+    )
+    .await?;
+    Ok(next.request)
 }
 
 /// Lets the next handover drop the table's state and parked changes.

@@ -2,6 +2,7 @@
 //!
 //! Both topics have the publisher's names, which do not leave this module.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +63,8 @@ struct DueCopy<'a> {
 
 /// The Kafka clients of a loader.
 pub(super) struct ChunkFeed {
-    topics: SideTopics,
+    pub(super) topics: SideTopics,
+    properties: BTreeMap<String, String>,
     control: Control,
     subscriber: String,
     schema_map: SchemaMap,
@@ -88,6 +90,7 @@ impl ChunkFeed {
         };
         Ok(Self {
             topics,
+            properties: kafka.properties.clone(),
             control,
             subscriber: context.config.group_id(),
             schema_map: context.options.schema_map.clone(),
@@ -187,7 +190,8 @@ impl ChunkFeed {
         }
         match start {
             Some(start) if self.reader.is_none() => {
-                self.reader = Some(ChunkReader::open(&self.topics, &start).await?);
+                let opened = ChunkReader::open_with(&self.topics, &start, &self.properties);
+                self.reader = Some(opened.await?);
             }
             Some(_) => {}
             None => (self.reader, self.held) = (None, None),

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use tokio::task::JoinSet;
 use walbraid_decode::Relation;
 use walbraid_schemas::Table;
@@ -99,7 +100,11 @@ impl ReplicationLoop<'_> {
             &shutdown,
             &metrics,
             self.loop_config.retry_backoff_max_ms,
-            || registry.table(&relation.table, facts),
+            || {
+                let table = &relation.table;
+                let attempt = registry.table(table, facts);
+                attempt.map_err(move |failure| failure.detect_blocked_schema(table, facts))
+            },
         );
         let table = self.taking_reports(registered).await?;
         self.encoder.register(relation, table);

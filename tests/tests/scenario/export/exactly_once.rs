@@ -254,7 +254,6 @@ mod long {
         exporter.expect_in_log(event("retry_started"));
         wait(&pipeline).await;
 
-        // A chunk of the copy is never split, and can outlast this timeout on a busy machine.
         exporter.terminate().await;
         config.set("export", "transaction_timeout_ms", 4_000);
         config.write(&pipeline.config);

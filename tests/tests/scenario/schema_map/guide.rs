@@ -28,8 +28,7 @@ mod long {
             .replace("$service.example", publisher[3])
             .replace("orders.example", publisher[3])
             .replace("analytics.example/analytics", &subscriber[3..5].join("/"))
-            .replace("kafka.example:9092", &servers.kafka)
-            .replace("http://registry.example:8081", &servers.registry_url);
+            .replace("kafka.example:9092", &servers.kafka);
         assert!(!script.contains(".example"), "{script}");
         for (service, stream) in SERVICES.iter().zip(streams) {
             script = script.replace(service, &stream.bed.name);

@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &str)] = &[
         "admin/src",
         "text < config shell signals < options < operator < session < published write_gate \
          < copies script startup subscriber < extensions pending_clone stream_slot write_watch \
-         < export < lifecycle \
+         < export < kafka_needs lifecycle \
          < publisher recovery < schema_diff stream_state < ddl schema_map writers < drift \
          < check doctor init setup status teardown verify wait < cutover schema \
          < promote resync",
