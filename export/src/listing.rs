@@ -192,6 +192,15 @@ pub(crate) fn mark_table(state: &mut ExportState, table: &TableName, reason: &st
     add_mark(state, table, MarkKind::Other, reason);
 }
 
+/// Records why logical messages may be incomplete.
+pub(crate) fn mark_messages(state: &mut ExportState, reason: &str) {
+    // No table can have this name, because PostgreSQL reserves the schema's prefix. A table that
+    // has gone is shown only while it is marked, and is never copied.
+    let messages = TableName::new("pg_logical", "messages");
+    state.change_table(&messages).listing = TableListing::Gone;
+    mark_table(state, &messages, reason);
+}
+
 /// Marks a table whose key has other columns. A migration can pass through several keys, so a mark
 /// that names an earlier one is replaced.
 pub(crate) fn mark_new_key(state: &mut ExportState, table: &TableName, reason: &str) {
@@ -218,7 +227,7 @@ fn add_mark(state: &mut ExportState, table: &TableName, kind: MarkKind, reason: 
     }
 }
 
-/// Makes the export start again, and marks the tables that have events.
+/// Makes the export start again, and marks the tables that have events. Earlier marks stay.
 pub(crate) fn reset_state(state: &mut ExportState) {
     state.reset_progress();
     state.forget_inventory();
@@ -226,7 +235,7 @@ pub(crate) fn reset_state(state: &mut ExportState) {
         let entry = state.change_table(&table);
         (entry.copy, entry.hold, entry.copied_lsn) = (None, None, Lsn::INVALID);
         entry.forget_history();
-        if !entry.has_events {
+        if !entry.has_events && entry.mark.is_none() {
             state.remove_table(&table);
         } else if entry.listing != TableListing::Gone {
             entry.listing = TableListing::Unlisted;

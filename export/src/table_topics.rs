@@ -2,8 +2,10 @@
 //!
 //! The state holds the topic's id. Another id, or none, means that exported events are gone. Events
 //! in a topic to which the export has not written are of another table or an earlier export, whose
-//! rows may no longer exist.
+//! rows may no longer exist. `ends` covers mirrors, and brokers without topic ids.
 
+mod digest;
+mod ends;
 mod names;
 pub(crate) mod routed;
 
@@ -32,6 +34,8 @@ use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, fold_name, with_privileges};
 
 use names::check_routed_topics;
 pub use names::check_topic_names;
+
+const DELETED_TOPIC: &str = "its topic was deleted, or its route has changed";
 
 /// The tables that are no longer exported, each with its topic, if no exported table shares that.
 pub(crate) fn list_former_tables(
@@ -134,6 +138,7 @@ impl<'a> TableTopics<'a> {
         if self.may_read_settings {
             self.may_read_settings = self.admin.check_state_settings(self.config).await?;
         }
+        let has_loss = Box::pin(self.compare_ends(state)).await?;
         self.forget_deleted(state).await?;
         let routed = Vec::from_iter(state.routes().keys().cloned());
         self.compare_routed_topics(state, &routed).await?;
@@ -141,7 +146,7 @@ impl<'a> TableTopics<'a> {
             one.listing != TableListing::Gone && !self.config.is_outbox(table)
         });
         let tables = Vec::from_iter(current.map(|(table, _)| table.clone()));
-        self.compare_topics(state, &tables, &HashSet::new()).await
+        Ok(self.compare_topics(state, &tables, &HashSet::new()).await? || has_loss)
     }
 
     /// Forgets the former tables whose topic has been deleted. A broker that has just started may
@@ -204,13 +209,10 @@ impl<'a> TableTopics<'a> {
             let entry = state.change_table(table);
             entry.topic_partitions = partitions;
             entry.topic_id = topic.map(|one| one.id.clone());
+            entry.topic_end = None;
             has_loss |= before.is_some();
             if before.is_some() && entry.has_events && !entry.awaits_all_rows() {
-                mark_table(
-                    state,
-                    table,
-                    "its topic was deleted, or its route has changed",
-                );
+                mark_table(state, table, DELETED_TOPIC);
             } else if before.is_none()
                 && !entry.has_events
                 && !state.has_other_writer(config)
@@ -243,6 +245,7 @@ impl<'a> TableTopics<'a> {
                 client::limit_fetch(&mut settings, 64 << 10);
                 settings
                     .set("queued.max.messages.kbytes", "256")
+                    .set("fetch.queue.backoff.ms", "5")
                     .set("fetch.wait.max.ms", "5");
                 let reader = client::create::<_, Probe>(&settings, LastError::default())?;
                 self.reader.insert(reader.into())

@@ -5,11 +5,10 @@
 
 use walbraid_debezium::MessageEncoder;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::TableName;
 
 use super::TableTopics;
 use crate::config::ExportConfig;
-use crate::listing::mark_table;
+use crate::listing::{mark_messages, mark_table};
 use crate::state::{ExportState, TableListing};
 
 const MORE_PARTITIONS: &str = "one of its topics got more partitions, so the events of one key can \
@@ -48,26 +47,27 @@ pub(crate) fn follow_routed_shape(
     let stored = state.routes().get(topic).and_then(|one| one.shape.as_ref());
     match stored.filter(|(known, _)| *known == id) {
         Some((_, before)) if partitions <= *before => return,
-        Some(_) => mark_writers(state, config, topic),
+        Some(_) => mark_writers(state, config, topic, MORE_PARTITIONS),
         None => {}
     }
     state.change_route(topic, |route| route.shape = Some((id, partitions)));
 }
 
-fn mark_writers(state: &mut ExportState, config: &ExportConfig, topic: &str) {
+pub(super) fn mark_writers(
+    state: &mut ExportState,
+    config: &ExportConfig,
+    topic: &str,
+    reason: &str,
+) {
     let events = &config.events;
     let is_message_topic = topic == MessageEncoder::name_topic(events);
     let outboxes = state.tables().iter().filter(|(table, one)| {
         !is_message_topic && one.listing != TableListing::Gone && config.is_outbox(table)
     });
     for table in Vec::from_iter(outboxes.map(|(table, _)| table.clone())) {
-        mark_table(state, &table, MORE_PARTITIONS);
+        mark_table(state, &table, reason);
     }
     if is_message_topic || events.outbox.takes_messages && !events.message_prefixes.is_empty() {
-        // No table can have this name, because PostgreSQL reserves the schema's prefix. A table
-        // that has gone is shown only while it is marked, and is never copied.
-        let messages = TableName::new("pg_logical", "messages");
-        state.change_table(&messages).listing = TableListing::Gone;
-        mark_table(state, &messages, MORE_PARTITIONS);
+        mark_messages(state, reason);
     }
 }
