@@ -9,6 +9,7 @@
 //! where the publisher's schema was read, and the consumer discards what the topic has before that.
 
 mod diagnosis;
+pub(crate) mod export_loss;
 
 use uuid::Uuid;
 use walbraid_consumer::table_sync::{self, OtherWriter, Reason, restart};
@@ -217,6 +218,7 @@ async fn recreate(
 ) -> Result<RestartPoint, Stop> {
     let (producer, kafka) = (&config.producer, &config.producer.kafka);
     config.reach_registry().await?;
+    Box::pin(export_loss::mark_replaced_slot(config, operator)).await?;
     if topic::inspect(kafka).await?.is_none() {
         streams::claim_topic(subscriber, &config.stream).await?;
         topic::create_with_limits(kafka, &producer.limits).await?;

@@ -18,7 +18,7 @@ use crate::operator::{Operator, confirm};
 use crate::options::ResyncArgs;
 use crate::published::{explain_publisher_name, locate_tables};
 use crate::publisher::capture::{self, CAPTURE_NAME};
-use crate::recovery::{self, RecoveryAction};
+use crate::recovery::{self, RecoveryAction, export_loss};
 use crate::schema::restore::{self, SchemaRestorer};
 use crate::session::{self, Session};
 use crate::subscriber::location;
@@ -75,6 +75,9 @@ pub async fn request_copies(
         copy_targets::require_existing(&subscriber, &tables).await?;
     }
     let mut consequences = Vec::from_iter(recovery.as_ref().map(|one| one.consequence(&stream)));
+    if !matches!(recovery, None | Some(RecoveryAction::Rejoin(_))) {
+        consequences.extend(export_loss::describe_outbox_loss(config).map(str::to_owned));
+    }
     consequences.extend(end.map(describe_discarded));
     consequences.extend(
         config

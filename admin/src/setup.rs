@@ -19,6 +19,8 @@
 //! physical copy. A cutover's reverse stream stops after step 4, and `reversal` takes the other
 //! steps at a later position.
 //!
+//! If the topic of a ready stream is missing or empty, `relocation` continues the stream in it.
+//!
 //! The DDL capture (`ddl`) belongs to the publisher's database, and is installed before step 1.
 //!
 //! Before any of it, all servers are looked at (`before`): what can be known to refuse does so
@@ -38,6 +40,7 @@ mod export;
 mod founder;
 mod initial;
 mod join;
+mod relocation;
 pub(crate) mod reversal;
 mod source;
 mod tracking;
@@ -46,7 +49,7 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 use walbraid_producer::claim::slot_position;
 use walbraid_producer::hints::BEGIN_ANEW;
-use walbraid_producer::log::{growth, reader, topic};
+use walbraid_producer::log::{growth, topic};
 use walbraid_producer::source::{facts, publication};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
@@ -440,6 +443,7 @@ impl SetupRun<'_> {
     /// Looks whether everything of a stream that is ready is there.
     async fn look(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
         self.require_anchor(stream).await?;
+        let is_new = Box::pin(self.start_empty_topic(stream, made)).await?;
         let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
         let (producer, options) = (&self.config.producer, &self.config.producer_options);
         if growth::add_lanes(producer, options, stream.incarnation).await? {
@@ -451,19 +455,12 @@ impl SetupRun<'_> {
         }
         let topic = topic::find(kafka).await?;
         if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
-            // A log that is gone cannot be made again: what was in it and not applied is lost.
-            return Err(match stop.kind {
-                StopKind::TopicMissing => stop.hint(BEGIN_ANEW),
-                _ => stop,
-            });
+            return Err(stop);
         }
-        if reader::inspect(kafka).await?.offsets.end == 0 {
-            let message = format!("topic \"{}\" is empty", kafka.topic);
-            return Err(Stop::new(StopKind::LogTruncated, message)
-                .detail("It held the stream's first record, so it must have been recreated.")
-                .hint(BEGIN_ANEW));
+        if !is_new {
+            made.say(false, &format!("topic \"{}\"", kafka.topic));
+            Box::pin(self.mark_partial_mirror(stream, made.operator)).await?;
         }
-        made.say(false, &format!("topic \"{}\"", kafka.topic));
         self.source().create_side_topics(made).await?;
         let slot = self.publisher.inspect_slot(&stream.slot).await?;
         self.source()
@@ -481,6 +478,7 @@ impl SetupRun<'_> {
         if let Some(stop) = slot_position::look_with_options(&producer, &options).await? {
             return Err(stop);
         }
+        Box::pin(self.follow_topic(stream, is_new, made)).await?;
         let settings = &self.config.producer.publisher;
         let enabled = walbraid_producer::enable_failover(self.publisher, settings).await;
         if enabled.or_stop("publisher")? {

@@ -9,13 +9,14 @@ use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::SetupProgress;
-use super::founder::ExistingStream;
+use super::founder::{ExistingStream, has_lost_roster};
 use super::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copy_targets;
 use crate::export::{list_tables, roster_id};
 use crate::operator::Operator;
 use crate::options::SetupArgs;
+use crate::recovery::export_loss;
 use crate::session::Session;
 use crate::subscriber::fan_out;
 
@@ -107,6 +108,9 @@ impl SourceSetup<'_> {
         let (config, producer) = (self.config, &self.config.producer);
         self.report_existing(made);
         if !existing.is_listed {
+            if has_lost_roster(config).await && export_loss::lacks_position(config).await? {
+                Box::pin(export_loss::mark_unknown_position(config, made.operator)).await?;
+            }
             entry.producer_stream = existing.producer_stream;
             fan_out::register_entry(config, entry).await?;
             made.say(

@@ -12,8 +12,9 @@ use walbraid_producer::source::slot::Slot;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
 use super::source::SourceSetup;
-use super::{SetupProgress, before};
+use super::{SetupProgress, before, relocation};
 use crate::config::Config;
+use crate::recovery::export_loss;
 use crate::stream_slot;
 use crate::subscriber::fan_out;
 
@@ -54,7 +55,10 @@ impl SourceSetup<'_> {
         let own = roster.find(|one| one.id == founder.id && !one.has_left);
         let is_unknown = slot.is_some() && newest.is_none() && own.is_none();
         if is_unknown && !stream_slot::is_adoptable(config, self.publisher).await? {
-            return Err(foreign_slot(config));
+            // An awaited clone has no group, and needs the records of the former topic.
+            let movable = slot.as_ref().filter(|_| founder.group.is_some());
+            let movable = movable.ok_or_else(|| foreign_slot(config))?;
+            Box::pin(self.admit_moved_export(movable, made)).await?;
         }
         match (slot, newest) {
             (None, Some(_)) if own.is_some() => {
@@ -74,6 +78,20 @@ impl SourceSetup<'_> {
                 Ok(None)
             }
         }
+    }
+
+    /// Lets an export continue with its slot on an empty cluster. The record of the slot's owner
+    /// stayed on the former one, so the slot's name, the registry or the user must vouch for it.
+    async fn admit_moved_export(&self, slot: &Slot, made: &SetupProgress) -> Result<(), Stop> {
+        let config = self.config;
+        if slot.active_pid.is_some() || self.usable(Some(slot), &slot.slot_name).is_err() {
+            return Err(foreign_slot(config));
+        }
+        let stream = config.stream.to_lowercase().replace(['-', '.'], "_");
+        let is_own_slot =
+            slot.slot_name == format!("walbraid_{stream}") || has_lost_roster(config).await;
+        relocation::announce_move(config, is_own_slot, made.operator).await?;
+        export_loss::mark_unknown_position(config, made.operator).await
     }
 
     async fn create_stream(
@@ -131,7 +149,13 @@ impl SourceSetup<'_> {
     }
 }
 
-fn foreign_slot(config: &Config) -> Stop {
+/// Whether the registry knows of a list of subscribers that this cluster lacks.
+pub(super) async fn has_lost_roster(config: &Config) -> bool {
+    let roster = fan_out::subscribers(config).await;
+    roster.is_err_and(|stop| stop.kind == StopKind::TopicMissing)
+}
+
+pub(super) fn foreign_slot(config: &Config) -> Stop {
     let (slot, topic) = (
         &config.producer.publisher.slot,
         &config.producer.kafka.topic,
@@ -139,6 +163,7 @@ fn foreign_slot(config: &Config) -> Stop {
     let message = format!("slot \"{slot}\" exists and does not serve topic \"{topic}\"");
     Stop::new(StopKind::SlotForeign, message).hint(
         "Choose another \"publisher.slot\". walbraid cannot continue on the slot of another \
-         program, such as Debezium.",
+         program, such as Debezium. To move this stream's own slot to an empty Kafka cluster, stop \
+         its producer, and run \"walbraid setup\" in a terminal.",
     )
 }
