@@ -46,6 +46,11 @@ def connect():
     return _once(f"connect-{'-'.join(CONNECT.values())}", _fetch_connect)
 
 
+def mirror() -> Path:
+    """MirrorMaker 2 and the Kafka Connect that runs it, in `libs`."""
+    return _once(f"mirror-{CONNECT['worker']}", _fetch_mirror)
+
+
 def flink() -> Path:
     """Flink SQL, its Kafka connector and Debezium's formats in `libs`."""
     return _once(f"flink-{FLINK}-{FLINK_KAFKA}", _fetch_flink)
@@ -131,6 +136,15 @@ def _fetch_connect(folder):
     for prefix in ("connect", "kafka", "slf4j", "jackson"):
         for jar in folder.glob(f"plugins/*/{prefix}-*.jar"):
             jar.unlink()
+
+
+def _fetch_mirror(folder: Path) -> None:
+    pom = Path(__file__).with_name("connect-pom.xml")
+    _maven(
+        "-f", str(pom), "-Pworker,mirror", "dependency:copy-dependencies", "-DincludeScope=runtime",
+        f"-Dpart.version={CONNECT['worker']}", f"-Dlog4j.version={LOG4J}",
+        f"-DoutputDirectory={folder}/libs",
+    )
 
 
 def _fetch_flink(folder: Path) -> None:

@@ -22,6 +22,16 @@
       </dependencies>
     </profile>
     <profile>
+      <id>mirror</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>connect-mirror</artifactId>
+          <version>${part.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>source</id>
       <dependencies>
         <dependency>

@@ -1,0 +1,232 @@
+//! A stream with an outbox moves to another Kafka cluster, as `high-availability.md` describes.
+
+mod long {
+    use std::ops::RangeInclusive;
+    use std::time::Duration;
+
+    use rdkafka::ClientConfig;
+    use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
+    use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::committed::CommittedReader;
+    use walbraid_tests::config::Config;
+    use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::service::Service;
+    use walbraid_tests::topic::Topic;
+    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::workspace::root;
+
+    use crate::export::outbox::{OUTBOX, read_outbox, with_outbox};
+    use crate::export::{
+        TABLE, alone, events, read_marks, start, start_marking, topic, wait, with_subscriber,
+    };
+
+    const MIRROR_PATIENCE: Duration = Duration::from_secs(240);
+
+    async fn emit(bed: &Bed, numbers: RangeInclusive<u64>) {
+        let publisher = bed.publisher().await;
+        for number in numbers {
+            let change = format!(
+                "INSERT INTO t VALUES ({number}, 'a');
+                 INSERT INTO outbox VALUES ({number}, 'a', 'k', '{number}'); DELETE FROM outbox"
+            );
+            publisher.run(&change).await;
+        }
+    }
+
+    /// Runs the stream for the events 1 to 5, stops it by the guide, and emits 6 to 12.
+    async fn run_and_drain(bed: &Bed, config: &Config, has_subscriber: bool) -> Pipeline {
+        bed.both(&format!("{TABLE}; {OUTBOX}")).await;
+        let mut pipeline = bed.set_up(config).await;
+        pipeline.start_producer();
+        if has_subscriber {
+            pipeline.start_consumer();
+        }
+        let exporter = start(&pipeline, "export");
+        wait(&pipeline).await;
+        emit(bed, 1..=5).await;
+        wait(&pipeline).await;
+        pipeline.producer.take().unwrap().terminate().await;
+        let publisher = bed.publisher().await;
+        publisher.until_free(&bed.name).await;
+        let select = format!(
+            "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '{}'",
+            bed.name
+        );
+        let lsn = publisher.value(&select).await;
+        pipeline
+            .run(&["wait", "--lsn", &lsn, "--timeout", "55"])
+            .await
+            .expect(0);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+        emit(bed, 6..=12).await;
+        pipeline
+    }
+
+    /// Points the bed and the configuration file at a cluster. Returns the former one.
+    fn change_cluster(bed: &mut Bed, config: &mut Config, address: &str) -> String {
+        bed.write(
+            config.text("kafka", "bootstrap.servers", address),
+            "walbraid",
+        );
+        std::mem::replace(&mut bed.topic.kafka, address.to_owned())
+    }
+
+    fn name_topic(kafka: &str, name: &str) -> Topic {
+        Topic {
+            kafka: kafka.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    async fn count_committed(topic: &Topic) -> usize {
+        let count = |count: &mut usize, _| {
+            *count += 1;
+            true
+        };
+        CommittedReader::open(topic).read(0, count).await
+    }
+
+    /// Leaves what a killed exporter does.
+    async fn write_aborted_record(topic: &Topic) {
+        let producer: FutureProducer = ClientConfig::new()
+            .set("bootstrap.servers", &topic.kafka)
+            .set("transactional.id", &topic.name)
+            .create()
+            .unwrap();
+        producer.init_transactions(PATIENCE).unwrap();
+        producer.begin_transaction().unwrap();
+        let record = FutureRecord::to(&topic.name).key("k").payload("0");
+        producer.send(record, PATIENCE).await.unwrap();
+        producer.abort_transaction(PATIENCE).unwrap();
+    }
+
+    /// Runs MirrorMaker with the guide's settings until it has caught up.
+    async fn mirror_topics(bed: &Bed, target: &str) {
+        let guide = root().join("docs/operations/high-availability.md");
+        let guide = std::fs::read_to_string(guide).unwrap();
+        let block = guide
+            .split("```")
+            .find_map(|one| one.strip_prefix("properties"));
+        let main = &bed.topic.name;
+        let prefix = &bed.name;
+        let properties = block
+            .unwrap()
+            .replace("old-kafka:9092", &bed.topic.kafka)
+            .replace("new-kafka:9092", target)
+            .replace("walbraid.shop", main)
+            .replace("shop[.]", &format!("{prefix}[.]"))
+            .replace("outbox.event", &format!("{prefix}.outbox"));
+        let _mirror = Service::start("mirror", &[&properties]).await;
+        for name in [
+            main.clone(),
+            format!("{main}.control"),
+            format!("{main}.snapshot"),
+            format!("{main}.export.{prefix}"),
+            format!("{prefix}.public.t"),
+            format!("{prefix}.public.cut"),
+            format!("{prefix}.outbox.a"),
+        ] {
+            let expected = count_committed(&name_topic(&bed.topic.kafka, &name)).await;
+            let copy = name_topic(target, &name);
+            until(
+                &format!("{name} is mirrored"),
+                MIRROR_PATIENCE,
+                async || {
+                    (copy.exists().await && count_committed(&copy).await >= expected).then_some(())
+                },
+            )
+            .await;
+        }
+    }
+
+    #[tokio::test]
+    async fn after_mirror_maker_each_event_arrives_once_and_only_a_damaged_topic_is_marked() {
+        let target = SecuredKafka::start(1).await;
+        let mut bed = Bed::new().await;
+        bed.both("CREATE TABLE cut (id int PRIMARY KEY); INSERT INTO cut VALUES (1), (2)")
+            .await;
+        let mut config = with_outbox(with_subscriber(&bed), &bed);
+        let mut pipeline = run_and_drain(&bed, &config, true).await;
+        let outbox = format!("{}.outbox.a", bed.name);
+        write_aborted_record(&name_topic(&bed.topic.kafka, &outbox)).await;
+        mirror_topics(&bed, target.service.address("plain")).await;
+        let former = change_cluster(&mut bed, &mut config, target.service.address("plain"));
+        topic(&bed, "cut").delete_before(1).await;
+
+        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.start_consumer();
+        pipeline.start_producer();
+        let exporter = start_marking(&pipeline, "export");
+        emit(&bed, 13..=13).await;
+        wait(&pipeline).await;
+        bed.assert_equal().await;
+        assert_eq!(read_outbox(&bed).await["a k"], Vec::from_iter(1..=13_u64));
+        let inserts = Vec::from_iter((1..=13).map(|id| format!("c {id} a")));
+        assert_eq!(events(&bed, "t").await, inserts);
+        assert_eq!(
+            Vec::from_iter(read_marks(&pipeline).await.into_keys()),
+            ["cut"]
+        );
+        exporter.terminate().await;
+        pipeline.terminate().await;
+        bed.topic.kafka = former;
+    }
+
+    /// Runs the stream on the empty cluster, which must get every event that the slot has kept.
+    async fn assert_continued(bed: &Bed, pipeline: &mut Pipeline) {
+        pipeline.start_producer();
+        let exporter = start_marking(pipeline, "export");
+        emit(bed, 13..=13).await;
+        wait(pipeline).await;
+        assert_eq!(read_outbox(bed).await["a k"], Vec::from_iter(6..=13_u64));
+        let marked = Vec::from_iter(read_marks(pipeline).await.into_keys());
+        assert_eq!(marked, ["messages", "outbox", "t"]);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+        bed.publisher().await.until_free(&bed.name).await;
+    }
+
+    #[tokio::test]
+    async fn a_drained_stream_continues_with_its_slot_on_an_empty_cluster() {
+        let target = SecuredKafka::start(1).await;
+        let address = target.service.address("plain");
+        let mut bed = Bed::new().await;
+        let mut config = with_outbox(with_subscriber(&bed), &bed);
+        config
+            .set("kafka", "partitions", 2)
+            .remove_section("registry");
+        let mut pipeline = run_and_drain(&bed, &config, true).await;
+        let former = change_cluster(&mut bed, &mut config, address);
+        bed.topic.create(2).await;
+        let refused = pipeline.run(&["resync", "--all"]).await.expect(2).stderr;
+        assert!(refused.contains("discards the outbox events"), "{refused}");
+
+        // Until a producer runs, the subscriber can go back.
+        for cluster in [address, former.as_str(), address] {
+            change_cluster(&mut bed, &mut config, cluster);
+            let report = pipeline.run(&["setup"]).await.expect(0).stdout;
+            assert!(report.contains("position of the subscriber"), "{report}");
+        }
+        pipeline.start_consumer();
+        assert_continued(&bed, &mut pipeline).await;
+        bed.assert_equal().await;
+        change_cluster(&mut bed, &mut config, &former);
+        pipeline.run(&["produce"]).await.expect(32);
+    }
+
+    #[tokio::test]
+    async fn an_export_without_a_subscriber_moves_and_is_torn_down() {
+        let target = SecuredKafka::start(1).await;
+        let mut bed = Bed::new().await;
+        let mut config = with_outbox(alone(&bed), &bed);
+        let mut pipeline = run_and_drain(&bed, &config, false).await;
+        let former = change_cluster(&mut bed, &mut config, target.service.address("plain"));
+        pipeline.run(&["setup"]).await.expect(0);
+        assert_continued(&bed, &mut pipeline).await;
+        pipeline.run(&["teardown"]).await.expect(0);
+        let slots = "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()";
+        assert_eq!(bed.publisher().await.value(slots).await, "0");
+        bed.topic.kafka = former;
+    }
+}
