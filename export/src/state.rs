@@ -15,6 +15,7 @@ mod stop;
 mod succession;
 mod table;
 mod throttle;
+mod topic_end;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +37,7 @@ pub use succession::ExportEnd;
 pub(crate) use succession::ExportPredecessor;
 pub(crate) use table::*;
 pub(crate) use throttle::*;
+pub(crate) use topic_end::TopicEnd;
 
 /// The last record of each commit.
 pub(crate) const PROGRESS_KEY: &str = "progress";

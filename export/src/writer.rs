@@ -383,6 +383,25 @@ impl<'a> ExportWriter<'a> {
             .await
     }
 
+    /// Stores the ends by which a mirror of the topics is checked. Call it after the last commit.
+    pub(crate) async fn commit_topic_ends(&mut self) -> Result<(), Failure> {
+        // A commit returns before its events are readable, but the next one waits for that.
+        self.commit().await?;
+        let limit = Duration::from_millis(self.config.source.shutdown_timeout_ms / 2);
+        let recording = self.output.factory.topics.record_ends(&mut self.state);
+        let cause = match tokio::time::timeout(limit, recording).await {
+            Ok(recorded) => recorded.err().map(|failure| failure.into_stop().message),
+            Err(_) => Some("the time ran out, and the next stop continues".to_owned()),
+        };
+        if let Some(cause) = cause {
+            tracing::info!(
+                event = "export_ends_unrecorded",
+                "a mirror would be marked, because not all event topics were read: {cause}"
+            );
+        }
+        self.commit().await
+    }
+
     /// Commits the written events together with the state.
     pub(crate) async fn commit(&mut self) -> Result<(), Failure> {
         let has_table_changes = self.state.has_changes();

@@ -23,8 +23,9 @@ pub const RECREATE_STREAM: &str =
     "Run \"walbraid resync --all\" to restart the stream from a new copy of all tables.";
 
 /// The hint for a topic that is missing or has never been written to.
-pub const SET_UP_OR_RESYNC: &str = "For a new stream, run \"walbraid setup\". If the topic of an \
-    existing stream was deleted, run \"walbraid resync --all\".";
+pub const SET_UP_OR_RESYNC: &str = "Check the \"kafka\" settings, and run \"walbraid setup\". It \
+    creates a new stream, or continues a drained one with its slot. If changes were lost with the \
+    topic, run \"walbraid resync --all\".";
 
 macro_rules! stop_kinds {
     ($($(#[$doc:meta])* $variant:ident = $code:literal, $name:literal;)*) => {

@@ -16,10 +16,13 @@ use super::{OnLoss, ending, idle_publisher, open_subscriber, remove_shared, unap
 use crate::config::Config;
 use crate::export::{read_seal, require_export, roster_id};
 use crate::options::{TeardownArgs, TeardownCause};
-use crate::session::Session;
+use crate::session::{self, Session};
 use crate::startup::refusal;
 use crate::stream_state::SlotState;
 use crate::subscriber::fan_out;
+
+const UNLISTED_HINT: &str = "Check \"kafka.bootstrap.servers\". If the stream's former cluster is \
+    gone, run \"walbraid setup\" and repeat the teardown.";
 
 /// A teardown of the export that has passed its checks.
 pub(super) struct ExportTeardown<'a> {
@@ -162,7 +165,22 @@ pub(super) async fn find_own_stream(
     incarnation: Option<Incarnation>,
     report: &mut TeardownReport,
 ) -> Result<Option<(Stream, StreamSharing, Option<Session>)>, Stop> {
-    let roster = fan_out::subscribers(config).await?;
+    let roster = match fan_out::subscribers(config).await {
+        Err(stop) if stop.kind == StopKind::TopicMissing => return Err(stop.hint(UNLISTED_HINT)),
+        roster => roster?,
+    };
+    let name = &config.producer.publisher.slot;
+    if roster.is_empty()
+        && incarnation.is_none()
+        && !options.without_slot
+        && options.cause == TeardownCause::Command
+        && let Ok(publisher) = session::primary(config, "walbraid teardown").await
+        && publisher.inspect_slot(name).await?.is_some()
+    {
+        report.kept.push(format!(
+            "slot \"{name}\", which this cluster does not know. {UNLISTED_HINT}"
+        ));
+    }
     let own = roster.iter().find(|one| one.id == id && !one.has_left);
     let Some((publisher_system_identifier, slot)) = own.and_then(|own| own.source.clone()) else {
         return Ok(None);

@@ -36,6 +36,12 @@ pub(crate) struct ExportProgress {
     /// The progress of the held tables, which the other fields do not cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replay: Option<Box<Self>>,
+    /// The id of the topic to which this record was written. A mirror has another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) state_topic_id: Option<String>,
+    /// Whether no event follows the stored ends of the topics. An earlier release drops the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_current_ends: bool,
 }
 
 impl ExportProgress {

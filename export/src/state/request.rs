@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::inventory::TableName;
 
 use super::{AcceptedSubject, ExportState, TableListing};
-use crate::listing::reset_state;
+use crate::listing::{mark_messages, mark_table, reset_state};
 
 /// A user's request to the exporter.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -32,6 +32,14 @@ pub enum ExportRequest {
         table: TableName,
         /// Its subjects, by name.
         subjects: BTreeMap<String, AcceptedSubject>,
+    },
+    /// Records a loss that the exporter cannot notice by itself.
+    #[doc(hidden)]
+    Mark {
+        /// The table, or `None` for logical messages.
+        table: Option<TableName>,
+        /// The text of the mark.
+        reason: String,
     },
 }
 
@@ -62,6 +70,10 @@ pub(crate) fn follow_requests(state: &mut ExportState) {
                     .accepted
                     .clone_from(subjects);
             }
+            ExportRequest::Mark { table, reason } => match table {
+                Some(table) => mark_table(state, table, reason),
+                None => mark_messages(state, reason),
+            },
             ExportRequest::Reset => reset_state(state),
         }
     }

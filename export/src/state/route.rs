@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use walbraid_debezium::RoutedKeyHistory;
 
-/// The record of a routed topic. An earlier release can have left out either field.
+use super::TopicEnd;
+
+/// The record of a routed topic. An earlier release can have left out any field.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub(crate) struct RouteState {
@@ -13,4 +15,7 @@ pub(crate) struct RouteState {
     /// The topic's id, and the number of its partitions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) shape: Option<(String, usize)>,
+    /// The topic's end when that was last read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topic_end: Option<TopicEnd>,
 }

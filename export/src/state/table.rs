@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 
-use super::{CopyState, TableMark, TableSchemas};
+use super::{CopyState, TableMark, TableSchemas, TopicEnd};
 
 /// The export's state of one table.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -20,6 +20,9 @@ pub(crate) struct TableState {
     /// The number of its topic's partitions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) topic_partitions: Option<usize>,
+    /// The end of its topic when that was last read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topic_end: Option<TopicEnd>,
     #[serde(flatten)]
     pub(crate) schemas: TableSchemas,
     /// The last commit with changes that it published under another name, until an inventory shows

@@ -318,8 +318,12 @@ async fn a_topic_that_was_made_anew_stops_both_sides_and_setup_says_what_helps()
     let mut pipeline = bed.pipeline().await;
     bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
-    pipeline.producer.take().unwrap().terminate().await;
     pipeline.consumer.take().unwrap().terminate().await;
+    let publisher = bed.publisher().await;
+    publisher.run("INSERT INTO t VALUES (2)").await;
+    let lsn = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
+    bed.until_confirmed(&lsn).await;
+    pipeline.producer.take().unwrap().terminate().await;
     bed.topic.delete().await;
     bed.topic.create(1).await;
 

@@ -9,6 +9,7 @@ mod defaults;
 mod exactly_once;
 mod keys;
 mod migrations;
+mod other_cluster;
 mod outbox;
 pub(crate) mod reader;
 mod refusals;

@@ -3,7 +3,7 @@
 
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::notice::{SET_UP_OR_RESYNC, Stop, StopKind};
 
 use crate::error::Failure;
 
@@ -18,7 +18,7 @@ pub fn check_partitions(topic: &str, partitions: usize, lanes: usize) -> Result<
         format!("topic \"{topic}\" has {partitions} partitions, the stream was set up with {lanes}")
     };
     let stop = if partitions == 0 {
-        Stop::new(StopKind::TopicMissing, message).hint(RECREATE_STREAM)
+        Stop::new(StopKind::TopicMissing, message).hint(SET_UP_OR_RESYNC)
     } else {
         Stop::new(StopKind::TopicMismatch, message)
             .detail("Each lane is one partition, and Kafka orders records only within a partition.")
@@ -35,7 +35,7 @@ pub(crate) fn emptied(topic: &str) -> Stop {
             "Setup writes the first record, so the topic has been recreated. Unapplied \
              transactions are lost.",
         )
-        .hint(RECREATE_STREAM)
+        .hint(SET_UP_OR_RESYNC)
 }
 
 /// The error for a partition that no longer contains the position `end_lsn`.

@@ -7,6 +7,7 @@ pub mod peers;
 pub mod progress;
 pub mod reason;
 pub mod recovery;
+pub mod relocation;
 pub mod sessions;
 pub mod state;
 pub mod status;
