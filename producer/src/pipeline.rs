@@ -49,7 +49,7 @@ use crate::stream::run::{
 use crate::stream::spool::{self, SpoolSet};
 use crate::writer::confirm::Confirmer;
 use crate::writer::lane_writer::{ClaimedLanes, ClaimedLanesStart};
-use crate::writer::schema_copies::{self, RepeatLimits};
+use crate::writer::schema_copies::RepeatLimits;
 
 /// Makes the producer's metrics known to `registry`, and returns what carries the slot's
 /// transactions into the lane until the shutdown, or until a person must act.
@@ -569,18 +569,14 @@ impl Producer {
             retry_backoff_max_ms: intervals.retry_backoff_max_ms,
             shutdown_timeout: Duration::from_millis(intervals.shutdown_timeout_ms),
         };
-        let mut part_bytes_max = loop_config.record_bytes_max;
-        if config.registry.urls.is_empty() {
-            part_bytes_max = schema_copies::reserve_room(part_bytes_max);
-        }
         ReplicationLoop::new(ReplicationLoopStart {
             loop_config,
             publisher,
             server: session.primary,
             assembler: Assembler::new(Decoder::new(protocol), session.confirmed),
             encoder: match routing {
-                Some(_) => Encoder::for_lanes(part_bytes_max),
-                None => Encoder::new(part_bytes_max),
+                Some(_) => Encoder::for_lanes(preflight.topic.record_bytes_max(limits)),
+                None => Encoder::new(preflight.topic.record_bytes_max(limits)),
             },
             routing,
             ddl,

@@ -12,12 +12,15 @@ use std::sync::Arc;
 
 use crate::envelope::TableRef;
 use crate::fingerprint;
-use crate::lsn::Lsn;
 use crate::table::Table;
 use crate::table::facts::TableFacts;
 
 /// The beginning of these headers' names.
 pub const HEADER_PREFIX: &str = "walbraid.schema.";
+
+/// States that every schema in the lane has been copied after its last use.
+#[doc(hidden)]
+pub const COMPLETE_HEADER: &str = "walbraid.copied";
 
 /// More than the schema of 1,600 columns with the longest escaped names.
 const SCHEMA_BYTES_MAX: usize = 8 << 20;
@@ -75,8 +78,6 @@ pub struct PartPosition {
     pub partition: i32,
     /// Its offset in that partition.
     pub offset: i64,
-    /// The commit LSN of its link.
-    pub commit_lsn: Lsn,
 }
 
 /// Tables by fingerprint, assembled from headers or added directly.

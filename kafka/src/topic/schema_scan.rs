@@ -3,19 +3,21 @@
 //! A copy is normally close to the records that use it, so the search reads growing windows around
 //! a given offset until it finds the copy or has covered the partition.
 //!
-//! Pieces of a copy can follow the record that needs them, up to the heartbeats directly after its
-//! link. A copy is overdue once a later record has no piece.
+//! A reader without a registry also reads back to the producer's last repeat of its copies. Later
+//! records rely on no older copy, so one search serves all tables of the partition.
 
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{ClientConfig, Message};
 use tokio_util::sync::CancellationToken;
-use walbraid_schemas::schema_copy::{Collector, HEADER_PREFIX, PartPosition, WantedSchema};
-use walbraid_schemas::{Body, Lsn, Stop, StopKind, envelope, frame, headers};
+use walbraid_schemas::schema_copy::{
+    COMPLETE_HEADER, Collector, HEADER_PREFIX, PartPosition, WantedSchema,
+};
+use walbraid_schemas::{Stop, StopKind, headers};
 
 use super::existence::watermarks;
 use super::reader::RangeReader;
@@ -29,11 +31,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A producer without a registry repeats its copies at a fraction of this distance.
 const RADIUS_BYTES_MAX: usize = 1 << 30;
-const READ_AHEAD_MIN: Duration = Duration::from_millis(500);
 
-/// How long a search waits for the next record of an unfinished copy, and how often it looks.
-const PRODUCER_WAIT: Duration = Duration::from_secs(10);
-const PRODUCER_POLL: Duration = Duration::from_millis(50);
+/// A producer repeats its copies, or stops relying on them, within this time.
+const REPEAT_AGE_MAX_MS: i64 = 11 * 60_000;
 
 /// A partition to search. It connects only during a search.
 #[derive(Clone)]
@@ -81,42 +81,29 @@ impl SchemaScan {
     }
 
     /// Searches near the record that needs a schema, and then near the partitions' ends. Returns
-    /// every table seen on the way, or `None` if the producer has yet to write the copy.
+    /// every table seen on the way.
     #[doc(hidden)]
     pub async fn find_for_record(
         &self,
         wanted: WantedSchema,
         record: Option<PartPosition>,
-    ) -> Result<Option<Collector>, Error> {
+    ) -> Result<Collector, Error> {
         let mut partitions = self.list_partitions();
         self.run(wanted, move |mut search| {
-            search.reads_ahead = true;
-            let mut is_overdue = true;
             if let Some(record) = record {
+                search.needs_repeat = true;
                 partitions.retain(|other| *other != record.partition);
                 if !search.read_around(record.partition, record.offset, RADIUS_BYTES_MAX)? {
                     partitions.insert(0, record.partition);
                 }
-                is_overdue = search.follow_link(record)?;
+                search.needs_repeat = false;
             }
             for partition in partitions {
                 search.read_around(partition, i64::MAX, RADIUS_BYTES_MAX)?;
             }
-            Ok((is_overdue || wanted.is_in(&search.found)).then_some(search.found))
+            Ok(search.found)
         })
         .await
-    }
-
-    /// Waits some seconds for a copy that [`Self::find_for_record`] found unwritten. Returns
-    /// whether another search would have another result.
-    #[doc(hidden)]
-    pub async fn await_copy(
-        &self,
-        wanted: WantedSchema,
-        record: PartPosition,
-    ) -> Result<bool, Error> {
-        self.run(wanted, move |mut search| search.follow_link(record))
-            .await
     }
 
     fn list_partitions(&self) -> Vec<i32> {
@@ -125,22 +112,22 @@ impl SchemaScan {
         partitions
     }
 
-    async fn run<T: Send + 'static>(
+    async fn run(
         &self,
         wanted: WantedSchema,
-        steps: impl FnOnce(CopySearch) -> KafkaResult<T> + Send + 'static,
-    ) -> Result<T, Error> {
+        steps: impl FnOnce(CopySearch) -> KafkaResult<Collector> + Send + 'static,
+    ) -> Result<Collector, Error> {
         let scan = self.clone();
         let cancel = CancellationToken::new();
         let _guard = cancel.clone().drop_guard();
-        let search = move || -> KafkaResult<T> {
+        let search = move || -> KafkaResult<Collector> {
             let probe = client::create::<_, Probe>(&scan.config, LastError::default())?;
             steps(CopySearch {
                 reader: RangeReader::new(probe, &scan.topic, READ_TIMEOUT).skipping_unreadable(),
                 cancel,
                 wanted,
                 found: Collector::default(),
-                reads_ahead: false,
+                needs_repeat: false,
             })
         };
         tokio::task::spawn_blocking(search)
@@ -150,14 +137,14 @@ impl SchemaScan {
     }
 }
 
-/// One search. Its steps block, and do nothing once the schema is found.
+/// One search. Its steps block, and do nothing once it has what it needs.
 struct CopySearch {
     reader: RangeReader<Probe>,
     cancel: CancellationToken,
     wanted: WantedSchema,
     found: Collector,
-    /// Whether to fetch more of a window after the find, for the tables that are needed next.
-    reads_ahead: bool,
+    /// The search goes on after the find, until it has read back to the last repeat.
+    needs_repeat: bool,
 }
 
 impl CopySearch {
@@ -172,7 +159,7 @@ impl CopySearch {
     fn read_around(&mut self, partition: i32, near: i64, radius_bytes: usize) -> KafkaResult<bool> {
         let mut before = FIRST_RADIUS_RECORDS;
         let mut after = FIRST_RADIUS_RECORDS;
-        while !self.wanted.is_in(&self.found) {
+        while self.needs_repeat || !self.wanted.is_in(&self.found) {
             let ends = self.read_ends(partition)?;
             let near = near.min(ends.end).max(ends.start);
             let window = (near - before).max(ends.start)..near.saturating_add(after).min(ends.end);
@@ -182,7 +169,8 @@ impl CopySearch {
                 bytes => bytes?,
             };
             let grows_before = window.start > ends.start && bytes[0] < radius_bytes;
-            let grows_after = window.end < ends.end && bytes[1] < radius_bytes;
+            let grows_after =
+                !self.wanted.is_in(&self.found) && window.end < ends.end && bytes[1] < radius_bytes;
             if !grows_before && !grows_after {
                 return Ok(window.end == ends.end);
             }
@@ -203,22 +191,24 @@ impl CopySearch {
         window: Range<i64>,
         near: i64,
     ) -> KafkaResult<[usize; 2]> {
-        let began = Instant::now();
         let mut bytes = [0; 2];
+        let read_until = if self.needs_repeat {
+            near
+        } else {
+            window.start
+        };
+        let mut detector = RepeatDetector::default();
         self.reader.assign([(partition, window)], false)?;
-        while !self.wanted.is_in(&self.found)
-            && let Some(record) = self.reader.next_blocking(&self.cancel)?
-        {
+        while let Some(record) = self.reader.next_blocking(&self.cancel)? {
             bytes[usize::from(record.offset() >= near)] += record.payload_len();
-            collect_copies(&record, &mut self.found);
-        }
-        // Each search of this window gets twice as far, so a few serve any number of tables.
-        let deadline = Instant::now() + began.elapsed().max(READ_AHEAD_MIN);
-        while self.reads_ahead
-            && Instant::now() < deadline
-            && let Ok(Some(record)) = self.reader.next_blocking(&self.cancel)
-        {
-            collect_copies(&record, &mut self.found);
+            let has_piece = collect_copies(&record, &mut self.found);
+            if self.needs_repeat && record.offset() <= near {
+                self.needs_repeat = !detector.covers_repeat(&record, has_piece);
+            }
+            // A repeat is read to its end, because its other tables are needed next.
+            if !has_piece && record.offset() >= read_until && self.wanted.is_in(&self.found) {
+                break;
+            }
         }
         while let Ok(Some(record)) = self.reader.next_fetched() {
             collect_copies(&record, &mut self.found);
@@ -226,34 +216,27 @@ impl CopySearch {
         self.reader.client().unassign()?;
         Ok(bytes)
     }
+}
 
-    /// Reads on from a part until the copy is found or overdue. Returns false if no record arrives
-    /// for [`PRODUCER_WAIT`] before that.
-    fn follow_link(&mut self, part: PartPosition) -> KafkaResult<bool> {
-        // The copy's first pieces can precede the part.
-        let mut next = part.offset - FIRST_RADIUS_RECORDS;
-        let mut read_at = Instant::now();
-        let mut is_decided = self.wanted.is_in(&self.found);
-        while !is_decided && read_at.elapsed() < PRODUCER_WAIT && !self.cancel.is_cancelled() {
-            let ends = self.read_ends(part.partition)?;
-            let unread = next.max(ends.start)..ends.end;
-            if unread.is_empty() {
-                std::thread::sleep(PRODUCER_POLL);
-                continue;
-            }
-            self.reader.assign([(part.partition, unread)], false)?;
-            while !is_decided && let Some(record) = self.reader.next_blocking(&self.cancel)? {
-                is_decided = if collect_copies(&record, &mut self.found) {
-                    self.wanted.is_in(&self.found)
-                } else {
-                    record.offset() > part.offset && is_past_link(&record, part.commit_lsn)
-                };
-            }
-            self.reader.client().unassign()?;
-            next = ends.end;
-            read_at = Instant::now();
-        }
-        Ok(is_decided)
+/// Follows a window from its start.
+#[derive(Default)]
+struct RepeatDetector {
+    first_written_ms: Option<i64>,
+    /// A record had no piece, so the window has all of any later repeat.
+    has_gap: bool,
+}
+
+impl RepeatDetector {
+    /// Whether the records from this one on rely on no copy before the window.
+    fn covers_repeat(&mut self, record: &BorrowedMessage<'_>, has_piece: bool) -> bool {
+        let written_ms = record.timestamp().to_millis().unwrap_or_default();
+        let age_ms = written_ms.saturating_sub(*self.first_written_ms.get_or_insert(written_ms));
+        self.has_gap |= !has_piece;
+        age_ms > REPEAT_AGE_MAX_MS
+            || client::read_headers(record).any(|(name, value)| {
+                (name == COMPLETE_HEADER && has_piece && self.has_gap)
+                    || (name == headers::KIND && value == b"claim")
+            })
     }
 }
 
@@ -267,20 +250,6 @@ fn collect_copies(record: &BorrowedMessage<'_>, found: &mut Collector) -> bool {
         }
     }
     has_piece
-}
-
-/// Whether the record's producer had finished the link at `commit_lsn`. A claim does not show that,
-/// because its producer repeats an unfinished link, with the copies.
-fn is_past_link(record: &BorrowedMessage<'_>, commit_lsn: Lsn) -> bool {
-    let Ok((_, datum)) = frame::split(record.payload().unwrap_or_default()) else {
-        return false;
-    };
-    let decoded = envelope::decode_with_lanes(&datum.to_vec().into());
-    decoded.is_ok_and(|(envelope, _)| match &envelope.body {
-        Body::Heartbeat(_) => envelope.end_lsn > commit_lsn,
-        Body::Part(part) => part.commit_lsn > commit_lsn,
-        Body::Claim(_) | Body::Notice(_) => false,
-    })
 }
 
 #[cfg(test)]

@@ -11,16 +11,13 @@ use std::time::Duration;
 use rdkafka::message::BorrowedMessage;
 use walbraid_kafka::client;
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::schema_copy::{self, Collector};
+use walbraid_schemas::schema_copy::{self, COMPLETE_HEADER, Collector};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Body, Incarnation, Table, TableRef};
 
 use crate::config::Kafka;
 use crate::error::ProducerFailure;
 use crate::log::reader::{self, LaneReader};
-
-/// States that every schema in the lane has been copied after its last use.
-pub(crate) const COMPLETE_HEADER: &str = "walbraid.copied";
 
 const FIRST_WINDOW_RECORDS: i64 = 8;
 const WINDOW_RECORDS_MAX: i64 = 2_048;
@@ -139,8 +136,7 @@ impl EarlierCopySearch {
             if !self.knows_all_wanted {
                 self.wanted.extend(record.tables);
             } else if !record.tables.is_empty() {
-                // This record precedes the last repeat. A schema that is still missing belongs to
-                // a transaction that was interrupted before its copy was written.
+                // This record precedes the last repeat. No later record relies on an older copy.
                 self.is_done = true;
                 return;
             }

@@ -74,6 +74,8 @@ pub(crate) struct ClaimedLanes {
     horizon: Lsn,
     /// A link lacks its last part.
     is_in_run: bool,
+    /// The empty parts that carry copies in the newest link.
+    inserted_parts: u32,
     is_closed: bool,
     aligned_at: Instant,
     heartbeats: HeartbeatSchedule,
@@ -162,6 +164,7 @@ impl ClaimedLanes {
             last_link_lsn: last_link_lsn.unwrap_or(confirmed),
             horizon,
             is_in_run: false,
+            inserted_parts: 0,
             is_closed: false,
             aligned_at: Instant::now(),
             heartbeats,
@@ -205,10 +208,8 @@ impl ClaimedLanes {
         link_part: LinkPart,
         info: Option<LaneInfo>,
     ) -> Result<(), ProducerFailure> {
-        while !self.has_room() {
-            self.wait_for_reports().await?;
-        }
-        let LinkPart { end_lsn, part } = link_part;
+        self.wait_for_room().await?;
+        let LinkPart { end_lsn, mut part } = link_part;
         let (last, rows) = (part.last, row_count(&part.changes));
         let commit_time_us = part.commit_time_us;
         let (lane, is_barrier) = info
@@ -220,7 +221,9 @@ impl ClaimedLanes {
         }
         self.is_in_run = true;
         let now = Instant::now();
-        self.lanes[lane as usize].copies.schedule(&part.tables, now);
+        if self.schedule_copies(lane, &mut part, now) {
+            Box::pin(self.write_copies_ahead(&mut part, info.as_ref())).await?;
+        }
         let record = self.record(end_lsn, Body::Part(part), info);
         self.send(&record, last.then_some(end_lsn))?;
         self.metrics.rows.inc_by(rows);

@@ -24,19 +24,11 @@ const INTERVAL_BYTES_PER_COPIED_BYTE: usize = 32;
 /// Retention keeps at least this many intervals.
 const RETAINED_INTERVALS: u64 = 4;
 
-/// Without a registry, the rows of a record leave one part in so many for copies.
-const RESERVE_PARTS: usize = 16;
-
 /// One piece always fits into a heartbeat.
 const PIECE_BYTES: usize = RECORD_BYTES_MIN / 2;
 
 /// The lengths of a header's name and value, as Kafka encodes them.
 const HEADER_OVERHEAD_BYTES: usize = 8;
-
-/// The payload limit with which the copies of a long transaction need not wait for its end.
-pub(crate) fn reserve_room(record_bytes_max: usize) -> usize {
-    (record_bytes_max - record_bytes_max / RESERVE_PARTS).max(RECORD_BYTES_MIN)
-}
 
 /// The longest interval that a topic's retention allows.
 #[derive(Clone, Copy, Debug)]
@@ -180,13 +172,22 @@ impl SchemaCopies {
 
     /// Takes the queued headers that fit into a record beside its payload.
     pub(crate) fn take(&mut self, payload_bytes: usize) -> Vec<(String, Vec<u8>)> {
+        let count = self.count_fitting(payload_bytes);
+        self.queue.drain(..count).collect()
+    }
+
+    pub(crate) fn count_fitting(&self, payload_bytes: usize) -> usize {
         let mut bytes = payload_bytes;
         let fitting = self.queue.iter().take_while(|(name, value)| {
             bytes += name.len() + value.len() + HEADER_OVERHEAD_BYTES;
             bytes <= self.record_bytes_max
         });
-        let count = fitting.count();
-        self.queue.drain(..count).collect()
+        fitting.count()
+    }
+
+    /// How many queued headers must be written no later than the next part with tables.
+    pub(crate) fn count_required(&self) -> usize {
+        self.limits.map_or(0, |_| self.queue.len())
     }
 
     pub(crate) fn has_queued(&self) -> bool {

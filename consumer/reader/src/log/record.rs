@@ -7,7 +7,7 @@ use rdkafka::message::{BorrowedMessage, Message};
 use walbraid_kafka::client::read_headers;
 use walbraid_schemas::lanes::{LaneInfo, Layout};
 use walbraid_schemas::schema_copy::{HEADER_PREFIX, PartPosition};
-use walbraid_schemas::{Body, Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
+use walbraid_schemas::{Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
 
 use crate::error::Failure;
 use crate::log::release::ReadingEnd;
@@ -24,7 +24,7 @@ const CREATED_PAYLOAD: &[u8] = &[0; frame::HEADER_BYTES];
 pub struct FetchedRecord {
     /// `-1` for a record of the prepared store.
     pub offset: i64,
-    /// Where a part is in the topic. In a merged chain, `offset` differs from the one in here.
+    /// Where it is in the topic. In a merged chain, `offset` differs from the one in here.
     pub position: Option<PartPosition>,
     /// The value as it was written. In a merged chain, `envelope` differs from the one in here.
     pub payload: Bytes,
@@ -57,15 +57,10 @@ impl FetchedRecord {
                 list.push(value.to_vec());
             }
         }
-        if let Ok(envelope) = &record.envelope
-            && let Body::Part(part) = &envelope.body
-        {
-            record.position = Some(PartPosition {
-                partition: message.partition(),
-                offset: message.offset(),
-                commit_lsn: part.commit_lsn,
-            });
-        }
+        record.position = Some(PartPosition {
+            partition: message.partition(),
+            offset: message.offset(),
+        });
         if record.is_unregistered() {
             record.read_schema_headers(message);
         }

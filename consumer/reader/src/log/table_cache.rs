@@ -21,7 +21,7 @@ use walbraid_kafka::topic::SchemaScan;
 use walbraid_schemas::envelope::{TableRef, Version};
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::recent::RecentMap;
-use walbraid_schemas::schema_copy::{Collector, PartPosition, WantedSchema};
+use walbraid_schemas::schema_copy::{Collector, PartPosition};
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::table::Table;
 
@@ -50,8 +50,6 @@ pub struct Tables {
     copies: Option<SchemaScan>,
     /// The part being resolved; a search of the topic starts there.
     position: Option<PartPosition>,
-    /// A copy that the last search found unwritten.
-    awaited: Option<WantedSchema>,
     schema_map: SchemaMap,
     /// The tables as `schema_map` names them.
     tables: RecentMap<TableRef, Arc<Table>>,
@@ -85,7 +83,6 @@ impl Tables {
                 .map_err(Failure::Definite)?,
             copies,
             position: None,
-            awaited: None,
             schema_map,
             tables: RecentMap::default(),
             recovered: Collector::default(),

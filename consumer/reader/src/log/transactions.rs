@@ -96,8 +96,6 @@ pub struct TransactionReader {
     merge: Merge<()>,
     fragments: BytesMut,
     tables: Tables,
-    /// Why the open link lacks a schema copy. That matters only if the link turns out to be whole.
-    missing_copy: Option<Failure>,
     trouble: Trouble,
     metrics: LaneMetrics,
 }
@@ -262,7 +260,6 @@ impl TransactionReader {
             merge: Merge::new([]),
             fragments: BytesMut::new(),
             tables: tables.seen(trouble.clone()),
-            missing_copy: None,
             trouble,
             metrics: Metrics::new(&config.stream, &mut Default::default()).lane(0),
         };
@@ -298,11 +295,8 @@ impl TransactionReader {
             self.tables.set_position(Some(PartPosition {
                 partition: source.input as i32,
                 offset: source.offset,
-                commit_lsn: part.commit_lsn,
             }));
-            let Some(piece) = self.build_piece(source.input as u32, part, end_lsn).await? else {
-                continue;
-            };
+            let piece = self.build_piece(source.input as u32, part, end_lsn).await?;
             // The position moves only once nothing can fail or be cancelled any more.
             if let Some(position) = source.position {
                 self.lanes[source.input].position = LanePosition::After(position);
@@ -376,16 +370,14 @@ impl TransactionReader {
         }
     }
 
-    /// Returns `None` for the pieces of an unfinished link that lacks a schema copy.
     async fn build_piece(
         &mut self,
         lane: u32,
         mut part: Part,
         end_lsn: Lsn,
-    ) -> Result<Option<Piece>, Failure> {
+    ) -> Result<Piece, Failure> {
         if part.number == 0 {
             self.fragments.clear();
-            self.missing_copy = None;
         }
         if let Some(fragment) = part.fragment.take() {
             self.fragments.extend_from_slice(&fragment.bytes);
@@ -402,26 +394,18 @@ impl TransactionReader {
         for wanted in &part.tables {
             if self.tables.uses_registry(wanted) {
                 tables.push(self.read_registered(wanted).await?);
-            } else if self.missing_copy.is_none() {
-                match self.tables.resolve_with_facts(wanted).await {
-                    Ok(table) => {
-                        tables.push(table);
-                        facts.extend(self.tables.find_facts(wanted).map(|one| (*wanted, one)));
-                    }
-                    Err(failure) => self.missing_copy = Some(failure),
-                }
+            } else {
+                tables.push(self.tables.resolve_with_facts(wanted).await?);
+                facts.extend(self.tables.find_facts(wanted).map(|one| (*wanted, one)));
             }
         }
-        if let Some(failure) = self.missing_copy.take_if(|_| part.last) {
-            return Err(failure);
-        }
-        Ok(self.missing_copy.is_none().then_some(Piece {
+        Ok(Piece {
             lane,
             end_lsn,
             part,
             tables,
             facts,
-        }))
+        })
     }
 
     async fn read_registered(&mut self, wanted: &TableRef) -> Result<Arc<Table>, Failure> {

@@ -4,13 +4,9 @@ use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, BaseRecord, DefaultProducerContext, Producer};
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{
-    Envelope, Heartbeat, Identity, Incarnation, Table, fingerprint, schema_copy,
-};
+use walbraid_schemas::{Identity, Incarnation, Table, fingerprint, schema_copy};
 
 use super::*;
-
-const COMMIT_LSN: Lsn = Lsn(100);
 
 /// A topic whose records are in partition 1, and a scan that would start in partition 0.
 struct MockTopic {
@@ -35,20 +31,7 @@ impl MockTopic {
         }
     }
 
-    fn write_heartbeat(&self, end_lsn: Lsn, pieces: &[(String, Vec<u8>)]) {
-        let heartbeat = Envelope {
-            incarnation: Incarnation([1; 16]),
-            timeline: 1,
-            claim_offset: 0,
-            options_hash: 0,
-            seq: 0,
-            end_lsn,
-            previous_end_lsn: Lsn(1),
-            body: Body::Heartbeat(Heartbeat {}),
-        };
-        let mut payload = Vec::new();
-        frame::write(-1, &mut payload);
-        envelope::encode(&heartbeat, &mut payload).unwrap();
+    fn write_record(&self, pieces: &[(String, Vec<u8>)]) {
         let mut list = OwnedHeaders::new();
         for (key, value) in pieces {
             list = list.insert(Header {
@@ -56,17 +39,16 @@ impl MockTopic {
                 value: Some(value),
             });
         }
-        let key = headers::key("s", heartbeat.incarnation);
-        let record = BaseRecord::to("t").partition(1).key(&key).payload(&payload);
+        let key = headers::key("s", Incarnation([1; 16]));
+        let record = BaseRecord::to("t").partition(1).key(&key).payload("x");
         assert!(self.producer.send(record.headers(list)).is_ok());
     }
 
-    async fn search(&self, wanted: WantedSchema, offset: i64) -> Option<Collector> {
+    async fn search(&self, wanted: WantedSchema, offset: i64) -> Collector {
         self.producer.flush(READ_TIMEOUT).unwrap();
         let part = PartPosition {
             partition: 1,
             offset,
-            commit_lsn: COMMIT_LSN,
         };
         self.scan.find_for_record(wanted, Some(part)).await.unwrap()
     }
@@ -90,29 +72,28 @@ fn build_copy(oid: u32) -> (WantedSchema, Vec<(String, Vec<u8>)>) {
     (wanted, schema_copy::headers(&text, 100))
 }
 
+/// The wanted copy is in the first window, and most others are before it.
 #[tokio::test]
-async fn one_search_serves_many_schemas_and_reports_an_overdue_one() {
+async fn one_search_serves_600_schemas_and_ends_at_the_last_repeat() {
     let topic = MockTopic::start();
-    for oid in 0..300 {
-        topic.write_heartbeat(Lsn(50), &build_copy(oid).1);
+    let (outdated, pieces) = build_copy(600);
+    topic.write_record(&pieces);
+    for _ in 1..2_000 {
+        topic.write_record(&[]);
     }
-    topic.write_heartbeat(Lsn(200), &[]);
-    let found = topic.search(build_copy(0).0, 299).await.unwrap();
-    assert!((0..300).all(|oid| build_copy(oid).0.is_in(&found)));
+    for oid in 0..600 {
+        let mut pieces = build_copy(oid).1;
+        if oid == 500 {
+            pieces.push((COMPLETE_HEADER.to_owned(), b"1".to_vec()));
+        }
+        topic.write_record(&pieces);
+    }
+    topic.write_record(&[]);
+    let found = topic.search(build_copy(599).0, 2_600).await;
+    assert!((0..600).all(|oid| build_copy(oid).0.is_in(&found)));
+    assert!(!outdated.is_in(&found));
 
-    let lost = build_copy(300).0;
-    assert!(!lost.is_in(&topic.search(lost, 299).await.unwrap()));
-}
-
-#[tokio::test]
-async fn a_copy_is_awaited_while_its_pieces_can_follow() {
-    let topic = MockTopic::start();
-    let (wanted, pieces) = build_copy(1);
-    topic.write_heartbeat(Lsn(50), &[]);
-    topic.write_heartbeat(Lsn(50), &[]);
-    topic.write_heartbeat(Lsn(200), &pieces[..1]);
-    assert!(topic.search(wanted, 0).await.is_none());
-
-    topic.write_heartbeat(Lsn(200), &pieces[1..]);
-    assert!(wanted.is_in(&topic.search(wanted, 0).await.unwrap()));
+    let lost = build_copy(601).0;
+    let found = topic.search(lost, 2_600).await;
+    assert!(outdated.is_in(&found) && !lost.is_in(&found));
 }

@@ -150,12 +150,18 @@ impl ClaimedLanes {
         self.heartbeats.stay_active(self.now_ms());
         self.align()?;
         for value in values {
-            while !self.has_room() {
-                self.wait_for_reports().await?;
-            }
+            self.wait_for_room().await?;
             let mut record = self.beat(0, self.lanes[0].covered);
             record.delta_schema_id = delta_schema_id;
             self.send_with(&record, None, Some((key, value)))?;
+        }
+        Ok(())
+    }
+
+    /// Takes reports until the budget allows another record.
+    pub(super) async fn wait_for_room(&mut self) -> Result<(), ProducerFailure> {
+        while !self.has_room() {
+            self.wait_for_reports().await?;
         }
         Ok(())
     }

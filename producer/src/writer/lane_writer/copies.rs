@@ -1,18 +1,25 @@
 //! Writes the schema copies of all lanes.
 //!
 //! Without a registry, repeated copies get heartbeats of their own, which cover no new WAL. Like
-//! all heartbeats, they are written between links.
+//! all heartbeats, they are written between links. A first copy never follows the part that needs
+//! it, so every part can be decoded wherever a crash ends the lane.
 
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
+use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::schema_copy::COMPLETE_HEADER;
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Body, Table, TableRef};
+use walbraid_schemas::{Body, Fragment, Lsn, Part, Stop, StopKind, Table, TableRef};
 
 use super::ClaimedLanes;
 use crate::error::ProducerFailure;
-use crate::log::earlier_copies::{self, COMPLETE_HEADER, SchemaTexts};
-use crate::log::record::AddressedRecord;
+use crate::log::earlier_copies::{self, SchemaTexts};
+use crate::log::record::{self, AddressedRecord};
+
+/// What the final `seq`, part number and end LSN can add to a measured part.
+const NUMBER_BYTES: usize = 32;
 
 impl ClaimedLanes {
     /// Notes a table with an id, whose schema is copied into each lane that uses it.
@@ -26,6 +33,66 @@ impl ClaimedLanes {
         for lane in &mut self.lanes {
             lane.copies.add(reference, Arc::clone(&texts));
         }
+    }
+
+    /// Queues the copies for a part, and numbers it after the link's inserted parts. Returns
+    /// whether it needs [`Self::write_copies_ahead`].
+    pub(super) fn schedule_copies(&mut self, lane: u32, part: &mut Part, now: Instant) -> bool {
+        if part.number == 0 {
+            self.inserted_parts = 0;
+        }
+        part.number += self.inserted_parts;
+        let copies = &mut self.lanes[lane as usize].copies;
+        copies.schedule(&part.tables, now);
+        copies.count_required() > 0 && !part.tables.is_empty()
+    }
+
+    /// Inserts empty parts with copies before `part`, until the remaining copies fit beside it.
+    /// Heartbeats would not do, because readers take them for places between links.
+    pub(super) async fn write_copies_ahead(
+        &mut self,
+        part: &mut Part,
+        info: Option<&LaneInfo>,
+    ) -> Result<(), ProducerFailure> {
+        let lane = info.map_or(0, |info| info.lane) as usize;
+        let part_bytes = self.measure_part(part.clone(), info.cloned())?;
+        let mut empty_info = info.cloned();
+        if let Some(info) = &mut empty_info {
+            info.tracked.clear();
+        }
+        loop {
+            let copies = &self.lanes[lane].copies;
+            if copies.count_fitting(part_bytes) == copies.count_required() {
+                return Ok(());
+            }
+            let empty = build_empty_part(part);
+            let empty_bytes = self.measure_part(empty.clone(), empty_info.clone())?;
+            if self.lanes[lane].copies.count_fitting(empty_bytes) == 0 {
+                let stop = Stop::new(StopKind::Usage, "a record has no room for a table's schema")
+                    .hint("Raise \"producer.record_bytes_max\" and the topic's max.message.bytes.");
+                return Err(ProducerFailure::Definite(stop));
+            }
+            if part.number == 0 {
+                self.align()?;
+            }
+            let record = self.record(Lsn::INVALID, Body::Part(empty), empty_info.clone());
+            self.send(&record, None)?;
+            part.number += 1;
+            self.inserted_parts += 1;
+            self.wait_for_room().await?;
+        }
+    }
+
+    /// An upper bound for the part's payload.
+    fn measure_part(
+        &mut self,
+        part: Part,
+        info: Option<LaneInfo>,
+    ) -> Result<usize, ProducerFailure> {
+        let unsent = self.record(Lsn::INVALID, Body::Part(part), info);
+        self.lanes[unsent.lane as usize].seq -= 1;
+        record::fill(&mut self.buffer, self.config.envelope_schema_id, &unsent)?;
+        Ok(self.buffer.len() + NUMBER_BYTES)
     }
 
     /// Takes over the schemas that earlier claims did not repeat, by lane.
@@ -53,9 +120,7 @@ impl ClaimedLanes {
         self.align()?;
         self.lanes[index].copies.repeat(Instant::now());
         while self.lanes[index].copies.has_queued() {
-            while !self.has_room() {
-                self.wait_for_reports().await?;
-            }
+            self.wait_for_room().await?;
             let record = self.beat(lane, self.lanes[index].covered);
             self.send(&record, None)?;
         }
@@ -83,5 +148,22 @@ impl ClaimedLanes {
             headers.push((COMPLETE_HEADER.to_owned(), b"1".to_vec()));
         }
         headers
+    }
+}
+
+/// A part without content that can take the place of `next` in its run.
+fn build_empty_part(next: &Part) -> Part {
+    Part {
+        gid: next.gid.clone(),
+        origin: next.origin.clone(),
+        last: false,
+        tables: Vec::new(),
+        changes: Vec::new(),
+        // The fragments of a change must be in consecutive parts.
+        fragment: next.fragment.as_ref().map(|_| Fragment {
+            bytes: Bytes::new(),
+            last: false,
+        }),
+        ..*next
     }
 }

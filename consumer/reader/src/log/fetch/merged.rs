@@ -43,7 +43,7 @@ const SEEKS_MAX: usize = 8;
 /// Fewer heartbeats than this are read instead of skipped.
 const SKIP_RECORDS_MIN: i64 = 512;
 
-/// A lane keeps about this many pieces of copies for its next part. A search finds the others.
+/// A lane keeps this many pieces of copies for its next part, and those of one more heartbeat.
 const SCHEMA_HEADERS_MAX: usize = 256;
 
 const TIMEOUT: Duration = Duration::from_millis(PIECE_MS);
@@ -466,13 +466,15 @@ impl MergeSource {
         }
         let before = self.merge.read_until(number);
         let kept = &mut self.inputs[number].schema_headers;
-        if kept.len() > SCHEMA_HEADERS_MAX {
+        let is_part = matches!(envelope.body, Body::Part(_));
+        if kept.len() > SCHEMA_HEADERS_MAX && !is_part && !record.schema_headers.is_empty() {
             kept.clear();
         }
         kept.extend(record.schema_headers);
-        let schema_headers = match envelope.body {
-            Body::Part(_) => std::mem::take(kept),
-            _ => Vec::new(),
+        let schema_headers = if is_part {
+            std::mem::take(kept)
+        } else {
+            Vec::new()
         };
         let fields = PartFields {
             position: record.position,

@@ -11,7 +11,7 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, TableRef};
 
 use super::Tables;
-use crate::error::{Cause, Failure, Retry, Transient};
+use crate::error::{Failure, Retry};
 use crate::log::record::FetchedRecord;
 use crate::metrics::LaneMetrics;
 
@@ -104,53 +104,19 @@ impl Tables {
             fingerprint,
             facts_id,
         };
-        if !wanted.is_in(&self.recovered) {
-            let searched = Box::pin(self.search_copy(wanted)).await;
-            if !searched.map_err(walbraid_kafka::Error::retrying_login)? {
-                return Err(describe_unwritten(table));
-            }
-            if !wanted.is_in(&self.recovered) {
-                return Err(describe_lost(table));
-            }
-        }
-        let found = self.recovered.get(fingerprint).cloned();
-        found.ok_or_else(|| describe_lost(table))
-    }
-
-    /// Collects the copies that a search finds. Returns false if `wanted` is not written yet.
-    async fn search_copy(&mut self, wanted: WantedSchema) -> Result<bool, walbraid_kafka::Error> {
-        let Some(scan) = &self.copies else {
-            return Ok(true);
-        };
-        if self.awaited == Some(wanted)
-            && let Some(position) = self.position
-            && !scan.await_copy(wanted, position).await?
+        if !wanted.is_in(&self.recovered)
+            && let Some(scan) = &self.copies
         {
-            return Ok(false);
+            tracing::debug!(fingerprint, "searching the topic for a schema");
+            let found = Box::pin(scan.find_for_record(wanted, self.position)).await;
+            self.recovered
+                .merge(found.map_err(walbraid_kafka::Error::retrying_login)?);
         }
-        tracing::debug!(
-            fingerprint = wanted.fingerprint,
-            "searching the topic for a schema"
-        );
-        let Some(found) = scan.find_for_record(wanted, self.position).await? else {
-            self.awaited = Some(wanted);
-            return Ok(false);
-        };
-        self.awaited = None;
-        self.recovered.merge(found);
-        Ok(true)
+        match self.recovered.get(fingerprint) {
+            Some(found) if wanted.is_in(&self.recovered) => Ok(Arc::clone(found)),
+            _ => Err(describe_lost(table)),
+        }
     }
-}
-
-fn describe_unwritten(table: &TableRef) -> Failure {
-    let message = format!(
-        "the producer has not written schema {} yet",
-        table.schema_id
-    );
-    Failure::Transient(Transient {
-        cause: Cause::Kafka,
-        stop: Stop::new(StopKind::PipelineStopped, message).hint("Start the producer."),
-    })
 }
 
 fn describe_lost(table: &TableRef) -> Failure {
