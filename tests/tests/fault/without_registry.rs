@@ -1,8 +1,10 @@
 //! A stream whose schemas are only in its topic, under retention, crashes and older readers.
 
 mod long {
+    use std::collections::BTreeMap;
     use std::path::PathBuf;
 
+    use memchr::memmem;
     use rand::rngs::StdRng;
     use rand::seq::SliceRandom;
     use rand::{RngExt, SeedableRng};
@@ -36,6 +38,41 @@ mod long {
         record
             .headers()
             .is_some_and(|all| all.iter().any(|one| one.key.starts_with(prefix)))
+    }
+
+    /// Wherever a crash had ended the lane, its parts could be decoded.
+    fn assert_copies_precede(records: &[OwnedMessage]) {
+        let mut copied_at = BTreeMap::new();
+        for record in records {
+            for header in record.headers().unwrap().iter() {
+                let words = Vec::from_iter(header.key.split('.'));
+                if let ["walbraid", "schema", fingerprint, number, count] = words[..]
+                    && number == count
+                {
+                    let fingerprint: i64 = fingerprint.parse().unwrap();
+                    copied_at.entry(fingerprint).or_insert(record.offset());
+                }
+            }
+        }
+        assert!(copied_at.len() >= 3, "{copied_at:?}");
+        for (fingerprint, offset) in copied_at {
+            let encoded = encode_long(fingerprint);
+            let first_use = records
+                .iter()
+                .find(|one| memmem::find(one.payload().unwrap(), &encoded).is_some());
+            assert!(offset <= first_use.unwrap().offset(), "{fingerprint}");
+        }
+    }
+
+    fn encode_long(number: i64) -> Vec<u8> {
+        let mut rest = ((number << 1) ^ (number >> 63)).cast_unsigned();
+        let mut bytes = Vec::new();
+        while rest >= 0x80 {
+            bytes.push(rest.to_le_bytes()[0] | 0x80);
+            rest >>= 7;
+        }
+        bytes.push(rest.to_le_bytes()[0]);
+        bytes
     }
 
     async fn write_rows(publisher: &Session, random: &mut StdRng) {
@@ -163,8 +200,18 @@ mod long {
             .await
             .unwatched("another release may set the stream up");
         bed.both(TABLES).await;
+        // Each of these schemas is larger than a record.
+        for table in ["t", "late", "held"] {
+            let columns = Vec::from_iter((0..200).map(|number| format!("ADD wide{number} int")));
+            bed.both(&format!("ALTER TABLE {table} {}", columns.join(", ")))
+                .await;
+        }
         let with = bed.write(&bed.config(), "with");
-        let without = bed.write(bed.config().remove_section("registry"), "without");
+        let mut config = bed.config();
+        config
+            .remove_section("registry")
+            .set("producer", "record_bytes_max", 16_384);
+        let without = bed.write(&config, "without");
         let mut setup = Process::start_binary(binary, &with, &["setup"]);
         setup.expect_in_log(" WARN ");
         assert_eq!(setup.end().await, 0);
@@ -173,7 +220,13 @@ mod long {
         for (id, config) in [&without, &with, &without].into_iter().enumerate() {
             let mut producer = Process::start(config, &["produce"]);
             producer.expect(&[SLOT_IN_USE]);
-            publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
+            // Tables are first used in part 0, in a row's last fragment, and in the last part.
+            let inserts = format!(
+                "INSERT INTO t VALUES ({id});
+                 INSERT INTO late VALUES ({id}, repeat('x', 50000));
+                 INSERT INTO held VALUES ({id})"
+            );
+            publisher.run(&inserts).await;
             bed.both(&format!("ALTER TABLE t ADD c{id} int")).await;
             publisher.run(&format!("UPDATE t SET c{id} = 1")).await;
             let mut consumer = Process::start_binary(binary, &with, &["consume"]);
@@ -194,6 +247,9 @@ mod long {
                 .unwrap()
                 .starts_with(&[0, 255, 255, 255, 255]);
             assert_eq!(is_unregistered, config == &without);
+            if id == 0 {
+                assert_copies_precede(&bed.topic.records().await);
+            }
         }
     }
 }

@@ -1,12 +1,17 @@
 //! Exporting a stream whose producer has no schema registry.
 
 mod long {
+    use std::path::PathBuf;
+
     use rdkafka::Message;
     use rdkafka::message::OwnedMessage;
     use serde_json::Value;
     use walbraid_tests::bed::Bed;
     use walbraid_tests::committed::CommittedReader;
+    use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
+    use walbraid_tests::wait::{PATIENCE, until};
+    use walbraid_tests::workspace::walbraid;
 
     use crate::export::reader::assert_adds_up;
     use crate::export::{TABLE, alone, events, read_marks, start, topic, wait};
@@ -101,6 +106,40 @@ mod long {
         wait(&pipeline).await;
         assert_adds_up(&bed, &["t"]).await;
         exporter.terminate().await;
+        producer.terminate().await;
+    }
+
+    /// The exporter of 0.4.0, named by `WALBRAID_TEST_RELEASE`, cannot read facts from the topic.
+    /// Without that variable, the current exporter lacks the registry that has them.
+    #[tokio::test]
+    async fn an_exporter_stops_at_facts_that_it_cannot_read() {
+        let release = std::env::var_os("WALBRAID_TEST_RELEASE").map(PathBuf::from);
+        let binary = release.as_deref().unwrap_or(walbraid());
+        let bed = Bed::new()
+            .await
+            .unwatched("another release may set the stream up");
+        let publisher = bed.publisher().await;
+        publisher.run(TABLE).await;
+        let with = bed.write(&alone(&bed), "with");
+        let without = bed.write(alone(&bed).remove_section("registry"), "without");
+        let mut setup = Process::start_binary(binary, &with, &["setup"]);
+        setup.expect_in_log(" WARN ");
+        assert_eq!(setup.end().await, 0);
+        let (producer_config, exporter_config, code) = match release {
+            Some(_) => (&without, &with, 37),
+            None => (&with, &without, 25),
+        };
+        let producer = Process::start(producer_config, &["produce"]);
+        let mut exporter = Process::start_binary(binary, exporter_config, &["export"]);
+        exporter.expect_in_log(event("schema_recovered"));
+        // Only a change after the table's copy needs the facts.
+        until("the exporter stops", PATIENCE, async || {
+            publisher.run("INSERT INTO t SELECT count(*) FROM t").await;
+            (!exporter.is_running()).then_some(())
+        })
+        .await;
+        let error = exporter.stops(code).await;
+        assert!(error.contains("public.t"), "{error}");
         producer.terminate().await;
     }
 }
