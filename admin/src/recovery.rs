@@ -9,6 +9,7 @@
 //! where the publisher's schema was read, and the consumer discards what the topic has before that.
 
 mod diagnosis;
+pub(crate) mod emptying;
 pub(crate) mod export_loss;
 
 use uuid::Uuid;

@@ -96,6 +96,9 @@ pub async fn request_copies(
         consequences.push(export::CONSEQUENCE.to_owned());
     }
     confirm(operator, "resync", &consequences.join(" "), options.yes).await?;
+    if let Some(action) = &recovery {
+        Box::pin(action.require_deletion(config)).await?;
+    }
     if is_whole {
         repair_capture(config, operator).await?;
     }

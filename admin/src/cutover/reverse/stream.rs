@@ -29,6 +29,7 @@ use crate::operator::Operator;
 use crate::options::TeardownArgs;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind};
 use crate::publisher::scope::PublishedScope;
+use crate::recovery::emptying::advise_reuse;
 use crate::session::{self, OrStop, Session};
 use crate::setup::reversal;
 use crate::subscriber::tables;
@@ -189,10 +190,8 @@ impl ReverseStream {
             return Ok(());
         }
         let message = format!("topic \"{}\" holds records of another stream", kafka.topic);
-        Err(Stop::new(StopKind::TopicMismatch, message).hint(
-            "If that stream is gone, have the topic emptied or recreated. Otherwise omit \
-             --reverse.",
-        ))
+        let hint = format!("{} Or omit --reverse.", advise_reuse(kafka));
+        Err(Stop::new(StopKind::TopicMismatch, message).hint(hint))
     }
 
     /// Comes first, so that `teardown` can remove whatever an interrupted cutover leaves.

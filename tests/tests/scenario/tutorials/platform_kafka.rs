@@ -6,7 +6,10 @@
 mod long {
     use std::fs;
 
+    use serde_json::Value;
     use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::topic::Topic;
+    use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::ddl_commands::assert_has;
     use crate::export::reader::{FoldingReader, assert_adds_up};
@@ -22,6 +25,8 @@ mod long {
 switch_command = "true $TARGET_HOST $TARGET_PORT $TARGET_DBNAME"
 pause_limit = "50s"
 "#;
+    const DROP_IDLE_SLOTS: &str =
+        "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active";
     /// The rows of the three tables in `application.sql`.
     const ROWS: usize = 60;
 
@@ -50,7 +55,10 @@ pause_limit = "50s"
 
     /// Follows a tutorial with the printed topics and ACLs, until its stream has caught up.
     async fn start_tutorial(kafka: &SecuredKafka, page: &str) -> TutorialReader {
-        let mut reader = open_page(kafka, page, "alice").await;
+        start_stream(kafka, open_page(kafka, page, "alice").await).await
+    }
+
+    async fn start_stream(kafka: &SecuredKafka, mut reader: TutorialReader) -> TutorialReader {
         reader.follow_until("walbraid.publisher.sql").await;
         let config = fs::read_to_string(reader.locate("walbraid.toml")).unwrap();
         assert!(!config.contains("[registry]"), "{config}");
@@ -68,6 +76,24 @@ pause_limit = "50s"
     /// Returns the output of a command that must succeed.
     async fn run_command(reader: &TutorialReader, command: &str) -> String {
         reader.type_command(command).await.expect(0).stdout
+    }
+
+    /// Expects a refusal, and empties the partitions that its hint lists. Returns the output.
+    async fn empty_as_advised(reader: &TutorialReader, command: &str) -> String {
+        let refused = reader.type_command(command).await;
+        assert_ne!(refused.code, 0);
+        let output = refused.stdout + &refused.stderr;
+        let (_, rest) = output.split_once("`echo '").unwrap();
+        let offsets: Value = serde_json::from_str(rest.split_once('\'').unwrap().0).unwrap();
+        for entry in offsets["partitions"].as_array().unwrap() {
+            let topic = Topic {
+                kafka: reader.bed.topic.kafka.clone(),
+                name: entry["topic"].as_str().unwrap().to_owned(),
+            };
+            let partition = entry["partition"].as_i64().unwrap();
+            topic.empty(partition.try_into().unwrap()).await;
+        }
+        output
     }
 
     /// Migrates the application's schema on the server of `url`, and changes some rows.
@@ -136,18 +162,101 @@ pause_limit = "50s"
         reader.start(&format!("{REVERSE} run"));
         deploy_release(&reader, &reader.bed.subscriber_url, 1).await;
         run_command(&reader, &format!("{REVERSE} wait --timeout 100")).await;
-        // A third stream would need the first one's topic, which nobody has emptied.
-        let rehearsal = format!("{REVERSE} cutover --switch --reverse --check");
-        let refused = reader.type_command(&rehearsal).await;
-        assert_ne!(refused.code, 0);
-        assert_has(&(refused.stdout + &refused.stderr), &["holds records"]);
-
         let returned = run_command(&reader, &format!("{REVERSE} cutover --switch --verify")).await;
         assert_has(&returned, &[COMPLETE]);
         switch::await_exit(&mut reader).await;
         assert!(switch::is_open(&reader.bed.publisher_url).await);
         run_command(&reader, &format!("{REVERSE} teardown")).await;
         reader.assert_equal().await;
+    }
+
+    #[tokio::test]
+    async fn a_switch_back_with_a_reverse_stream_reuses_the_emptied_topic() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = start_tutorial(&kafka, "migration.md").await;
+        let file = reader.locate("walbraid.toml");
+        fs::write(&file, fs::read_to_string(&file).unwrap() + CUTOVER).unwrap();
+        run_command(&reader, "walbraid cutover --switch --reverse").await;
+        switch::await_exit(&mut reader).await;
+        reader.start(&format!("{REVERSE} run"));
+        run_command(&reader, &format!("{REVERSE} wait --timeout 100")).await;
+
+        let back = format!("{REVERSE} cutover --switch --reverse=third.toml");
+        empty_as_advised(&reader, &back).await;
+        assert!(!reader.locate("third.toml").exists());
+        assert_has(&run_command(&reader, &back).await, &[COMPLETE]);
+        switch::await_exit(&mut reader).await;
+        reader.start("walbraid --config third.toml run");
+        deploy_release(&reader, &reader.bed.publisher_url, 1).await;
+        run_command(&reader, "walbraid --config third.toml wait --timeout 100").await;
+        run_command(&reader, "walbraid --config third.toml verify").await;
+        reader.background.take().unwrap().terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_recovery_makes_no_slot_until_the_topic_is_emptied() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = start_tutorial(&kafka, "replica.md").await;
+        reader.background.take().unwrap().terminate().await;
+        let publisher = reader.bed.publisher().await;
+        let slots = "SELECT slot_name FROM pg_replication_slots";
+        until("the slot is dropped", PATIENCE, async || {
+            publisher.run(DROP_IDLE_SLOTS).await;
+            publisher.rows(slots).await.is_empty().then_some(())
+        })
+        .await;
+        let application = reader.open_application(&reader.bed.publisher_url).await;
+        application.run(WORK).await;
+
+        let resync = "walbraid resync --all --yes";
+        let refusal = empty_as_advised(&reader, resync).await;
+        assert_has(&refusal, &["Nothing was changed"]);
+        assert!(publisher.rows(slots).await.is_empty());
+        assert_has(&run_command(&reader, resync).await, &["created slot"]);
+        reader.start("walbraid run");
+        run_command(&reader, "walbraid wait --timeout 100").await;
+        reader.assert_equal().await;
+        reader.background.take().unwrap().terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_second_setup_reuses_the_emptied_topic() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = start_tutorial(&kafka, "events.md").await;
+        reader.follow_until("walbraid teardown").await;
+        let script = "psql postgres://admin@db1.example/shop -f walbraid.publisher.sql";
+        run_command(&reader, script).await;
+        let refusal = empty_as_advised(&reader, "walbraid setup").await;
+        assert!(!refusal.contains("created "), "{refusal}");
+        run_command(&reader, "walbraid setup").await;
+        reader.start("walbraid run");
+        run_command(&reader, "walbraid wait --timeout 100").await;
+        assert_eq!(FoldingReader::new(&reader.bed).read().await, 2 * ROWS);
+        reader.background.take().unwrap().terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_moved_export_needs_only_the_printed_topics_and_acls() {
+        let kafka = SecuredKafka::with_policy(&[]).await;
+        let mut reader = open_page(&kafka, "migration.md", "alice").await;
+        let goal = "--goal migration,export --set export.format=json";
+        reader.adapt("--goal migration", goal);
+        let mut reader = start_stream(&kafka, reader).await;
+        let cutover = "walbraid cutover --quiet-period 0 --move-export walbraid.toml";
+        run_command(&reader, cutover).await;
+        reader.background.take().unwrap().terminate().await;
+        let application = reader.open_application(&reader.bed.subscriber_url).await;
+        application.run(WORK).await;
+        let moved = "walbraid --config walbraid.moved.toml";
+        reader.start(&format!("{moved} run"));
+        run_command(&reader, &format!("{moved} wait --timeout 100")).await;
+        let new = reader.bed.subscriber().await;
+        let mut events = FoldingReader::new(&reader.bed);
+        events.read().await;
+        assert_eq!(events.find_difference(&new, "orders").await, None);
+        reader.background.take().unwrap().terminate().await;
+        let report = run_command(&reader, &format!("{moved} teardown --yes")).await;
+        assert_has(&report, &["removed slot", "removed the export's state"]);
     }
 
     #[tokio::test]
