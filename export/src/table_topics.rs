@@ -7,6 +7,7 @@
 mod digest;
 mod ends;
 mod names;
+mod repeats;
 pub(crate) mod routed;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -240,16 +241,7 @@ impl<'a> TableTopics<'a> {
     fn open_reader(&mut self) -> Result<Arc<Probe>, Failure> {
         let reader = match &self.reader {
             Some(reader) => reader,
-            None => {
-                let mut settings = self.config.configure_reading();
-                client::limit_fetch(&mut settings, 64 << 10);
-                settings
-                    .set("queued.max.messages.kbytes", "256")
-                    .set("fetch.queue.backoff.ms", "5")
-                    .set("fetch.wait.max.ms", "5");
-                let reader = client::create::<_, Probe>(&settings, LastError::default())?;
-                self.reader.insert(reader.into())
-            }
+            None => self.reader.insert(create_reader(self.config)?),
         };
         Ok(Arc::clone(reader))
     }
@@ -282,6 +274,16 @@ impl<'a> TableTopics<'a> {
             .await
             .unwrap_or(Err(Failure::Shutdown))
     }
+}
+
+fn create_reader(config: &ExportConfig) -> Result<Client<Probe>, Failure> {
+    let mut settings = config.configure_reading();
+    client::limit_fetch(&mut settings, 64 << 10);
+    settings
+        .set("queued.max.messages.kbytes", "256")
+        .set("fetch.queue.backoff.ms", "5")
+        .set("fetch.wait.max.ms", "5");
+    Ok(client::create::<_, Probe>(&settings, LastError::default())?.into())
 }
 
 /// More partitions move most keys, and their earlier events are then never replaced or deleted. A

@@ -111,7 +111,7 @@ pub(super) fn read_digest(
     }))
 }
 
-fn hash_record(record: &BorrowedMessage<'_>) -> u64 {
+pub(super) fn hash_record(record: &BorrowedMessage<'_>) -> u64 {
     let mut hash = add_field(EMPTY_DIGEST, &record.partition().to_be_bytes());
     hash = add_field(hash, record.key().unwrap_or_default());
     hash = add_field(hash, record.payload().unwrap_or_default());

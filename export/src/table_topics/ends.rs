@@ -7,15 +7,18 @@
 //! On brokers without topic ids, a topic has been replaced if one of its end offsets has fallen.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, KafkaResult};
 use tokio_util::sync::CancellationToken;
+use walbraid_kafka::client::Probe;
 use walbraid_kafka::error::classify_call;
 use walbraid_kafka::topic::RangeReader;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 
 use super::digest::{self, EMPTY_DIGEST};
+use super::repeats::has_repeated_record;
 use super::routed::mark_writers;
 use super::{DELETED_TOPIC, TableTopics, name_topic};
 use crate::config::ExportConfig;
@@ -24,8 +27,15 @@ use crate::state::{ExportState, TableListing, TopicEnd};
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
 
 const UNEQUAL_MIRROR: &str = "a mirrored topic does not end with the events that were exported";
-const UNPROVEN_MIRROR: &str = "the mirrored state does not end with a clean stop of the exporter, \
-    so events may be missing or repeated";
+const UNPROVEN_MIRROR: &str = "the exporter did not record the end of a mirrored topic when it \
+    stopped, so events may be missing or repeated";
+const REPEATING_MIRROR: &str = "a mirrored topic has an event twice";
+
+/// A stop reads one topic for each such part of its timeout, however many tables there are.
+const TIMEOUT_MS_PER_TOPIC: u64 = 100;
+
+/// A blocking read of the given offsets of each partition.
+type TopicScan<T> = fn(RangeReader<Probe>, Vec<Range<i64>>, &CancellationToken) -> KafkaResult<T>;
 
 /// A topic to which the export writes.
 #[derive(Default)]
@@ -36,21 +46,29 @@ struct EventTopic {
 }
 
 impl TableTopics<'_> {
-    /// Stores the digests. No transaction may be undecided, and no event may follow.
-    pub(crate) async fn record_ends(&mut self, state: &mut ExportState) -> Result<(), Failure> {
-        let topics = list_event_topics(self.config, state);
+    /// Stores the digests, and returns the number of topics that it has left out. No transaction
+    /// may be undecided, and no event may follow.
+    pub(crate) async fn record_ends(&mut self, state: &mut ExportState) -> Result<usize, Failure> {
+        let mut topics = list_event_topics(self.config, state);
+        let omitted = take_excess_topics(&mut topics, self.config.source.shutdown_timeout_ms);
+        for (name, topic) in &omitted {
+            if let Some(mut end) = topic.stored.clone() {
+                end.digest = None;
+                store_end(state, name, topic, &end);
+            }
+        }
         let mut ends = self.read_ends(&topics).await?;
         for (name, topic) in &topics {
             let mut end = ends.remove(name).unwrap_or_default();
             if end.digest.is_none() {
-                end.digest = Some(self.read_digest(name, &end).await?);
+                end.digest = Some(self.scan_topic(name, &end, digest::read_digest).await?);
             }
             store_end(state, name, topic, &end);
         }
         if let Some(progress) = &mut state.progress {
             progress.has_current_ends = true;
         }
-        Ok(())
+        Ok(omitted.len())
     }
 
     /// Adopts mirrored topics, and marks the writers of those that are not intact. It must precede
@@ -76,13 +94,19 @@ impl TableTopics<'_> {
             let mut end = ends.remove(name).unwrap_or_default();
             let stored = topic.stored.as_ref();
             if is_mirror || stored.is_some_and(|stored| has_fallen(stored, &end)) {
-                if is_current {
-                    end.digest = Some(self.read_digest(name, &end).await?);
+                let has_proof = is_current && stored.is_some_and(|one| one.digest.is_some());
+                if has_proof {
+                    end.digest = Some(self.scan_topic(name, &end, digest::read_digest).await?);
                 }
-                if is_current && stored.is_some_and(|stored| is_intact(stored, &end)) {
+                if has_proof && stored.is_some_and(|stored| is_intact(stored, &end)) {
                     adopt_topic(state, topic, &end);
+                    if topic.tables.is_empty()
+                        && self.scan_topic(name, &end, has_repeated_record).await?
+                    {
+                        mark_writers(state, self.config, name, REPEATING_MIRROR);
+                    }
                 } else if is_mirror {
-                    let reason = if is_current {
+                    let reason = if has_proof {
                         UNEQUAL_MIRROR
                     } else {
                         UNPROVEN_MIRROR
@@ -122,12 +146,17 @@ impl TableTopics<'_> {
         Ok(ends)
     }
 
-    async fn read_digest(&mut self, name: &str, end: &TopicEnd) -> Result<u64, Failure> {
+    async fn scan_topic<T: Send + 'static>(
+        &mut self,
+        name: &str,
+        end: &TopicEnd,
+        scan: TopicScan<T>,
+    ) -> Result<T, Failure> {
         let reader = RangeReader::new(self.open_reader()?, name, 6 * REQUEST_TIMEOUT);
         let offsets = end.offsets.clone();
         let cancel = CancellationToken::new();
         let _guard = cancel.clone().drop_guard();
-        let read = move || digest::read_digest(reader.skipping_unreadable(), offsets, &cancel);
+        let read = move || scan(reader.skipping_unreadable(), offsets, &cancel);
         let read = tokio::task::spawn_blocking(read).await;
         let read = read.map_err(|_| Failure::Shutdown)?;
         read.map_err(|error| describe_failure(&error, Some(name)))
@@ -135,7 +164,7 @@ impl TableTopics<'_> {
 }
 
 /// The failure is temporary, so that the next session compares the topics again.
-fn describe_failure(error: &KafkaError, topic: Option<&str>) -> Failure {
+pub(super) fn describe_failure(error: &KafkaError, topic: Option<&str>) -> Failure {
     let mut error = with_privileges(classify_call(error, topic));
     error.is_temporary = true;
     error.into()
@@ -160,6 +189,20 @@ fn list_event_topics(config: &ExportConfig, state: &ExportState) -> BTreeMap<Str
         }
     }
     topics
+}
+
+/// Removes the topics for which a stop has no time. Those of tables go first, because a copy can
+/// repair them.
+fn take_excess_topics(
+    topics: &mut BTreeMap<String, EventTopic>,
+    timeout_ms: u64,
+) -> Vec<(String, EventTopic)> {
+    let limit = usize::try_from(timeout_ms / TIMEOUT_MS_PER_TOPIC).unwrap_or(usize::MAX);
+    let mut ordered = Vec::from_iter(std::mem::take(topics));
+    ordered.sort_by_key(|(_, topic)| !topic.tables.is_empty());
+    let excess = ordered.split_off(limit.min(ordered.len()));
+    topics.extend(ordered);
+    excess
 }
 
 fn has_fallen(stored: &TopicEnd, found: &TopicEnd) -> bool {
@@ -236,6 +279,20 @@ mod tests {
             id: String::new(),
             offsets: ends.iter().map(|end| 0..*end).collect(),
             digest,
+        }
+    }
+
+    #[test]
+    fn a_stop_reads_few_of_many_topics_and_prefers_the_outbox() {
+        for (timeout_ms, expected) in [(100, 1), (5_000, 50), (600_000, 3_001)] {
+            let mut topics = BTreeMap::from([("outbox".to_owned(), EventTopic::default())]);
+            for number in 0..3_000 {
+                let topic = topics.entry(number.to_string()).or_default();
+                topic.tables.push(TableName::new("public", "t"));
+            }
+            let excess = take_excess_topics(&mut topics, timeout_ms);
+            assert_eq!((topics.len(), excess.len()), (expected, 3_001 - expected));
+            assert!(topics.contains_key("outbox"));
         }
     }
 
