@@ -474,7 +474,10 @@ impl SetupRun<'_> {
             })?;
         made.say(false, &format!("slot \"{}\"", stream.slot));
         let options = resume::producer_options(self.config);
-        let producer = fan_out::producer_config(self.config).await;
+        let mut producer = fan_out::producer_config(self.config).await;
+        if producer.stream == self.config.stream {
+            producer.stream = Box::pin(self.find_producer_stream()).await?;
+        }
         if let Some(stop) = slot_position::look_with_options(&producer, &options).await? {
             return Err(stop);
         }

@@ -10,6 +10,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::SetupProgress;
 use super::founder::{ExistingStream, has_lost_roster};
+use super::relocation::record_move;
 use super::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copy_targets;
@@ -108,7 +109,12 @@ impl SourceSetup<'_> {
         let (config, producer) = (self.config, &self.config.producer);
         self.report_existing(made);
         if !existing.is_listed {
-            if has_lost_roster(config).await && export_loss::lacks_position(config).await? {
+            if has_lost_roster(config).await {
+                record_move(config, &existing.producer_stream).await?;
+            }
+            let roster = fan_out::roster(config).read().await?;
+            let has_moved = roster.iter().any(|one| one.has_moved);
+            if has_moved && export_loss::lacks_position(config).await? {
                 Box::pin(export_loss::mark_unknown_position(config, made.operator)).await?;
             }
             entry.producer_stream = existing.producer_stream;

@@ -40,7 +40,7 @@ impl SourceSetup<'_> {
     /// stream and changes nothing.
     pub(super) async fn create_missing_stream(
         &self,
-        founder: Subscriber,
+        mut founder: Subscriber,
         made: &mut SetupProgress,
     ) -> Result<Option<ExistingStream>, Stop> {
         let (config, producer) = (self.config, &self.config.producer);
@@ -59,7 +59,9 @@ impl SourceSetup<'_> {
             let movable = slot.as_ref().filter(|_| founder.group.is_some());
             let movable = movable.ok_or_else(|| foreign_slot(config))?;
             Box::pin(self.admit_moved_export(movable, made)).await?;
+            founder.has_moved = true;
         }
+        founder.has_moved |= own.as_ref().is_some_and(|one| one.has_moved);
         match (slot, newest) {
             (None, Some(_)) if own.is_some() => {
                 let hint = "Run \"walbraid teardown\", and set the stream up from the beginning.";

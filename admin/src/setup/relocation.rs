@@ -9,6 +9,7 @@
 
 mod decision;
 
+use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::hints::BEGIN_ANEW;
 use walbraid_producer::join;
 use walbraid_producer::log::{reader, topic};
@@ -74,6 +75,16 @@ impl SetupRun<'_> {
             relocation::disown_topic(self.subscriber, &stream.name).await?;
         }
         export_loss::mark_unknown_position(config, made.operator).await?;
+        // A registry knows whether there was a list of subscribers.
+        if !config.has_registry()
+            && let Err(stop) = record_move(config, &config.stream).await
+        {
+            made.operator.report(&format!(
+                "an export with a configuration of its own will start again without marks, \
+                 because the move could not be recorded: {}",
+                stop.message
+            ));
+        }
         source
             .first_heartbeat(stream.incarnation, start, made)
             .await?;
@@ -96,7 +107,7 @@ impl SetupRun<'_> {
             }
             found => Some(found?),
         };
-        if let Some(start) = first.filter(|start| progress.precedes(*start)) {
+        if let Some(start) = first.filter(|start| progress.precedes(*start, stream.start_lsn)) {
             let message = format!("topic \"{}\" starts at {start}", stream.topic);
             let refusal = Stop::new(StopKind::LogTruncated, message);
             self.require_drained(stream, &progress, start, refusal)
@@ -200,11 +211,24 @@ impl SetupRun<'_> {
         let Some(id) = fan_out::joined_as(config, self.subscriber).await? else {
             return Ok(());
         };
+        let producer_stream = self.find_producer_stream().await?;
+        record_move(config, &producer_stream).await?;
+        fan_out::register(config, &id, &producer_stream, None).await
+    }
+
+    /// The stream name under which the producer writes. A subscriber that has joined may use
+    /// another, and a new cluster has no list of subscribers to tell it.
+    pub(super) async fn find_producer_stream(&self) -> Result<String, Stop> {
+        let config = self.config;
+        if fan_out::joined_as(config, self.subscriber).await?.is_none() {
+            return Ok(config.stream.clone());
+        }
         let newest = reader::inspect(&config.producer.kafka).await?.newest;
         let key = newest.and_then(|one| one.key).unwrap_or_default();
         let owner = headers::parse_key(key.as_bytes());
-        let producer_stream = owner.map_or(config.stream.as_str(), |(name, _)| name);
-        fan_out::register(config, &id, producer_stream, None).await
+        Ok(owner
+            .map_or(config.stream.as_str(), |(name, _)| name)
+            .to_owned())
     }
 
     async fn move_lanes(
@@ -233,6 +257,19 @@ impl SetupRun<'_> {
         );
         Ok(())
     }
+}
+
+/// Starts this cluster's list of subscribers, so that an export which joins later is marked.
+pub(super) async fn record_move(config: &Config, producer_stream: &str) -> Result<(), Stop> {
+    let roster = fan_out::roster(config);
+    if roster.read().await?.is_empty() {
+        let mut first = Subscriber::default();
+        fan_out::FIRST.clone_into(&mut first.id);
+        producer_stream.clone_into(&mut first.producer_stream);
+        first.has_moved = true;
+        roster.write(&[first]).await?;
+    }
+    Ok(())
 }
 
 /// Names the cluster, and asks if anyone can answer. Otherwise it proceeds only if `is_own_slot`.

@@ -39,8 +39,11 @@ impl SubscriberProgress {
     }
 
     /// Whether its position is from a topic that came before the one that begins at `start`.
-    pub(super) fn precedes(&self, start: Lsn) -> bool {
-        self.find_awaited_start() != Some(start)
+    /// The topic in which it was set up begins at or before `setup_lsn`.
+    pub(super) fn precedes(&self, start: Lsn, setup_lsn: Lsn) -> bool {
+        let is_below = self.lanes.iter().any(|one| one.applied_lsn < start);
+        (start > setup_lsn || start == setup_lsn && is_below)
+            && self.find_awaited_start() != Some(start)
             && self.lanes.iter().all(|one| one.applied_lsn <= start)
     }
 
@@ -96,6 +99,19 @@ mod tests {
     }
 
     #[test]
+    fn a_subscriber_stays_in_the_topic_in_which_it_was_set_up() {
+        for (case, setup_lsn, lanes) in [
+            ("new", 50, &[(50, 50, NO_CLAIM)][..]),
+            ("idle", 50, &[(50, 90, 1)]),
+            ("joined or cloned", 70, &[(50, 70, 1), (50, 70, NO_CLAIM)]),
+            ("added lane", 50, &[(50, 90, NO_CLAIM), (80, 90, NO_CLAIM)]),
+        ] {
+            let progress = build_progress(lanes);
+            assert!(!progress.precedes(START, Lsn(setup_lsn)), "{case}");
+        }
+    }
+
+    #[test]
     fn every_lane_must_have_read_to_the_start_and_applied_nothing_after_it() {
         for (lanes, precedes, obstacle) in [
             (&[(40, 50, 1)][..], true, None),
@@ -111,7 +127,7 @@ mod tests {
             ),
         ] {
             let progress = build_progress(lanes);
-            assert_eq!(progress.precedes(START), precedes, "{lanes:?}");
+            assert_eq!(progress.precedes(START, Lsn(10)), precedes, "{lanes:?}");
             assert_eq!(progress.find_obstacle(START), obstacle, "{lanes:?}");
         }
     }

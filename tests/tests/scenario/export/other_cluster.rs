@@ -9,6 +9,7 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::committed::CommittedReader;
     use walbraid_tests::config::Config;
+    use walbraid_tests::process::run;
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::service::Service;
     use walbraid_tests::topic::Topic;
@@ -101,8 +102,9 @@ mod long {
         producer.abort_transaction(PATIENCE).unwrap();
     }
 
-    /// Runs MirrorMaker with the guide's settings until it has caught up.
-    async fn mirror_topics(bed: &Bed, target: &str) {
+    /// Runs MirrorMaker with the guide's settings until it has caught up. If it is to copy
+    /// `aborted` records of the outbox, it reads uncommitted ones.
+    async fn mirror_topics(bed: &Bed, target: &str, aborted: usize) {
         let guide = root().join("docs/operations/high-availability.md");
         let guide = std::fs::read_to_string(guide).unwrap();
         let block = guide
@@ -110,8 +112,14 @@ mod long {
             .find_map(|one| one.strip_prefix("properties"));
         let main = &bed.topic.name;
         let prefix = &bed.name;
+        let isolation = if aborted > 0 {
+            "read_uncommitted"
+        } else {
+            "read_committed"
+        };
         let properties = block
             .unwrap()
+            .replace("read_committed", isolation)
             .replace("old-kafka:9092", &bed.topic.kafka)
             .replace("new-kafka:9092", target)
             .replace("walbraid.shop", main)
@@ -127,7 +135,10 @@ mod long {
             format!("{prefix}.public.cut"),
             format!("{prefix}.outbox.a"),
         ] {
-            let expected = count_committed(&name_topic(&bed.topic.kafka, &name)).await;
+            let mut expected = count_committed(&name_topic(&bed.topic.kafka, &name)).await;
+            if name.contains(".outbox.") {
+                expected += aborted;
+            }
             let copy = name_topic(target, &name);
             until(
                 &format!("{name} is mirrored"),
@@ -150,7 +161,7 @@ mod long {
         let mut pipeline = run_and_drain(&bed, &config, true).await;
         let outbox = format!("{}.outbox.a", bed.name);
         write_aborted_record(&name_topic(&bed.topic.kafka, &outbox)).await;
-        mirror_topics(&bed, target.service.address("plain")).await;
+        mirror_topics(&bed, target.service.address("plain"), 0).await;
         let former = change_cluster(&mut bed, &mut config, target.service.address("plain"));
         topic(&bed, "cut").delete_before(1).await;
 
@@ -227,6 +238,102 @@ mod long {
         pipeline.run(&["teardown"]).await.expect(0);
         let slots = "SELECT count(*) FROM pg_replication_slots WHERE database = current_database()";
         assert_eq!(bed.publisher().await.value(slots).await, "0");
+        bed.topic.kafka = former;
+    }
+
+    /// Runs the stream until it has caught up, and returns the mark of its outbox.
+    async fn read_outbox_mark(pipeline: &mut Pipeline) -> String {
+        pipeline.start_producer();
+        let exporter = start_marking(pipeline, "export");
+        wait(pipeline).await;
+        let mark = read_marks(pipeline).await.remove("outbox").unwrap();
+        exporter.terminate().await;
+        pipeline.terminate().await;
+        mark
+    }
+
+    #[tokio::test]
+    async fn an_export_without_its_state_marks_the_outbox_that_it_repeats() {
+        let bed = Bed::new().await;
+        let config = with_outbox(alone(&bed), &bed);
+        let mut pipeline = run_and_drain(&bed, &config, false).await;
+        let state = format!("{}.export.{}", bed.topic.name, bed.name);
+        name_topic(&bed.topic.kafka, &state).delete().await;
+        pipeline.run(&["setup"]).await.expect(0);
+        let mark = read_outbox_mark(&mut pipeline).await;
+        assert!(mark.contains("before this export began"), "{mark}");
+    }
+
+    #[tokio::test]
+    async fn a_mirrored_aborted_event_is_found_before_the_last_hundred() {
+        let target = SecuredKafka::start(1).await;
+        let address = target.service.address("plain");
+        let mut bed = Bed::new().await;
+        bed.both("CREATE TABLE cut (id int PRIMARY KEY); INSERT INTO cut VALUES (1)")
+            .await;
+        let outbox = name_topic(&bed.topic.kafka, &format!("{}.outbox.a", bed.name));
+        outbox.create(1).await;
+        write_aborted_record(&outbox).await;
+        let producer: FutureProducer = ClientConfig::new()
+            .set("bootstrap.servers", &outbox.kafka)
+            .create()
+            .unwrap();
+        for number in 0..100 {
+            let payload = number.to_string();
+            let record = FutureRecord::to(&outbox.name).key("k").payload(&payload);
+            producer.send(record, PATIENCE).await.unwrap();
+        }
+        let mut config = with_outbox(with_subscriber(&bed), &bed);
+        let mut pipeline = run_and_drain(&bed, &config, true).await;
+        mirror_topics(&bed, address, 1).await;
+        let former = change_cluster(&mut bed, &mut config, address);
+        pipeline.start_consumer();
+        let mark = read_outbox_mark(&mut pipeline).await;
+        assert!(mark.contains("has an event twice"), "{mark}");
+        bed.topic.kafka = former;
+    }
+
+    #[tokio::test]
+    async fn a_second_export_is_marked_and_an_undrained_subscriber_is_refused() {
+        let target = SecuredKafka::start(1).await;
+        let address = target.service.address("plain");
+        let mut bed = Bed::new().await;
+        let mut config = with_outbox(with_subscriber(&bed), &bed);
+        config.remove_section("registry");
+        let pipeline = run_and_drain(&bed, &config, true).await;
+        let mut second = config.clone();
+        second
+            .text("export", "topic_prefix", &format!("{}.second", bed.name))
+            .remove_section("subscriber");
+        let other = Bed::new().await;
+        other
+            .subscriber()
+            .await
+            .run(&format!("{TABLE}; {OUTBOX}"))
+            .await;
+        let mut further = other.config();
+        further
+            .text("publisher", "url", &bed.publisher_url)
+            .text("publisher", "slot", &bed.name)
+            .text("kafka", "topic", &bed.topic.name)
+            .remove_section("registry");
+        for reader in [&further, &second, &config, &further, &second] {
+            let outcome = run(&bed.write(reader, "reader"), &["setup"]).await;
+            let report = outcome.expect(0).stdout;
+            assert!(!report.contains("position"), "{report}");
+        }
+
+        let former = change_cluster(&mut bed, &mut config, address);
+        pipeline.run(&["setup"]).await.expect(0);
+        let file = bed.write(second.text("kafka", "bootstrap.servers", address), "reader");
+        let report = run(&file, &["setup"]).await.expect(0).stdout;
+        assert!(report.contains("marks its tables"), "{report}");
+        let file = bed.write(
+            further.text("kafka", "bootstrap.servers", address),
+            "reader",
+        );
+        let refusal = run(&file, &["setup"]).await.expect(34).stderr;
+        assert!(refusal.contains("but must reach"), "{refusal}");
         bed.topic.kafka = former;
     }
 }
