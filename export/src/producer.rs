@@ -100,7 +100,7 @@ impl TransactionalProducer {
             );
         let context = DeliveryWatch::new(throttle);
         let producer = Self {
-            client: client::create::<_, KafkaProducer>(&settings, context)?.into(),
+            client: client::create_listening_producer(&settings, context)?.into(),
             state_topic,
             opened_at: Mutex::new(None),
             records: AtomicU64::default(),
@@ -108,7 +108,6 @@ impl TransactionalProducer {
             window: Mutex::default(),
             delivery_timeout,
         };
-        client::listen_to_throttle(producer.client.client());
         client::prompt_producer_id(&*producer.client, &producer.state_topic);
         producer.init_transactions().await?;
         Ok(producer)

@@ -28,7 +28,7 @@ pub(crate) use native::{
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
 #[doc(hidden)]
-pub use throttle::{ThrottleListener, listen_to_throttle};
+pub use throttle::{ThrottleListener, create_listening_producer};
 #[doc(hidden)]
 pub use timeouts::{LARGE_BATCH_FACTOR, extend_timeout, is_request_timeout};
 

@@ -5,12 +5,18 @@
 
 #![allow(unsafe_code)]
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{CString, c_char, c_int, c_void};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rdkafka::client::Client;
-use rdkafka::{ClientContext, bindings};
+use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
+use rdkafka::{ClientConfig, ClientContext, bindings};
+
+use super::create;
+
+/// librdkafka's default if a bootstrap server's name contains "azure".
+const AZURE_IDLE_MS: &str = "230000";
 
 /// A context that learns when its client exceeds a quota.
 #[doc(hidden)]
@@ -19,20 +25,55 @@ pub trait ThrottleListener: ClientContext {
     fn note_throttle(&self, delay: Duration);
 }
 
-/// Makes a new client report to its context. Call it before the first request.
+/// Creates a producer that reports throttling to its context.
+///
+/// rdkafka cannot set the callback before the client exists, so the client gets its brokers last.
 #[doc(hidden)]
-pub fn listen_to_throttle<C: ThrottleListener>(client: &Client<C>) {
+pub fn create_listening_producer<C: ProducerContext + ThrottleListener + 'static>(
+    config: &ClientConfig,
+    context: C,
+) -> KafkaResult<Arc<ThreadedProducer<C>>> {
+    let mut config = config.clone();
+    let brokers = take_brokers(&mut config);
+    let producer = create::<C, ThreadedProducer<C>>(&config, context)?;
+    let Some(brokers) = brokers else {
+        return Ok(producer);
+    };
+    let client = producer.client();
     let handle = client.native_ptr();
-    // SAFETY: the client outlives the calls, and its configuration is a mutable part of it. The
-    // setter stores one aligned pointer, which librdkafka tests for null before each use. The
-    // callback is set only if librdkafka passes it the context.
-    unsafe {
+    // SAFETY: the client outlives the calls, and its configuration is a mutable part of it. Other
+    // threads read what the setter writes only for a broker's requests and responses, and the
+    // brokers' threads start afterwards. The callback is set only if it will get the context.
+    let added = unsafe {
         let opaque = bindings::rd_kafka_opaque(handle).cast::<C>();
         if std::ptr::eq(opaque, Arc::as_ptr(client.context())) {
-            let config = bindings::rd_kafka_conf(handle).cast_mut();
-            bindings::rd_kafka_conf_set_throttle_cb(config, Some(report_throttle::<C>));
+            let native = bindings::rd_kafka_conf(handle).cast_mut();
+            bindings::rd_kafka_conf_set_throttle_cb(native, Some(report_throttle::<C>));
         }
+        bindings::rd_kafka_brokers_add(handle, brokers.as_ptr())
+    };
+    if added == 0 {
+        let message = "\"bootstrap.servers\" has no valid address";
+        return Err(KafkaError::ClientCreation(message.to_owned()));
     }
+    Ok(producer)
+}
+
+/// Removes the bootstrap servers, unless they need canonical names. librdkafka resolves those only
+/// for the configured servers, so such a client does not report throttling.
+fn take_brokers(config: &mut ClientConfig) -> Option<CString> {
+    let lookup = config.get("client.dns.lookup");
+    if lookup.is_some_and(|mode| !mode.eq_ignore_ascii_case("use_all_dns_ips")) {
+        return None;
+    }
+    let servers = config.get("bootstrap.servers")?;
+    let brokers = CString::new(servers).ok()?;
+    let is_azure = servers.to_ascii_lowercase().contains("azure");
+    if is_azure && config.get("connections.max.idle.ms").is_none() {
+        config.set("connections.max.idle.ms", AZURE_IDLE_MS);
+    }
+    config.remove("bootstrap.servers");
+    Some(brokers)
 }
 
 /// # Safety
@@ -49,5 +90,33 @@ unsafe extern "C" fn report_throttle<C: ThrottleListener>(
         // SAFETY: only a poll calls this, and it borrows the client that owns the context.
         let context = unsafe { &*context.cast::<C>() };
         context.note_throttle(Duration::from_millis(delay_ms));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brokers_are_added_later_only_with_the_same_effect() {
+        const CANONICAL: &str = "resolve_canonical_bootstrap_servers_only";
+        for (servers, name, value, is_taken, idle_ms) in [
+            (
+                "a:1,b:2",
+                "client.dns.lookup",
+                "use_all_dns_ips",
+                true,
+                None,
+            ),
+            ("a:1", "client.dns.lookup", CANONICAL, false, None),
+            ("Azure:1", "acks", "all", true, Some(AZURE_IDLE_MS)),
+            ("azure:1", "connections.max.idle.ms", "5", true, Some("5")),
+        ] {
+            let mut config = ClientConfig::new();
+            config.set("bootstrap.servers", servers).set(name, value);
+            assert_eq!(take_brokers(&mut config).is_some(), is_taken, "{servers}");
+            assert_eq!(config.get("bootstrap.servers").is_none(), is_taken);
+            assert_eq!(config.get("connections.max.idle.ms"), idle_ms);
+        }
     }
 }
