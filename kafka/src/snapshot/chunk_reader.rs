@@ -154,8 +154,9 @@ fn configure_reader(
             config.set(name, value);
         }
     }
-    // Assuming the worst codec costs little, because every fetch still returns a whole chunk.
-    let codec = BatchCodec::of_properties(properties).max(topic_codec.unwrap_or(BatchCodec::Zstd));
+    // Assuming zstd for hidden settings would cost a round trip for every batch.
+    let configured = BatchCodec::of_properties(properties);
+    let codec = configured.max(topic_codec.unwrap_or(configured));
     if let Some(bytes) = find_user_fetch_bytes(properties) {
         limit_fetch(&mut config, bytes);
     } else if codec == BatchCodec::Uncompressed {
@@ -178,7 +179,8 @@ mod tests {
             (Some(Uncompressed), "compression.type", "lz4", "262144"),
             (Some(Gzip), "compression.codec", "lz4", "65536"),
             (Some(Zstd), "compression.codec", "none", "8192"),
-            (None, "compression.codec", "none", "8192"),
+            (None, "compression.codec", "none", "8388608"),
+            (None, "compression.codec", "zstd", "8192"),
             (Some(Zstd), "fetch.max.bytes", "50000000", "50000000"),
             (None, "fetch.max.bytes", "0", "1000"),
         ] {
