@@ -20,11 +20,14 @@ pub(crate) use self::rows::RowExporter;
 use crate::config::ExportConfig;
 use crate::encoders::missing_facts;
 use crate::links::NO_LIMIT;
+use crate::listing::mark_after_events;
 use crate::state::{CopyState, ExportState};
 use crate::writer::ExportWriter;
 
 /// How long a copy may take to start before the log says why the export waits.
 const NOTICE_DELAY: Duration = Duration::from_secs(10);
+
+const REPEATED_ROWS: &str = "it has no key, and the export of its existing rows had to start again";
 
 /// The state of the requested copies.
 pub(crate) enum CopyProgress {
@@ -204,6 +207,9 @@ impl<'a> CopyExporter<'a> {
                 writer.commit().await?;
                 return Err(Failure::Definite(missing_facts(&copy.definition)));
             }
+            if find_copy(&writer.state, &table).is_some_and(|one| one.copy != copy.id.to_string()) {
+                mark_repeated_rows(&mut writer.state, &table);
+            }
             if due_lsn.is_invalid() {
                 writer.state.change_table(&table).copied_lsn = copy.lsn;
             }
@@ -264,21 +270,71 @@ fn find_due_lsn(state: &ExportState, table: &TableName, copy: &TableCopy) -> Lsn
     if is_first { Lsn::INVALID } else { copy.lsn }
 }
 
+/// Marks a table without a key whose copy is given up. The next copy repeats the rows that have
+/// been written. In place of a first copy, it also repeats the inserts between the two snapshots.
+fn mark_repeated_rows(state: &mut ExportState, table: &TableName) {
+    let has_begun = |copy: &CopyState| copy.rows > 0 || copy.is_first && !copy.copy.is_empty();
+    let entry = state.change_table(table);
+    if entry.has_events && !entry.has_key() && entry.copy.as_ref().is_some_and(has_begun) {
+        mark_after_events(state, table, REPEATED_ROWS);
+    }
+}
+
 fn request_again<'s>(state: &'s mut ExportState, table: &TableName) -> &'s mut CopyState {
+    mark_repeated_rows(state, table);
     let entry = state.change_table(table);
     let copy = entry.copy.take().unwrap_or_default();
     if copy.is_first && !entry.has_events {
         entry.copied_lsn = Lsn::INVALID;
     }
-    entry.copy.insert(CopyState {
-        expired_copies: copy.expired_copies,
-        ..CopyState::request(copy.is_first)
-    })
+    let mut next = CopyState::request(copy.is_first);
+    next.expired_copies = copy.expired_copies;
+    if entry.schemas.repair_request == Some(copy.request) {
+        entry.schemas.repair_request = Some(next.request.clone());
+    }
+    entry.copy.insert(next)
 }
 
 fn release(entry: &Entry) -> Message {
     Message::Release {
         request: entry.request,
         table: entry.table.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_copy_follows_the_changes_since_the_first_and_marks_a_table_without_a_key() {
+        let table = TableName::new("public", "t");
+        for case @ (has_key, has_events, is_first, id, rows, is_marked) in [
+            (true, true, true, "a", 5, false),
+            (false, true, true, "a", 5, true),
+            (false, true, false, "a", 5, true),
+            (false, true, true, "a", 0, true),
+            (false, true, false, "a", 0, false),
+            (false, true, true, "", 0, false),
+            (false, false, true, "a", 0, false),
+        ] {
+            let copy = CopyState {
+                copy: id.to_owned(),
+                rows,
+                ..CopyState::request(is_first)
+            };
+            let mut state = ExportState::default();
+            let entry = state.change_table(&table);
+            entry.has_events = has_events;
+            entry.copied_lsn = Lsn(7);
+            entry.schemas.key = Some(Vec::from_iter(has_key.then(|| "id".to_owned())));
+            entry.schemas.repair_request = Some(copy.request.clone());
+            entry.copy = Some(copy);
+            let request = request_again(&mut state, &table).request.clone();
+            let entry = state.change_table(&table);
+            assert_eq!(entry.mark.is_some(), is_marked, "{case:?}");
+            assert_eq!(entry.copied_lsn == Lsn(7), has_events, "{case:?}");
+            assert_eq!(entry.schemas.repair_request, Some(request));
+        }
     }
 }
