@@ -107,8 +107,9 @@ pub struct SubscriberStatus {
     pub closure: Option<String>,
 }
 
-/// Queries the servers. Fails only if the stream is not set up.
-pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
+/// Queries the servers. Fails only if the stream is not set up. A thorough report has more time to
+/// measure the backlogs against the retention.
+pub async fn read_report(config: &Config, is_thorough: bool) -> Result<StreamReport<'_>, Stop> {
     let mut report = StreamReport::ask_servers(config).await?;
     // The cutover has removed the topic, so the advice for a lost one would be wrong.
     if (report.ends.as_ref()).is_err_and(|stop| stop.kind == StopKind::TopicMissing)
@@ -117,23 +118,30 @@ pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
     {
         return Err(stop);
     }
-    Box::pin(report.read_producer_lag()).await;
-    for number in 0..report.lane_count() {
-        let lane = report.read_lane(number).await;
-        report.lanes.push(lane);
+    let limits = Box::pin(RetentionReport::read_limits(config, report.ends.is_ok()));
+    let (mut retention, ()) = tokio::join!(limits, Box::pin(report.read_lanes_and_lags()));
+    if let Some(retention) = &mut retention {
+        Box::pin(retention.measure_readers(&report, is_thorough)).await;
     }
-    let applied = |lane: &LaneReport| (lane.row.applied_lsn, lane.row.applied_commit_time);
-    let applied = Vec::from_iter(report.lanes.iter().map(applied));
-    for lane in &mut report.lanes {
-        lane.note_passed(&applied);
-    }
-    Box::pin(report.read_reader_lags()).await;
-    let retention = Box::pin(RetentionReport::read(&report)).await;
     report.retention = retention;
     Ok(report)
 }
 
 impl<'a> StreamReport<'a> {
+    async fn read_lanes_and_lags(&mut self) {
+        Box::pin(self.read_producer_lag()).await;
+        for number in 0..self.lane_count() {
+            let lane = self.read_lane(number).await;
+            self.lanes.push(lane);
+        }
+        let applied = |lane: &LaneReport| (lane.row.applied_lsn, lane.row.applied_commit_time);
+        let applied = Vec::from_iter(self.lanes.iter().map(applied));
+        for lane in &mut self.lanes {
+            lane.note_passed(&applied);
+        }
+        Box::pin(self.read_reader_lags()).await;
+    }
+
     /// Queries all servers at once, so that the timeouts of unreachable ones do not add up.
     async fn ask_servers(config: &'a Config) -> Result<Self, Stop> {
         let sides = config.sides;

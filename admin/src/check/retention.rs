@@ -1,6 +1,8 @@
 //! Names a topic that keeps its records forever, with its size. That can be intended, so it is no
 //! warning.
 
+use std::time::Duration;
+
 use indicatif::{HumanBytes, HumanCount};
 use tokio::time::{Instant, timeout_at};
 use walbraid_producer::log::topic;
@@ -10,6 +12,8 @@ use walbraid_schemas::finding::Finding;
 
 use crate::config::Config;
 use crate::startup::refusal::PATIENCE;
+
+const SAMPLING_TIME: Duration = Duration::from_secs(2);
 
 /// Other checks report a topic whose settings cannot be read.
 pub(super) async fn note_unlimited(config: &Config) -> Option<Finding> {
@@ -35,7 +39,7 @@ async fn describe_size(config: &Config, partitions: u32) -> Result<String, Stop>
         lanes.push(sampler.read_offsets(lane).await?);
     }
     let records = HumanCount(lanes.iter().map(|one| one.end.abs_diff(one.start)).sum());
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + SAMPLING_TIME;
     let mut bytes = 0_u64;
     for (lane, offsets) in (0..).zip(lanes) {
         match timeout_at(deadline, sampler.estimate_bytes(lane, offsets)).await {

@@ -9,13 +9,20 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
+use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::log::topic;
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::lane::count_millis;
 use super::report::StreamReport;
+use crate::config::Config;
 use crate::startup::refusal::PATIENCE;
+use crate::subscriber::fan_out;
+
+/// The time for measuring all backlogs.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
+const THOROUGH_SEARCH_TIME: Duration = Duration::from_secs(10);
 
 /// A reader is at risk from this share of the retention on. `check` allows a delay to use half of
 /// it. The shipped alert has the same limit.
@@ -41,29 +48,49 @@ struct TopicReader {
 pub struct RetentionReport {
     retention_ms: i64,
     retention_bytes: i64,
+    roster: Option<Vec<Subscriber>>,
     readers: Vec<TopicReader>,
 }
 
 impl RetentionReport {
     /// `None` if the topic or its settings cannot be read.
-    pub(super) async fn read(stream: &StreamReport<'_>) -> Option<Self> {
-        let ends = stream.ends.as_ref().ok()?;
-        let found = timeout(PATIENCE, topic::inspect(&stream.config.producer.kafka)).await;
+    pub(super) async fn read_limits(config: &Config, is_topic_readable: bool) -> Option<Self> {
+        if !is_topic_readable {
+            return None;
+        }
+        let deadline = Instant::now() + PATIENCE;
+        let found = timeout_at(deadline, topic::inspect(&config.producer.kafka)).await;
         let found = found.ok()?.ok()??;
         let mut report = Self {
             retention_ms: found.retention_ms?,
             retention_bytes: found.retention_bytes.unwrap_or(-1),
+            roster: None,
             readers: Vec::new(),
         };
         if report.is_limited() {
+            let roster = timeout_at(deadline, fan_out::roster(config).read()).await;
+            report.roster = roster.ok().and_then(Result::ok);
+        }
+        Some(report)
+    }
+
+    pub(super) async fn measure_readers(&mut self, stream: &StreamReport<'_>, is_thorough: bool) {
+        if self.is_limited()
+            && let Ok(ends) = &stream.ends
+        {
             let survey = readers::ReaderSurvey {
                 stream,
                 ends,
-                measures_bytes: report.retention_bytes >= 0,
+                limits: self,
+                search_time: if is_thorough {
+                    THOROUGH_SEARCH_TIME
+                } else {
+                    SEARCH_TIME
+                },
             };
-            report.readers = Box::pin(survey.measure_all()).await;
+            let measured = survey.measure_all().await;
+            self.readers = measured;
         }
-        Some(report)
     }
 
     /// Whether the topic deletes records by age or by size.
@@ -79,6 +106,11 @@ impl RetentionReport {
         let least = if backlog.has_gap { 1.0 } else { 0.0 };
         let by_size = divide_by_limit(backlog.bytes, self.retention_bytes);
         self.rate_age(backlog).max(by_size).max(least)
+    }
+
+    /// Whether a backlog of unknown size can be reported. It must not seem safe from a size limit.
+    fn is_age_conclusive(&self, backlog: ReaderBacklog) -> bool {
+        self.retention_bytes < 0 || self.rate_age(backlog) >= WARNING_RATIO
     }
 
     /// The share of the retention that each reader uses, if it is known. From 1 on, Kafka may
@@ -193,6 +225,7 @@ mod tests {
         RetentionReport {
             retention_ms: ms,
             retention_bytes: bytes,
+            roster: None,
             readers: vec![TopicReader { name, backlog }],
         }
     }
@@ -220,6 +253,18 @@ mod tests {
             assert_eq!(text.is_some(), expected.is_some(), "{backlog:?}");
             let text = text.unwrap_or_default();
             assert!(text.contains(expected.unwrap_or_default()), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_backlog_of_unknown_size_does_not_pass_a_size_limit() {
+        for (limit_bytes, age_ms, expected) in [(-1, 10, true), (100, 10, false), (100, 70, true)] {
+            let backlog = ReaderBacklog {
+                age: Duration::from_millis(age_ms),
+                ..ReaderBacklog::default()
+            };
+            let report = build_report(100, limit_bytes, None);
+            assert_eq!(report.is_age_conclusive(backlog), expected);
         }
     }
 

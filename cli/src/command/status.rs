@@ -36,7 +36,7 @@ async fn print_report(
     options: &StatusArgs,
     fallback: &DriftFallback,
 ) -> Result<(), Stop> {
-    let mut report = read_report(config).await?;
+    let mut report = read_report(config, options.verbose).await?;
     report.lag_limit = options.max_lag.unwrap_or(report.lag_limit);
     report.complete_drift(fallback).await;
     monitor::begin_report(options);

@@ -21,7 +21,8 @@ const PROBE_RECORDS: [i64; 4] = [1, 16, 256, 65_536];
 /// A search ends when the age and the number of records are known to one part in so many.
 const PRECISION_PARTS: u32 = 64;
 
-/// A size is estimated from so many evenly spaced samples of so many records.
+/// A size is estimated from so many evenly spaced samples of so many records. A short range gets
+/// fewer and longer samples, because each one is a request.
 const SAMPLES_MAX: i64 = 8;
 const SAMPLE_RECORDS: i64 = 4;
 
@@ -122,11 +123,12 @@ impl LaneSampler {
     /// Estimates the uncompressed size of a range. librdkafka cannot ask for a partition's size.
     pub async fn estimate_bytes(&self, lane: u32, offsets: Range<i64>) -> Result<u64, Stop> {
         let records = (offsets.end - offsets.start).max(0);
-        let samples = (records / SAMPLE_RECORDS).clamp(1, SAMPLES_MAX);
+        let samples = (records / SAMPLE_RECORDS / SAMPLES_MAX).clamp(1, SAMPLES_MAX);
+        let length = SAMPLES_MAX * SAMPLE_RECORDS / samples;
         let mut sizes: Vec<u64> = Vec::new();
         for number in 0..samples {
             let start = offsets.start + records * number / samples;
-            let range = start..offsets.end.min(start + SAMPLE_RECORDS);
+            let range = start..offsets.end.min(start + length);
             let ranges = BTreeMap::from([(lane.cast_signed(), range)]);
             sizes = self.reader.read_records(ranges, sizes, note_size).await?;
         }

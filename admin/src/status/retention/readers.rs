@@ -15,7 +15,7 @@ use walbraid_producer::log::reader::LaneEnd;
 use walbraid_producer::log::unread::{LaneSampler, ReaderPosition, read_group_offsets};
 use walbraid_schemas::Lsn;
 
-use super::{ReaderBacklog, TopicReader};
+use super::{ReaderBacklog, RetentionReport, TopicReader};
 use crate::export::ROSTER_ID_PREFIX;
 use crate::startup::refusal::PATIENCE;
 use crate::status::report::StreamReport;
@@ -76,17 +76,17 @@ fn list_readers(roster: &[Subscriber], own_group: Option<&str>) -> BTreeSet<Read
 pub(super) struct ReaderSurvey<'a> {
     pub(super) stream: &'a StreamReport<'a>,
     pub(super) ends: &'a [LaneEnd],
-    pub(super) measures_bytes: bool,
+    pub(super) limits: &'a RetentionReport,
+    pub(super) search_time: Duration,
 }
 
 impl ReaderSurvey<'_> {
     pub(super) async fn measure_all(&self) -> Vec<TopicReader> {
         let config = self.stream.config;
-        let roster = timeout(PATIENCE, fan_out::roster(config).read()).await;
-        let roster = roster.ok().and_then(Result::ok);
+        let roster = self.limits.roster.as_deref();
         let has_subscriber = config.lone_export().is_none() && self.stream.awaited_clone.is_none();
         let own_group = has_subscriber.then(|| config.consumer.group_id());
-        let mut readers = list_readers(roster.as_deref().unwrap_or_default(), own_group.as_deref());
+        let mut readers = list_readers(roster.unwrap_or_default(), own_group.as_deref());
         readers.extend(config.export.iter().map(|export| ReaderIdentity::Export {
             prefix: export.events.topic_prefix.clone(),
         }));
@@ -102,7 +102,7 @@ impl ReaderSurvey<'_> {
 
     async fn measure_reader(&self, reader: &ReaderIdentity) -> TopicReader {
         let search = Box::pin(self.search_backlog(reader));
-        let found = timeout(2 * PATIENCE, search).await.ok().flatten();
+        let found = timeout(self.search_time, search).await.ok().flatten();
         let mut backlog = found.or_else(|| self.derive_from_lag(reader));
         if let (ReaderIdentity::Export { .. }, Some(backlog)) = (reader, &mut backlog) {
             backlog.age = backlog.age.max(self.measure_prepared_age());
@@ -149,10 +149,11 @@ impl ReaderSurvey<'_> {
                 waits.max()? + stream.config.consumer_options.delay
             }
         };
-        Some(ReaderBacklog {
+        let backlog = ReaderBacklog {
             age,
             ..ReaderBacklog::default()
-        })
+        };
+        self.limits.is_age_conclusive(backlog).then_some(backlog)
     }
 
     async fn search_backlog(&self, reader: &ReaderIdentity) -> Option<ReaderBacklog> {
@@ -171,7 +172,7 @@ impl ReaderSurvey<'_> {
             };
             backlog.age = backlog.age.max(unread.age);
             backlog.has_gap |= unread.has_gap;
-            if self.measures_bytes {
+            if self.limits.retention_bytes >= 0 {
                 let bytes = sampler.estimate_bytes(lane, unread.offsets).await.ok()?;
                 backlog.bytes = backlog.bytes.max(bytes);
             }

@@ -75,7 +75,7 @@ async fn follow_state(
 ) -> Infallible {
     let fallback = DriftFallback::default();
     loop {
-        let mut report = read_report(config).await;
+        let mut report = read_report(config, true).await;
         if let Ok(report) = &mut report {
             report.lag_limit = max_lag.unwrap_or(report.lag_limit);
             report.complete_drift(&fallback).await;
