@@ -17,6 +17,7 @@ use crate::claim::session::WalsenderSession;
 use crate::claim::slot_position::{ResumeLocation, SlotPosition};
 use crate::claim::steps::{AcknowledgedClaim, ClaimPreflight, ClaimSteps, PlacedClaim};
 use crate::error::ProducerFailure;
+use crate::log::claim_copy::ClaimCopy;
 use crate::log::publish::KafkaWriter;
 use crate::log::reader::LaneReader;
 use crate::log::record::{self, AddressedRecord, OpenedLane, WriterConfig};
@@ -52,6 +53,11 @@ impl ClaimSteps<'_> {
         locations.resize(plan.lanes as usize, None);
         let mut claim = self.claimant(preflight, session).claim(rand::random());
         claim.confirmed_lsn = confirmed;
+        let copy = ClaimCopy {
+            claim: claim.clone(),
+            rules: Some(Box::new(plan.rules.clone())),
+        };
+        writer_config.claim_datum = Some(copy.encode(&writer_config)?);
         let mut opening = LaneOpening {
             writer_config: &writer_config,
             plan: &plan,

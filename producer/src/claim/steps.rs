@@ -23,6 +23,7 @@ use crate::claim::session::WalsenderSession;
 use crate::claim::slot_position::SlotPosition;
 use crate::config::{Config, Options};
 use crate::error::{self, ProducerFailure};
+use crate::log::claim_copy::ClaimCopy;
 use crate::log::last_claim::{self, PreviousClaim};
 use crate::log::notice;
 use crate::log::properties;
@@ -116,9 +117,9 @@ impl ClaimSteps<'_> {
         claimed: &mut Option<AcknowledgedClaim>,
     ) -> Result<PlacedClaim, ProducerFailure> {
         self.metrics.set_state(ProducerState::Claiming);
-        let writer_config = self.writer_config(preflight, session);
+        let mut writer_config = self.writer_config(preflight, session);
         let mut writer = self.writer(&preflight.topic)?;
-        let placing = self.place(preflight, session, &writer_config, &mut writer, claimed);
+        let placing = self.place(preflight, session, &mut writer_config, &mut writer, claimed);
         let (claim_offset, claim_number, previous_end_lsn) =
             match self.until_shutdown(placing).await {
                 Ok(placed) => placed,
@@ -147,7 +148,7 @@ impl ClaimSteps<'_> {
         &self,
         preflight: &ClaimPreflight,
         session: &WalsenderSession,
-        writer_config: &WriterConfig,
+        writer_config: &mut WriterConfig,
         writer: &mut KafkaWriter,
         claimed: &mut Option<AcknowledgedClaim>,
     ) -> Result<(i64, i64, Lsn), ProducerFailure> {
@@ -162,6 +163,11 @@ impl ClaimSteps<'_> {
         let mut location = position.locate(reader, before, end).await?;
         let slot = &self.config.publisher.slot;
         let claim = self.claimant(preflight, session).claim(rand::random());
+        let copy = ClaimCopy {
+            claim: claim.clone(),
+            rules: None,
+        };
+        writer_config.claim_datum = Some(copy.encode(writer_config)?);
         let claim_offset = record::write_claim(writer_config, writer, claim).await?;
         let claimed = claimed.insert(AcknowledgedClaim {
             number: chain::claim_number(claim_offset, location.highest_claim),

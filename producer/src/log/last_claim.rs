@@ -14,6 +14,7 @@ use walbraid_schemas::{Body, Claim, Incarnation, Stop, StopKind};
 use crate::config::{Config, Kafka, ResumePoint, ResumeSource};
 use crate::error::ProducerFailure;
 use crate::hints::BEGIN_ANEW;
+use crate::log::claim_copy::ClaimCopy;
 use crate::log::reader::{Found, LaneReader};
 use crate::metrics::RetryCause;
 
@@ -32,7 +33,7 @@ pub(crate) struct PreviousClaim {
     pub claim_offset: i64,
     /// The options of that claim.
     pub options_hash: i64,
-    /// The claim itself, unless `setup` wrote the record or retention removed the claim.
+    /// The claim itself, unless `setup` wrote the record or the lane has lost every copy.
     pub claim: Option<Claim>,
     /// Where to ask for the position, if retention has removed every link and heartbeat.
     pub expired: Option<Arc<dyn ResumeSource>>,
@@ -107,7 +108,8 @@ async fn claim_of(
             return Ok(Some(claim));
         }
     }
-    Ok(None)
+    let copy = Box::pin(ClaimCopy::find(reader, newest, start)).await?;
+    Ok(copy.map(|one| one.claim))
 }
 
 /// Reads the subscriber's position. An unreachable subscriber is a temporary failure.
@@ -141,7 +143,9 @@ fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
                 ))
                 .hint(format!(
                     "Start the producer once with \"subscriber.url\" set: it continues if the \
-                     subscriber has read every record. Otherwise: {BEGIN_ANEW}"
+                     subscriber has read every record. Otherwise: {BEGIN_ANEW} If the stream has \
+                     only exports, run \"walbraid setup\" instead, and start the processes. That \
+                     keeps the slot's changes, and the exports start again and mark their tables."
                 ));
         }
         _ => (

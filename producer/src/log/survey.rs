@@ -11,6 +11,7 @@ use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind};
 
 use crate::config::Kafka;
 use crate::error::ProducerFailure;
+use crate::log::claim_copy::ClaimCopy;
 use crate::log::reader::{LaneEnd, LaneReader, LaneWindow, READ_TIMEOUT, SkimmedRecord};
 use crate::log::tail::{WINDOW_GROWTH, WINDOW_RECORDS};
 
@@ -173,7 +174,7 @@ impl PartitionSurvey {
         end(0).filter(|first| (1..layout.lanes).all(|lane| end(lane) == Some(*first)))
     }
 
-    /// The rules of `layout`, unless retention has removed its claims.
+    /// The rules of `layout`, unless retention has removed its claims and their copies.
     pub(crate) async fn rules(
         &self,
         reader: &LaneReader,
@@ -197,7 +198,13 @@ impl PartitionSurvey {
                 return Ok(Some(*rules));
             }
         }
-        Ok(None)
+        let Some(newest) = self.newest(0) else {
+            return Ok(None);
+        };
+        let start = self.windows[0].offsets.start;
+        let copy = Box::pin(ClaimCopy::find(reader, &newest.found, start)).await?;
+        let rules = copy.and_then(|one| one.rules).map(|rules| *rules);
+        Ok(rules.filter(|one| one.fingerprint() == layout.rules_fingerprint))
     }
 }
 

@@ -1,4 +1,5 @@
-//! `status` warns before the topic's retention reaches a reader, also one that is stopped.
+//! `status` warns before the topic's retention reaches a reader, also one that is stopped. A
+//! stream outlives its first records.
 
 mod long {
     use std::io::{Read, Write};
@@ -8,7 +9,10 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
+    use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
     use walbraid_tests::wait::{PATIENCE, until};
+
+    use crate::export::alone;
 
     const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 
@@ -18,7 +22,11 @@ mod long {
             &format!("status warns of {names:?}"),
             PATIENCE,
             async || {
-                let status = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
+                let status = pipeline
+                    .run(&["status", "--json", "--verbose"])
+                    .await
+                    .expect(0)
+                    .stdout;
                 let status: Value = serde_json::from_str(&status).unwrap();
                 let readers = status["retention"]["readers"].as_array()?;
                 let warnings = status["retention"]["warnings"].as_array()?;
@@ -59,6 +67,100 @@ mod long {
         )
         .await;
         page.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn the_slot_and_the_rules_are_known_after_the_claim_has_expired() {
+        for lanes in [1, 2] {
+            let bed = Bed::new().await;
+            bed.both(TABLE).await;
+            let mut config = bed.config();
+            config.set("kafka", "partitions", lanes);
+            let mut pipeline = bed.pipeline_with(&config).await;
+            let publisher = bed.publisher().await;
+            publisher.run("INSERT INTO t VALUES (0)").await;
+            pipeline.catch_up().await;
+            // Every lane gets a heartbeat after a TRUNCATE.
+            for _ in 0..70 {
+                publisher.run("TRUNCATE t").await;
+            }
+            pipeline.catch_up().await;
+            pipeline.producer.take().unwrap().kill().await;
+            publisher.until_free(&bed.name).await;
+            let starts = Vec::from_iter((0..lanes).map(|_| 3));
+            bed.topic.delete_before_each(&starts).await;
+
+            let slot = &bed.name;
+            let twin = format!("{slot}_twin");
+            let copy = format!("SELECT pg_copy_logical_replication_slot('{slot}', '{twin}')");
+            publisher.run(&copy).await;
+            bed.write(config.text("publisher", "slot", &twin), "walbraid");
+            let refusal = pipeline.run(&["produce"]).await.stops(2);
+            assert!(refusal.contains("was written from slot"), "{refusal}");
+            publisher.until_free(&twin).await;
+            let removal = format!("SELECT pg_drop_replication_slot('{twin}')");
+            publisher.run(&removal).await;
+
+            if lanes > 1 {
+                config.text("lanes", "key", "id");
+            }
+            bed.write(config.text("publisher", "slot", slot), "walbraid");
+            pipeline.start_producer();
+            pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
+            publisher.run("INSERT INTO t VALUES (1)").await;
+            pipeline.catch_up().await;
+            bed.assert_equal().await;
+            pipeline.terminate().await;
+        }
+    }
+
+    /// A reverse stream that nobody has started is in this state.
+    #[tokio::test]
+    async fn a_stream_starts_after_its_first_records_have_expired() {
+        for lanes in [1, 2] {
+            let bed = Bed::new().await;
+            bed.both(TABLE).await;
+            let mut config = bed.config();
+            config.set("kafka", "partitions", lanes);
+            let mut pipeline = bed.set_up(&config).await;
+            let starts = Vec::from_iter((0..lanes).map(|_| 1));
+            bed.topic.delete_before_each(&starts).await;
+            bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+            pipeline.start_consumer();
+            pipeline.start_producer();
+            pipeline.catch_up().await;
+            bed.assert_equal().await;
+            pipeline.terminate().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn an_expired_stream_without_a_subscriber_restarts_by_its_hint() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        publisher.run(TABLE).await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        let mut pipeline = bed.set_up(&alone(&bed)).await;
+        let wait = ["wait", "--timeout", "55"];
+        pipeline.start_producer();
+        let exporter = Process::start(&pipeline.config, &["export"]);
+        pipeline.run(&wait).await.expect(0);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+        publisher.until_free(&bed.name).await;
+        bed.topic.empty(0).await;
+        publisher.run("INSERT INTO t VALUES (2)").await;
+        let refusal = pipeline.run(&["produce"]).await.stops(34);
+        assert!(refusal.contains("walbraid setup"), "{refusal}");
+
+        pipeline.run(&["setup"]).await.expect(0);
+        pipeline.start_producer();
+        let mut exporter = Process::start(&pipeline.config, &["export"]);
+        exporter.expect_in_log(event("export_incomplete"));
+        let report = pipeline.run(&wait).await.expect(0).stderr;
+        assert!(report.contains("the export was reset"), "{report}");
+        exporter.terminate().await;
+        pipeline.terminate().await;
     }
 
     #[tokio::test]
@@ -109,7 +211,7 @@ mod long {
         // This also resets retention.ms to the broker's default.
         bed.topic.configure("retention.bytes", "100").await;
         until("status names the size limit", PATIENCE, async || {
-            let text = first.run(&["status"]).await.expect(0).stdout;
+            let text = first.run(&["status", "--verbose"]).await.expect(0).stdout;
             text.contains("topic's retention.bytes").then_some(())
         })
         .await;
