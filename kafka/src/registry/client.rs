@@ -326,9 +326,6 @@ impl RegistryClient {
 
     /// Deletes the topic's subjects and returns their names. The subjects of `tables`, given as
     /// schema and name, are deleted even if the registry does not list them.
-    ///
-    /// The deletion is permanent if the registry allows that, because a provider counts
-    /// soft-deleted schemas against its limit.
     pub async fn remove_subjects(&self, tables: &[(String, String)]) -> Result<Vec<String>, Error> {
         let topic = &self.topic;
         let Subjects {
@@ -349,25 +346,35 @@ impl RegistryClient {
                 .map(|(schema, table)| names::table_subject(topic, schema, table)),
         );
         let mut removed = Vec::new();
-        let mut deletes_permanently = true;
         for subject in subjects {
             let path = format!("subjects/{}", self.segment(&subject));
             let response = self.transport.send(Method::DELETE, &path, None).await;
             if let Some(IgnoredAny) = optional(response, RequestTarget::Removal(&subject))? {
-                removed.push(subject.clone());
+                removed.push(subject);
             }
-            // An interrupted teardown may have done only the soft deletion, which must come first.
-            if deletes_permanently && let Err(error) = self.purge_subject(&subject).await {
-                deletes_permanently = false;
+        }
+        Ok(removed)
+    }
+
+    /// Makes the deletion of the `removed` table subjects permanent if the registry allows that,
+    /// because a provider counts soft-deleted schemas against its limit. The envelope's id stays
+    /// readable: a kept or mirrored topic has copies only of the tables' schemas.
+    #[doc(hidden)]
+    pub async fn purge_table_subjects(&self, removed: &[String]) {
+        let topic = &self.topic;
+        for subject in removed {
+            if names::is_table_subject(topic, subject)
+                && let Err(error) = self.purge_subject(subject).await
+            {
                 tracing::info!(
                     event = "subjects_soft_deleted",
                     "the subjects of topic \"{topic}\" are only soft-deleted, and may still count \
                      against the registry's limit ({})",
                     error.stop.message
                 );
+                return;
             }
         }
-        Ok(removed)
     }
 
     /// Deletes a soft-deleted subject permanently.

@@ -22,6 +22,14 @@ const READ_ONLY_HINT: &str = "Set the mode of the subject or the registry to REA
 
 /// The error code with which Confluent Cloud's status 422 means "Schema Limit Exceeded".
 const LIMIT_EXCEEDED: u64 = 403;
+/// The API defines no code for a full registry, so its message counts too.
+const LIMIT_PHRASES: [&str; 5] = [
+    "schema limit",
+    "subject limit",
+    "maximum number of schemas",
+    "maximum number of subjects",
+    "quota exceeded",
+];
 /// The API's error code for a write in the mode READONLY or IMPORT.
 const NOT_PERMITTED: u64 = 42_205;
 
@@ -71,16 +79,16 @@ impl RegistryFault {
     fn explain_blocked_write(&self, subject: &str) -> Option<Stop> {
         let Self::Status {
             status: StatusCode::UNPROCESSABLE_ENTITY,
-            error_code: Some(code),
+            error_code,
             message,
             ..
         } = self
         else {
             return None;
         };
-        let (state, hint) = match *code {
-            LIMIT_EXCEEDED => ("full", FULL_HINT),
-            NOT_PERMITTED => ("read-only", READ_ONLY_HINT),
+        let (state, hint) = match *error_code {
+            Some(NOT_PERMITTED) => ("read-only", READ_ONLY_HINT),
+            code if code == Some(LIMIT_EXCEEDED) || reports_limit(message) => ("full", FULL_HINT),
             _ => return None,
         };
         let problem = format!("schema registry is {state}: cannot change subject \"{subject}\"");
@@ -149,6 +157,13 @@ impl RegistryFault {
             }
         }
     }
+}
+
+/// Whether a message says that the registry is full. A quoted schema or name does not count.
+fn reports_limit(message: &str) -> bool {
+    let unquoted = message.split(['{', '"', '\'']).next().unwrap_or_default();
+    let text = unquoted.to_lowercase();
+    LIMIT_PHRASES.iter().any(|phrase| text.contains(*phrase))
 }
 
 fn quote_response(message: &str) -> String {
@@ -257,6 +272,27 @@ mod tests {
             let error = fault.classify(RequestTarget::Subject("s"));
             assert!(error.stop.message.contains(expected), "{}", error.stop);
             assert_eq!(error.is_temporary, is_temporary, "{}", error.stop);
+        }
+    }
+
+    #[test]
+    fn a_full_registry_is_also_recognized_by_its_message() {
+        for (message, is_full) in [
+            ("Schema Limit Exceeded; error code: 403", true),
+            ("Reached the maximum number of schemas", true),
+            ("Schema size limit exceeded", false),
+            (r#"Invalid schema {"doc":"schema limit"}"#, false),
+        ] {
+            for error_code in [None, Some(422), Some(42_201)] {
+                let fault = RegistryFault::Status {
+                    status: StatusCode::UNPROCESSABLE_ENTITY,
+                    error_code,
+                    message: message.to_owned(),
+                    retry_after: None,
+                };
+                let error = fault.classify(RequestTarget::Subject("s"));
+                assert_eq!(error.is_temporary, is_full, "{message} {error_code:?}");
+            }
         }
     }
 

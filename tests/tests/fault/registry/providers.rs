@@ -79,20 +79,32 @@ mod long {
     #[tokio::test]
     async fn teardown_needs_no_paging_and_deletes_permanently_if_it_may() {
         let stack = Stack::with_empty_registry().await;
-        let bed = Bed::on(stack).await.unwatched("nothing runs");
+        let bed = Bed::on(stack)
+            .await
+            .unwatched("only the teardown meets a fault");
         bed.both(TABLE).await;
         let url = &bed.stack.addresses.registry_url;
         let registry = Front::of(url).await;
         let mut config = bed.config();
         config.text("registry", "url", &registry.url);
-        for (path, status, remaining) in [("offset=", 400, 0), ("permanent=true", 403, 1)] {
-            let pipeline = bed.set_up(&config).await;
+        let envelope = format!("{}-value", bed.topic.name);
+        let table = format!("{}.public.t", bed.topic.name);
+        let publisher = bed.publisher().await;
+        for (path, status, remains) in [("offset=", 400, false), ("permanent=true", 403, true)] {
+            let mut pipeline = bed.pipeline_with(&config).await;
+            publisher
+                .run(&format!("INSERT INTO t VALUES ({status})"))
+                .await;
+            pipeline.catch_up().await;
+            pipeline.terminate().await;
+            publisher.until_free(&bed.name).await;
             registry.refuse("", path, status);
             let report = pipeline.run(&["teardown", "--yes"]).await.expect(0).stdout;
             registry.refused(1).await;
             assert!(report.contains("removed subject"), "{report}");
             let subjects = list_subjects(url, &bed.topic.name).await;
-            assert_eq!(subjects.len(), remaining, "{path}: {subjects:?}");
+            assert_eq!(subjects.contains(&table), remains, "{path}: {subjects:?}");
+            assert!(subjects.contains(&envelope), "{path}: {subjects:?}");
         }
     }
 
