@@ -191,7 +191,7 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     copies::check(config, set_up, has_kafka, findings).await;
     let tables = Box::pin(export::check(config, has_kafka, findings)).await;
     if has_kafka {
-        let of_topics = Box::pin(access::check_topics(config, &tables)).await;
+        let of_topics = Box::pin(access::check_topics(config, set_up, &tables)).await;
         if !has_topic && of_topics.iter().any(|one| one.stop().is_some()) {
             // That finding promises that setup creates the topic.
             findings.retain(|one| one.check != Some(CheckId::Topic) || one.stop().is_some());

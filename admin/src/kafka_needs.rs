@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use walbraid_debezium::{MessageEncoder, ROUTE_VARIABLE, topic_name};
 use walbraid_export::ExportConfig;
-use walbraid_kafka::client::AclOperation::{self, DescribeConfigs, Read, Write};
+use walbraid_kafka::client::AclOperation::{self, Describe, DescribeConfigs, Read, Write};
 use walbraid_kafka::topic::TopicSpec;
 use walbraid_producer::log::topic::specify_main_topic;
 use walbraid_schemas::inventory::TableName;
@@ -132,6 +132,9 @@ impl KafkaNeeds {
         });
         if config.sides.subscriber {
             needs.add_acl(AclResource::Group, config.consumer.group_id(), &[Read]);
+        } else if config.export.is_none() {
+            // Without the subscriber's database, `status` finds its position in the group.
+            needs.add_acl(AclResource::Group, config.consumer.group_id(), &[Describe]);
         }
         if let Some(export) = &config.export {
             needs.add_topics(NeededTopics {
@@ -221,6 +224,13 @@ impl KafkaNeeds {
         };
         if !self.acls.contains(&acl) {
             self.acls.push(acl);
+        }
+    }
+
+    /// After setup, a stream runs without its list of subscribers.
+    pub(crate) fn postpone_roster(&mut self) {
+        for topics in &mut self.topics {
+            topics.is_due &= topics.role != TopicRole::Roster;
         }
     }
 

@@ -13,13 +13,21 @@ use crate::copies::copy_targets;
 use crate::export::list_tables;
 use crate::kafka_needs::findings::{SUBJECT, TestedStream};
 use crate::kafka_needs::{KafkaNeeds, derive_reverse};
+use crate::subscriber::SetUp;
 use crate::text::append_sentence;
 use crate::text::warnings::unchecked;
 
 /// Tests the stream's topics, and those of the way back if `init` has prepared one.
-pub(super) async fn check_topics(config: &Config, tables: &[TableName]) -> Vec<Finding> {
+pub(super) async fn check_topics(
+    config: &Config,
+    set_up: SetUp,
+    tables: &[TableName],
+) -> Vec<Finding> {
     let tested = async {
-        let needs = KafkaNeeds::list(config, tables);
+        let mut needs = KafkaNeeds::list(config, tables);
+        if set_up == SetUp::Yes {
+            needs.postpone_roster();
+        }
         let mut findings = needs.test_topics(config, TestedStream::Configured).await?;
         if config.init.is_reversible
             && let Some(reverse) = derive_reverse(config)

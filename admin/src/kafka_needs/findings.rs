@@ -1,5 +1,6 @@
 //! Tests the list. A topic must exist with its ACLs, or the user must be able to create it.
 
+use futures_util::future::join_all;
 use rdkafka::error::RDKafkaErrorCode;
 use walbraid_kafka::client::AclOperation;
 use walbraid_kafka::topic::{TopicAvailability, TopicInspector, TopicRefusal, may_join};
@@ -13,6 +14,8 @@ use crate::text::warnings::warn_of;
 
 pub(crate) const SUBJECT: &str = "kafka: topics and ACLs";
 const SEE_LIST: &str = "\"walbraid init --print-kafka\" prints the whole list.";
+const ROSTER_WITHOUT_REGISTRY: &str = " Without a schema registry, teardown and the end of a \
+    switch need this ACL, even if the topic does not exist.";
 
 /// The stream whose topics are tested.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -33,14 +36,17 @@ impl KafkaNeeds {
         stream: TestedStream,
     ) -> Result<Vec<Finding>, Stop> {
         let inspector = TopicInspector::new(&config.producer.kafka.properties)?;
-        let mut findings = Vec::new();
+        let mut requests = Vec::new();
         for topics in &self.topics {
-            let found = inspector
-                .examine_topics(&topics.names, &topics.spec)
-                .await?;
+            requests.push(inspector.examine_topics(&topics.names, &topics.spec));
+        }
+        let responses = join_all(requests).await;
+        let mut findings = Vec::new();
+        for (topics, found) in self.topics.iter().zip(responses) {
+            let found = found?;
             for name in &topics.names {
                 if let Some(availability) = found.get(name) {
-                    findings.extend(topics.judge(name, availability, stream));
+                    findings.extend(topics.judge(config, name, availability, stream));
                 }
             }
         }
@@ -51,7 +57,7 @@ impl KafkaNeeds {
     pub(crate) async fn test_groups(&self, config: &Config) -> Result<Vec<Finding>, Stop> {
         let mut findings = Vec::new();
         for acl in &self.acls {
-            if acl.resource != AclResource::Group {
+            if acl.resource != AclResource::Group || !acl.operations.contains(&AclOperation::Read) {
                 continue;
             }
             let kafka = config.consumer.kafka.clone();
@@ -70,6 +76,7 @@ impl KafkaNeeds {
 impl NeededTopics {
     pub(super) fn judge(
         &self,
+        config: &Config,
         name: &str,
         availability: &TopicAvailability,
         stream: TestedStream,
@@ -103,19 +110,15 @@ impl NeededTopics {
                 ("topics lack ACLs", describe_denial("topic", name, &lacking))
             }
         };
-        let urgency = match stream {
-            TestedStream::Planned => Some(" Only \"cutover --reverse\" needs it."),
-            _ if !self.is_due => Some(" The stream can start without it."),
-            _ => None,
-        };
+        let (is_error, reason) = self.rate_problem(config, availability, stream);
         let stop = stop.detail(format!(
-            "The topic is for {}.{}",
-            self.role.describe(),
-            urgency.unwrap_or_default()
+            "The topic is for {}.{reason}",
+            self.role.describe()
         ));
-        let finding = match urgency {
-            Some(_) => warn_of(SUBJECT, stop),
-            None => Finding::error(SUBJECT, stop),
+        let finding = if is_error {
+            Finding::error(SUBJECT, stop)
+        } else {
+            warn_of(SUBJECT, stop)
         };
         // Only these can be many, and a group does not show every name.
         Some(if self.role == TopicRole::Events {
@@ -123,6 +126,35 @@ impl NeededTopics {
         } else {
             finding
         })
+    }
+
+    /// Whether a topic's problem is an error, and a sentence that says why.
+    fn rate_problem(
+        &self,
+        config: &Config,
+        availability: &TopicAvailability,
+        stream: TestedStream,
+    ) -> (bool, &'static str) {
+        // The user of a single process runs neither setup nor teardown.
+        let can_set_up =
+            config.sides.publisher && (config.sides.subscriber || config.export.is_some());
+        let is_missing = matches!(availability, TopicAvailability::Refused(_));
+        let is_unreadable = match availability {
+            TopicAvailability::Hidden => true,
+            TopicAvailability::Present(Some(granted)) => !granted.contains(&AclOperation::Read),
+            _ => false,
+        };
+        if stream == TestedStream::Planned {
+            (false, " Only \"cutover --reverse\" needs it.")
+        } else if self.role == TopicRole::Roster && is_unreadable && !config.has_registry() {
+            (can_set_up, ROSTER_WITHOUT_REGISTRY)
+        } else if !self.is_due {
+            (false, " The stream can start without it.")
+        } else if is_missing && !can_set_up && self.role != TopicRole::Events {
+            (false, " Setup may create it as another user.")
+        } else {
+            (true, "")
+        }
     }
 
     fn describe_refusal(&self, name: &str, refusal: &TopicRefusal) -> Stop {

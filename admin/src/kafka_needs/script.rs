@@ -17,10 +17,13 @@ const RESOURCE_NAME_BYTES_MAX: usize = 46;
 
 const HEADER: &str = "\
 # The topics and ACLs that walbraid needs. See \"walbraid help managed-kafka\".
-# Read and Write imply Describe. Brokers before 2.8 also need IdempotentWrite on the cluster.";
+# Read and Write imply Describe. Brokers before 2.8 also need IdempotentWrite on the cluster.
+# To watch further readers, status needs Describe on their groups, or Read on an export's state.";
 const COMMANDS_USAGE: &str =
     "# Usage: sh -e FILE --bootstrap-server HOST:PORT [--command-config ADMIN.properties]";
-const STRIMZI_USAGE: &str = "# Replace my-cluster with the name of your Kafka resource.";
+const STRIMZI_USAGE: &str = "\
+# Replace my-cluster with the name of your Kafka resource.
+# Before Strimzi 0.49, the apiVersion is kafka.strimzi.io/v1beta2.";
 const UNLISTED_TABLES: &str =
     "# INCOMPLETE: each exported table also needs a topic, but the publisher listed no tables.";
 
@@ -122,6 +125,7 @@ pub(super) fn spell_operation(operation: AclOperation) -> &'static str {
     match operation {
         AclOperation::Read => "Read",
         AclOperation::Write => "Write",
+        AclOperation::Describe => "Describe",
         AclOperation::DescribeConfigs => "DescribeConfigs",
     }
 }
@@ -166,7 +170,7 @@ pub(super) fn name_resource(topic: &str) -> String {
 fn start_resource(kind: &str, name: &str) -> String {
     format!(
         "---
-apiVersion: kafka.strimzi.io/v1beta2
+apiVersion: kafka.strimzi.io/v1
 kind: {kind}
 metadata:
   name: {}

@@ -144,7 +144,8 @@ fn a_name_stays_text_in_both_formats() {
 
 #[test]
 fn only_a_topic_that_is_needed_now_fails_the_test() {
-    let needs = KafkaNeeds::list(&configure(REPLICA, "snapshot.mode=initial"), &[]);
+    let config = configure(REPLICA, "snapshot.mode=initial");
+    let needs = KafkaNeeds::list(&config, &[]);
     for (name, availability, stream, level) in [
         ("m", Creatable, Rehearsed, None),
         ("m", Hidden, Configured, None),
@@ -166,11 +167,87 @@ fn only_a_topic_that_is_needed_now_fails_the_test() {
         ("m.subscribers", Hidden, Rehearsed, Some("warning")),
     ] {
         let topics = needs.topics.iter().find(|one| one.names == [name]).unwrap();
-        let finding = topics.judge(name, &availability, stream);
+        let finding = topics.judge(&config, name, &availability, stream);
         assert_eq!(
             finding.map(|one| one.level()),
             level,
             "{name} {availability:?} {stream:?}"
         );
     }
+}
+
+#[test]
+fn an_unreadable_roster_fails_only_if_setup_or_teardown_depends_on_it() {
+    for (traits, availability, level) in [
+        ("", Hidden, "warning"),
+        ("clone", Hidden, "error"),
+        ("clone running", Hidden, "warning"),
+        ("no-registry running", Hidden, "error"),
+        ("no-registry", Present(Some(vec![Write])), "error"),
+        ("no-registry", Present(Some(vec![Read])), "warning"),
+        ("no-registry consumer", Hidden, "warning"),
+    ] {
+        let mut config = configure(REPLICA, "");
+        config.init.is_clone = traits.contains("clone");
+        config.sides.publisher = !traits.contains("consumer");
+        if traits.contains("no-registry") {
+            config.producer.registry.urls.clear();
+        }
+        let mut needs = KafkaNeeds::list(&config, &[]);
+        if traits.contains("running") {
+            needs.postpone_roster();
+        }
+        let roster = needs
+            .topics
+            .iter()
+            .find(|one| one.role == TopicRole::Roster)
+            .unwrap();
+        let finding = roster.judge(&config, "m.subscribers", &availability, Configured);
+        assert_eq!(finding.unwrap().level(), level, "{traits} {availability:?}");
+    }
+}
+
+#[test]
+fn a_producer_may_only_describe_the_group() {
+    let mut config = configure(REPLICA, "");
+    config.sides.subscriber = false;
+    let text = write_list(&config, &[], KafkaListFormat::Commands);
+    assert!(text.contains("--operation Describe --group"), "{text}");
+    assert!(!text.contains("--operation Read --group"), "{text}");
+}
+
+#[test]
+fn the_resources_have_the_fields_that_strimzi_defines() {
+    let expected = r#"
+---
+apiVersion: kafka.strimzi.io/v1
+kind: KafkaTopic
+metadata:
+  name: "m.subscribers"
+  labels:
+    strimzi.io/cluster: my-cluster
+spec:
+  topicName: "m.subscribers"
+  partitions: 1
+  replicas: 3
+  config:
+    cleanup.policy: "compact"
+---
+apiVersion: kafka.strimzi.io/v1
+kind: KafkaUser
+metadata:
+  name: "walbraid"
+  labels:
+    strimzi.io/cluster: my-cluster
+spec:
+  authorization:
+    type: simple
+    acls:
+      # The stream
+      - resource: {type: topic, patternType: literal, name: "m"}
+        operations: [Read, Write, DescribeConfigs]
+"#;
+    let config = configure(REPLICA, "kafka.replication_factor=3");
+    let text = write_list(&config, &[], KafkaListFormat::Strimzi);
+    assert!(text.contains(expected), "{text}");
 }

@@ -321,6 +321,8 @@ pub enum AclOperation {
     Read,
     /// Producing records, or using a transactional id.
     Write,
+    /// Reading a group's offsets.
+    Describe,
     /// Reading a topic's settings.
     DescribeConfigs,
 }
@@ -423,6 +425,7 @@ unsafe fn read_operations(
     let known = granted.iter().filter_map(|operation| match operation {
         Native::RD_KAFKA_ACL_OPERATION_READ => Some(AclOperation::Read),
         Native::RD_KAFKA_ACL_OPERATION_WRITE => Some(AclOperation::Write),
+        Native::RD_KAFKA_ACL_OPERATION_DESCRIBE => Some(AclOperation::Describe),
         Native::RD_KAFKA_ACL_OPERATION_DESCRIBE_CONFIGS => Some(AclOperation::DescribeConfigs),
         _ => None,
     });
