@@ -316,6 +316,10 @@ async fn remove_shared(
         };
         tables.push((SHARED.0.to_owned(), SHARED.1.to_owned()));
         let subjects = registry.remove_subjects(&tables).await?;
+        // Without records, the subjects may serve a topic of that name on another cluster.
+        if whose == TopicOwnership::Own {
+            registry.purge_table_subjects(&subjects).await;
+        }
         let named = subjects
             .into_iter()
             .map(|name| format!("subject \"{name}\""));

@@ -100,11 +100,13 @@ async fn follow_stream(
 ) -> Result<(), Stop> {
     metrics.set_delay(options.delay);
     let (config, options) = (Arc::new(config), Arc::new(options));
-    while let Some(known) = prepare(&config, &options.schema_map, &shutdown).await? {
-        let generation = known.generation;
+    loop {
         let mut fitted = Config::clone(&config);
-        let adopted = adopt_topic_codec(&mut fitted.kafka.properties, &config.kafka.topic);
-        shutdown.run_until_cancelled(adopted).await;
+        let setup = Box::pin(prepare(&config, &options.schema_map, &shutdown));
+        let setup = adopt_topic_codec(&mut fitted.kafka.properties, &config.kafka.topic, setup);
+        let setup = shutdown.run_until_cancelled(setup).await.transpose()?;
+        let Some(known) = setup.flatten() else { break };
+        let generation = known.generation;
         let shared = Arc::new(fitted);
         let options = Arc::clone(&options);
         let Err(stop) = consume(shared, options, known, &metrics, &shutdown).await else {

@@ -30,8 +30,7 @@ pub(crate) use self::changes::{find_known_key, follow_row, follow_schema_change,
 use self::comparison::{compare_columns, compare_members};
 pub(crate) use self::former_names::check_former_name;
 use self::former_names::note_former_names;
-use self::hold::mark_after_events;
-pub(crate) use self::hold::{hold_tables, release_tables};
+pub(crate) use self::hold::{hold_tables, mark_after_events, release_tables};
 pub(crate) use self::inherited_columns::follow_inherited_columns;
 pub(crate) use self::rebase::rebase_state;
 use self::renames::compare_unlisted_sources;

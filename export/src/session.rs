@@ -97,7 +97,7 @@ impl<'a> ExportSession<'a> {
             }
             if self.context.shutdown.is_cancelled() {
                 self.commit().await?;
-                Box::pin(self.writer.commit_topic_ends()).await?;
+                Box::pin(self.writer.commit_topic_ends()).await;
                 return Ok(SessionEnd::Shutdown);
             }
             let factor = if is_idle { 1 } else { BACKLOG_FACTOR };

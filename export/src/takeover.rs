@@ -17,7 +17,7 @@ use crate::producer::TransactionalProducer;
 use crate::session::ExportSession;
 use crate::state::{ExportProgress, ExportState, follow_requests};
 use crate::state_topic::StateReader;
-use crate::writer::ExportWriter;
+use crate::writer::{ExportWriter, read_clock_us};
 
 /// How long a new export waits for the producer's inventory before it reports that.
 const INVENTORY_WAIT: Duration = Duration::from_secs(60);
@@ -189,6 +189,7 @@ async fn start_outbox(
         (progress.position, progress.exported_lsn) = (position.to_json(), position.end_lsn());
     }
     let exported_lsn = earlier.map(|one| one.exported_lsn.max(one.outbox_lsn.unwrap_or_default()));
+    progress.started_at_ms = Some(read_clock_us() / 1000);
     progress.outbox_lsn = exported_lsn.max(Some(position.end_lsn()));
     Ok(position)
 }

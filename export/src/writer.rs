@@ -384,22 +384,25 @@ impl<'a> ExportWriter<'a> {
     }
 
     /// Stores the ends by which a mirror of the topics is checked. Call it after the last commit.
-    pub(crate) async fn commit_topic_ends(&mut self) -> Result<(), Failure> {
-        // A commit returns before its events are readable, but the next one waits for that.
-        self.commit().await?;
+    /// A failure costs only marks on a mirror, so it does not fail the stop.
+    pub(crate) async fn commit_topic_ends(&mut self) {
         let limit = Duration::from_millis(self.config.source.shutdown_timeout_ms / 2);
-        let recording = self.output.factory.topics.record_ends(&mut self.state);
-        let cause = match tokio::time::timeout(limit, recording).await {
-            Ok(recorded) => recorded.err().map(|failure| failure.into_stop().message),
-            Err(_) => Some("the time ran out, and the next stop continues".to_owned()),
+        let recording = async {
+            // A commit returns before its events are readable, but the next one waits for that.
+            self.commit().await?;
+            let topics = &mut self.output.factory.topics;
+            let omitted = topics.record_ends(&mut self.state).await?;
+            self.commit().await.map(|()| omitted)
         };
-        if let Some(cause) = cause {
-            tracing::info!(
-                event = "export_ends_unrecorded",
-                "a mirror would be marked, because not all event topics were read: {cause}"
-            );
-        }
-        self.commit().await
+        let cause = match tokio::time::timeout(limit, recording).await {
+            Ok(Ok(0)) => return,
+            Ok(Err(failure)) => failure.into_stop().message,
+            _ => "\"consumer.shutdown_timeout_ms\" is too short for that".to_owned(),
+        };
+        tracing::info!(
+            event = "export_ends_unrecorded",
+            "a mirror would get marks, because not all event topics were read: {cause}"
+        );
     }
 
     /// Commits the written events together with the state.

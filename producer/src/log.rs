@@ -1,6 +1,7 @@
 //! Reads and writes the topic, and registers schemas.
 
 pub(crate) mod backlog;
+pub(crate) mod claim_copy;
 pub(crate) mod distance;
 pub(crate) mod earlier_copies;
 pub(crate) mod earlier_ids;

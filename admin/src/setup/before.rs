@@ -3,6 +3,7 @@
 //! Owns the refusals that can be known beforehand: of the subscriber, the registry, the slot's name
 //! and the topic. Makes nothing. What changes between the look and the making is found again there.
 
+use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_schemas::finding::{Finding, Statement};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
@@ -15,6 +16,7 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::publisher::relations::fate::GapCause;
 use crate::publisher::relations::gaps::RowGap;
+use crate::recovery::emptying::advise_reuse;
 use crate::schema_map::SchemaMapSurvey;
 use crate::session::Session;
 use crate::startup::same_database;
@@ -147,7 +149,7 @@ impl SetupRun<'_> {
         }
         match reader::inspect(kafka).await?.newest {
             Some(newest) if newest.envelope.incarnation != incarnation => {
-                Err(foreign_log(&kafka.topic, newest.envelope.incarnation))
+                Err(foreign_log(kafka, newest.envelope.incarnation))
             }
             _ => Ok(()),
         }
@@ -182,11 +184,14 @@ pub(super) fn report_warning(operator: &dyn Operator, warning: &Finding) {
 }
 
 /// The topic is another stream's.
-pub(super) fn foreign_log(topic: &str, incarnation: Incarnation) -> Stop {
-    let message = format!("topic \"{topic}\" holds records of another stream");
+pub(super) fn foreign_log(kafka: &Kafka, incarnation: Incarnation) -> Stop {
+    let message = format!("topic \"{}\" holds records of another stream", kafka.topic);
     Stop::new(StopKind::TopicMismatch, message)
         .detail(format!(
             "Its newest record belongs to incarnation {incarnation}."
         ))
-        .hint("Set \"kafka.topic\" to another topic, or delete this one if nothing reads it.")
+        .hint(format!(
+            "{} Or set \"kafka.topic\" to another topic.",
+            advise_reuse(kafka)
+        ))
 }

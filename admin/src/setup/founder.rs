@@ -69,7 +69,7 @@ impl SourceSetup<'_> {
                 missing.map(|()| None)
             }
             (None, Some(newest)) => Err(before::foreign_log(
-                &producer.kafka.topic,
+                &producer.kafka,
                 newest.envelope.incarnation,
             )),
             (Some(slot), Some(_)) => self.identify_stream(&slot, own.is_some()).await.map(Some),

@@ -116,7 +116,7 @@ impl SourceSetup<'_> {
             Some(found) if found.envelope.incarnation == incarnation => true,
             Some(found) => {
                 return Err(before::foreign_log(
-                    &config.kafka.topic,
+                    &config.kafka,
                     found.envelope.incarnation,
                 ));
             }

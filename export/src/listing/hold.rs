@@ -62,7 +62,7 @@ pub(crate) fn release_tables(state: &mut ExportState) -> bool {
 
 /// Marks a table once its events have reached the main reader's position. Readers that were emptied
 /// for an earlier mark would still get the events that it is about.
-pub(super) fn mark_after_events(state: &mut ExportState, table: &TableName, reason: &str) {
+pub(crate) fn mark_after_events(state: &mut ExportState, table: &TableName, reason: &str) {
     match &mut state.change_table(table).hold {
         Some(hold) => _ = hold.mark.get_or_insert_with(|| reason.to_owned()),
         None => mark_table(state, table, reason),

@@ -36,6 +36,9 @@ pub(crate) struct ExportProgress {
     /// The progress of the held tables, which the other fields do not cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replay: Option<Box<Self>>,
+    /// When an export with an outbox or messages began, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) started_at_ms: Option<i64>,
     /// The id of the topic to which this record was written. A mirror has another.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) state_topic_id: Option<String>,

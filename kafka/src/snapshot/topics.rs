@@ -157,6 +157,22 @@ impl SideTopics {
         .await
     }
 
+    /// Whether the ACLs let [`Self::empty_main_topic`] succeed. To find out, it deletes the records
+    /// before the first one.
+    #[doc(hidden)]
+    pub async fn may_empty_main_topic(&self) -> Result<bool, Error> {
+        let held = Writer::for_control(self)?.offsets_of(&self.main).await?;
+        if held.iter().all(|range| range.is_empty()) {
+            return Ok(true);
+        }
+        let starts = Vec::from_iter(held.iter().map(|range| Offset::Offset(range.start)));
+        let admin = SideTopicAdmin::new(&self.config)?;
+        match delete_records(&admin, &self.main, &starts).await {
+            Err(error) if error.stop.kind == StopKind::KafkaAuthorization => Ok(false),
+            outcome => outcome.map(|()| true),
+        }
+    }
+
     /// Deletes all records of the main topic, for a new incarnation. Its settings remain.
     pub async fn empty_main_topic(&self) -> Result<(), Error> {
         let held = Writer::for_control(self)?.offsets_of(&self.main).await?;

@@ -178,11 +178,11 @@ mod tests {
             (
                 &main,
                 "max",
-                "cleanup.policy=delete retention.bytes=-1 retention.ms=7",
+                "cleanup.policy=delete compression.type=producer retention.bytes=-1 retention.ms=7",
             ),
             (
                 &main,
-                "retention.bytes",
+                "retention.bytes compression",
                 "cleanup.policy=delete max.message.bytes=9 retention.ms=7",
             ),
             (

@@ -68,7 +68,9 @@ impl TopicSpec {
         let spec = Self::new(partitions, replicas)
             .with(SettingNeed::Required, "cleanup.policy", "delete")
             .with(SettingNeed::Required, "retention.ms", retention_ms)
-            .with(SettingNeed::Preferred, "retention.bytes", -1);
+            .with(SettingNeed::Preferred, "retention.bytes", -1)
+            // The brokers' own codec can expand a fetch far more than the producer's.
+            .with(SettingNeed::Optional, "compression.type", "producer");
         match message_bytes {
             Some(bytes) => spec.with(SettingNeed::Optional, "max.message.bytes", bytes),
             None => spec,
@@ -90,6 +92,8 @@ impl TopicSpec {
     pub fn for_control(settings: &SnapshotSettings, replicas: i32) -> Self {
         let mut spec = Self::for_snapshot(settings, replicas);
         spec.partitions = 1;
+        spec.settings
+            .retain(|(_, key, _)| *key != "compression.type");
         spec.with(SettingNeed::Optional, "retention.ms", -1)
     }
 

@@ -161,6 +161,10 @@ impl LaneReader {
         })
     }
 
+    pub(super) fn lane(&self) -> i32 {
+        self.lane
+    }
+
     /// Sets how long Kafka has for each response.
     pub(crate) fn within(mut self, patience: Duration) -> LaneReader {
         self.patience = patience;

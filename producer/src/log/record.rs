@@ -40,6 +40,8 @@ pub(crate) struct WriterConfig {
     pub stall_warning: Duration,
     /// `None` for a single lane, which is written in envelope version 1.
     pub layout: Option<Layout>,
+    /// The encoded claim, which later records repeat.
+    pub claim_datum: Option<Vec<u8>>,
 }
 
 /// A record and its lane.
@@ -82,6 +84,7 @@ impl WriterConfig {
             heartbeat_idle_interval_ms: intervals.heartbeat_idle_interval_ms,
             retention_ms: None,
             layout: None,
+            claim_datum: None,
             stall_warning: Duration::from_millis(intervals.stall_warning_ms),
         }
     }

@@ -25,6 +25,7 @@ use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind, headers};
 
 use crate::error::{self, ProducerFailure};
+use crate::log::claim_copy::ClaimCopySchedule;
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
 use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord};
 use crate::log::reader::LaneReader;
@@ -82,6 +83,7 @@ pub(crate) struct ClaimedLanes {
     started: Instant,
     stall: StallDetector,
     slow_link: SlowLinkDetector,
+    claim_copies: ClaimCopySchedule,
     buffer: Vec<u8>,
     /// Held of the message that parts are made of.
     beside_bytes: usize,
@@ -154,6 +156,7 @@ impl ClaimedLanes {
             lanes: (0..).zip(lanes).map(lane).collect(),
             key: headers::key(&config.stream, config.identity.incarnation),
             slow_link: SlowLinkDetector::new(record_bytes_max, writer.batch_bytes_max()),
+            claim_copies: ClaimCopySchedule::new(record_bytes_max, config.retention_ms),
             config,
             writer,
             reader,
@@ -499,10 +502,7 @@ impl ClaimedLanes {
     ) -> Result<(), ProducerFailure> {
         let lane = addressed.lane as usize;
         record::fill(&mut self.buffer, self.config.envelope_schema_id, addressed)?;
-        let extra = match header {
-            Some((key, value)) => vec![(key.to_owned(), value)],
-            None => self.take_copies(addressed),
-        };
+        let extra = self.take_headers(addressed, header);
         let extra_bytes: usize = extra.iter().map(|(_, value)| value.len()).sum();
         let headers = record::headers_of(addressed);
         let headers = extra.iter().fold(headers, |all, (key, value)| {

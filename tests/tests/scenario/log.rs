@@ -81,6 +81,7 @@ async fn an_independent_reader_reads_every_record_and_every_row() {
         let headers = record.headers().unwrap().iter();
         let fixed = headers.filter(|header| !header.key.starts_with("walbraid.schema."));
         let fixed = fixed.filter(|header| header.key != "walbraid.inventory");
+        let fixed = fixed.filter(|header| header.key != "walbraid.claim");
         assert_eq!(fixed.count(), 5);
     }
     let registry = bed.stack.addresses.registry_url.clone();

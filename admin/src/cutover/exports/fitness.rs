@@ -18,10 +18,12 @@ use crate::cutover::{APPLICATION, CutoverProcedure};
 use crate::export::{describe_end, require_export, require_state, roster_id};
 use crate::publisher::capture::{self, CaptureDefect};
 use crate::publisher::whole_rows::WholeRowRule;
+use crate::recovery::emptying::advise_reuse;
 use crate::session::{self, OrStop, Session};
 use crate::startup::same_database;
 use crate::stream_slot;
 use crate::subscriber::fan_out;
+use crate::text::append_sentence;
 
 /// The conversion to JSON lets this run on PostgreSQL 14, which has no filters.
 const PUBLISHED_FORMS: &str = "
@@ -162,11 +164,16 @@ impl ExportMove {
         let has_foreign_slot = !roster.iter().any(|one| one.id == id && !one.has_left)
             && new.inspect_slot(slot).await?.is_some()
             && !stream_slot::is_adoptable(config, new).await?;
-        if has_foreign_slot || has_records(config).await? || is_live(config).await? {
+        let is_written = has_records(config).await?;
+        if has_foreign_slot || is_written || is_live(config).await? {
             let topic = &config.producer.kafka.topic;
             let message = format!("slot \"{slot}\" or topic \"{topic}\" is in use");
-            return Err(Stop::new(StopKind::Usage, message)
-                .hint("First tear down the stream that has them, with its own configuration."));
+            let mut stop = Stop::new(StopKind::Usage, message)
+                .hint("First tear down the stream that has them, with its own configuration.");
+            if is_written {
+                append_sentence(&mut stop.hint, &advise_reuse(&config.producer.kafka));
+            }
+            return Err(stop);
         }
         if self.file.exists() && !self.file.replaces_earlier {
             let message = format!("file \"{}\" exists", self.file.path.display());

@@ -212,7 +212,11 @@ impl TransactionReader {
     ) -> Result<Option<(Self, Layout)>, Failure> {
         let topic = config.kafka.topic.clone();
         let mut clients = build_clients(config);
-        let partitions = Reader::open(&clients, &topic, 0)?.partitions().await?;
+        let probe = Reader::open(&clients, &topic, 0)?;
+        let request = Box::pin(async move { probe.partitions().await });
+        let partitions =
+            walbraid_kafka::client::adopt_topic_codec(&mut clients.properties, &topic, request)
+                .await?;
         if partitions == 0 {
             let stop = Stop::new(
                 StopKind::TopicMissing,
@@ -222,7 +226,6 @@ impl TransactionReader {
                 stop.hint("Check \"kafka.topic\", or run walbraid setup."),
             ));
         }
-        walbraid_kafka::client::adopt_topic_codec(&mut clients.properties, &topic).await;
         let Some(newest) = PartitionReader::open(&clients, &topic, 0)
             .await?
             .newest()

@@ -1,4 +1,4 @@
-//! Writes the schema copies of all lanes.
+//! Writes the schema copies of all lanes, and the copies of the claim.
 //!
 //! Without a registry, repeated copies get heartbeats of their own, which cover no new WAL. Like
 //! all heartbeats, they are written between links. A first copy never follows the part that needs
@@ -140,8 +140,28 @@ impl ClaimedLanes {
         Ok(())
     }
 
+    /// The additional headers for the record whose payload is in the buffer.
+    pub(super) fn take_headers(
+        &mut self,
+        record: &AddressedRecord,
+        header: Option<(&str, Vec<u8>)>,
+    ) -> Vec<(String, Vec<u8>)> {
+        let mut headers = match header {
+            Some((key, value)) => vec![(key.to_owned(), value)],
+            None => self.take_copies(record),
+        };
+        if record.lane == 0
+            && let Some(datum) = &self.config.claim_datum
+        {
+            let sizes = headers.iter().map(|(key, value)| key.len() + value.len());
+            let bytes = self.buffer.len() + sizes.sum::<usize>();
+            headers.extend(self.claim_copies.take_header(datum, bytes, Instant::now()));
+        }
+        headers
+    }
+
     /// The headers about schemas for the record whose payload is in the buffer.
-    pub(super) fn take_copies(&mut self, record: &AddressedRecord) -> Vec<(String, Vec<u8>)> {
+    fn take_copies(&mut self, record: &AddressedRecord) -> Vec<(String, Vec<u8>)> {
         let copies = &mut self.lanes[record.lane as usize].copies;
         let mut headers = copies.take(self.buffer.len());
         if copies.is_complete() && matches!(record.envelope.body, Body::Heartbeat(_)) {

@@ -68,6 +68,7 @@ fn lane(kafka: &Kafka) -> ClaimedLanes {
         memory_bytes: 1 << 20,
         retention_ms: None,
         layout: None,
+        claim_datum: None,
         heartbeat_interval_ms: 1_000,
         heartbeat_idle_interval_ms: 1_000,
         // Waiting for a report ends with it, and a client may need a while to begin.
