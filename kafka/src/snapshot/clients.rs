@@ -100,8 +100,8 @@ pub(super) fn classify(error: &KafkaError, topic: &str) -> Error {
     let hint = match error.stop.kind {
         StopKind::KafkaAuthorization => {
             "For table copies, the producer and the consumer need READ and WRITE on the control \
-             topic. On the snapshot topic, the producer needs WRITE and DELETE and the consumer \
-             needs READ. Creating the two topics needs CREATE."
+             topic. On the snapshot topic, the producer needs WRITE and the consumer needs READ. \
+             Creating the two topics needs CREATE."
         }
         StopKind::TopicMissing => "Run \"walbraid resync\" for the table to create it.",
         _ => return error,
