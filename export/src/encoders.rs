@@ -359,10 +359,12 @@ fn open_registry(config: &ExportConfig) -> Result<Option<RegistryClient>, Stop> 
 }
 
 fn require_registry(registry: Option<&RegistryClient>) -> Result<&RegistryClient, Failure> {
-    registry.ok_or_else(|| {
-        let stop = Stop::new(StopKind::Usage, "an Avro export needs a schema registry");
-        Failure::Definite(stop.hint("Set \"registry.url\", or export.format = \"json\"."))
-    })
+    registry.ok_or_else(|| Failure::Definite(describe_missing_registry()))
+}
+
+fn describe_missing_registry() -> Stop {
+    Stop::new(StopKind::Usage, "an Avro export needs a schema registry")
+        .hint("Set \"registry.url\", or export.format = \"json\".")
 }
 
 /// The error for records of a producer with a registry, in an export without one.

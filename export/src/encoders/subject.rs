@@ -228,7 +228,9 @@ impl ExportRequest {
             let hint = "The registry does not check the schemas of JSON events.";
             return Err(Stop::new(StopKind::Usage, message).hint(hint));
         }
-        let (registry, mut requests) = (super::open_registry(config)?, Vec::new());
+        let registry =
+            super::open_registry(config)?.ok_or_else(super::describe_missing_registry)?;
+        let mut requests = Vec::new();
         for table in tables {
             let topic = topic_name(&config.events, &table.schema, &table.name);
             let mut subjects = BTreeMap::new();
