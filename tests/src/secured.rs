@@ -10,10 +10,14 @@ use crate::config::Config;
 use crate::service::Service;
 use crate::wait::PATIENCE;
 
+const WITHOUT_TLS: &str = "listener.security.protocol.map=\
+    PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURED:SASL_PLAINTEXT";
+
 /// The cluster. Dropping it stops the brokers.
 pub struct SecuredKafka {
     /// Its control process. The address `plain` needs no login.
     pub service: Service,
+    has_tls: bool,
 }
 
 impl SecuredKafka {
@@ -35,8 +39,10 @@ impl SecuredKafka {
 
     /// Starts one broker with the topic policy of `stack/ProviderPolicy.java` and with further
     /// `properties`, such as `delete.topic.enable=false`. It enforces retention every second.
+    /// It has no TLS, because the handshakes are slow.
     pub async fn with_policy(properties: &[&str]) -> Self {
         let mut all = vec![
+            WITHOUT_TLS,
             "create.topic.policy.class.name=ProviderPolicy",
             "log.retention.check.interval.ms=1000",
             "log.initial.task.delay.ms=1000",
@@ -56,18 +62,24 @@ impl SecuredKafka {
         arguments.extend_from_slice(properties);
         Self {
             service: Service::start("secured_kafka", &arguments).await,
+            has_tls: !properties.contains(&WITHOUT_TLS),
         }
     }
 
     /// Points `config` at the cluster, without credentials.
     pub fn connect<'a>(&self, config: &'a mut Config, mechanism: &str) -> &'a mut Config {
+        let protocol = if self.has_tls {
+            "sasl_ssl"
+        } else {
+            "sasl_plaintext"
+        };
         config
             .text(
                 "kafka",
                 "bootstrap.servers",
                 self.service.address("secured"),
             )
-            .text("kafka", "security.protocol", "sasl_ssl")
+            .text("kafka", "security.protocol", protocol)
             .text("kafka", "ssl.ca.location", &self.service.path("tls/ca.crt"))
             .text("kafka", "sasl.mechanisms", mechanism)
     }

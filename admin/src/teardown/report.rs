@@ -11,7 +11,7 @@ use crate::publisher::keyless;
 use crate::publisher::whole_rows::WholeRowRule;
 use crate::session::{OrStop, Session};
 
-pub(super) const NO_DELETION: &str = "the Kafka user may not delete the stream's topics";
+pub(super) const NO_DELETION: &str = "Kafka does not allow deleting the stream's topics";
 
 /// The outcome of a teardown. Each entry completes "removed ..." or "kept ...".
 #[derive(Debug, Default)]

@@ -141,7 +141,7 @@ mod long {
         exporter.kill().await;
         let exporter = start(&pipeline, "export");
         pipeline.run(&LONG_WAIT).await.expect(0);
-        let mut events = read_more(&reader, Vec::new()).await;
+        let mut events = events(&bed, "t").await;
         assert_eq!(events.len(), ROWS);
         events.sort();
         events.dedup();
@@ -223,7 +223,7 @@ mod long {
             waited.contains("has stopped") && waited.contains("retention.bytes"),
             "{waited}"
         );
-        pipeline.run(&["status", "--check"]).await.expect(4);
+        pipeline.run(&["status", "--strict"]).await.expect(4);
 
         snapshot.configure("retention.bytes", "-1").await;
         pipeline.terminate().await;

@@ -7,6 +7,7 @@ mod long {
     use std::fs;
 
     use serde_json::Value;
+    use walbraid_tests::log::event;
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::topic::Topic;
     use walbraid_tests::wait::{PATIENCE, until};
@@ -38,11 +39,10 @@ pause_limit = "50s"
             service.address("plain").clone_into(&mut bed.topic.kafka);
         }
         let options = format!(
-            "{} --set kafka.topic={TOPIC} --set kafka.security.protocol=sasl_ssl \
-             --set 'kafka.ssl.ca.location={}' --set kafka.sasl.mechanisms=SCRAM-SHA-512 \
+            "{} --set kafka.topic={TOPIC} --set kafka.security.protocol=sasl_plaintext \
+             --set kafka.sasl.mechanisms=SCRAM-SHA-512 \
              --set kafka.sasl.username={user} --set 'kafka.sasl.password_file={}'",
             service.address("secured"),
-            service.path("tls/ca.crt"),
             service.write(user, &format!("{user}-secret")),
         );
         reader.adapt("kafka.example:9092", &options);
@@ -101,6 +101,15 @@ pause_limit = "50s"
         let application = reader.open_application(url).await;
         application.run(&upgrade(release)).await;
         application.run(WORK).await;
+    }
+
+    /// A second export marks its tables, because their topics have the events of the first.
+    async fn stop_second_export(mut reader: TutorialReader) {
+        let cause = "an earlier export";
+        assert_has(&run_command(&reader, "walbraid status").await, &[cause]);
+        let mut process = reader.background.take().unwrap();
+        process.expect_in_log(event("export_incomplete").with(cause));
+        process.terminate().await;
     }
 
     #[tokio::test]
@@ -232,7 +241,7 @@ pause_limit = "50s"
         reader.start("walbraid run");
         run_command(&reader, "walbraid wait --timeout 100").await;
         assert_eq!(FoldingReader::new(&reader.bed).read().await, 2 * ROWS);
-        reader.background.take().unwrap().terminate().await;
+        stop_second_export(reader).await;
     }
 
     #[tokio::test]
@@ -275,7 +284,6 @@ pause_limit = "50s"
         reader.start("walbraid run");
         run_command(&reader, "walbraid wait --timeout 100").await;
         assert_eq!(events.read().await, ROWS);
-        run_command(&reader, "walbraid status --strict").await;
-        reader.background.take().unwrap().terminate().await;
+        stop_second_export(reader).await;
     }
 }
