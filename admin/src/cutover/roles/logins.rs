@@ -53,6 +53,8 @@ pub(super) struct RoleLogin {
     pub(super) read_only: (Option<bool>, Option<bool>),
     /// It may change a table. This is known only for a monitor or a read-only role.
     pub(super) may_write: bool,
+    /// A switch has closed the database, which refuses writers without the help of NOLOGIN.
+    pub(super) is_database_closed: bool,
 }
 
 pub(super) type RoleLogins = BTreeMap<String, RoleLogin>;
@@ -99,6 +101,7 @@ pub(super) async fn read(server: &Session, ignored_schemas: &[String]) -> Result
     let mut logins = RoleLogins::new();
     let state = GateState::read(server).await.or_stop(server.server())?;
     let revoked = state.record.and_then(|record| record.revoked);
+    let is_database_closed = revoked.is_some();
     let revoked = Vec::from_iter(revoked.unwrap_or_default().into_keys());
     for row in server
         .fetch_all(&select, &[&ignored_schemas, &revoked])
@@ -116,6 +119,7 @@ pub(super) async fn read(server: &Session, ignored_schemas: &[String]) -> Result
             is_monitor: row.get(9),
             read_only: (row.get(10), row.get(11)),
             may_write: row.get(12),
+            is_database_closed,
         };
         logins.insert(row.get(0), login);
     }
@@ -197,10 +201,12 @@ pub(super) fn is_client(
     login: &RoleLogin,
     target: &RoleLogins,
 ) -> bool {
-    // The script of `init` gives LOGIN to every role that it creates, also to a group.
-    let is_group =
-        || target.get(name).is_some_and(|one| !one.can_login) && roles.is_group_on_way_back(name);
+    // The script of `init` gives LOGIN to every role that it creates, also to a group or to an
+    // owner that never logs in. The old server shows which these are.
+    let never_logs_in = target.get(name).is_some_and(|old| {
+        !old.can_login && (old.is_database_closed || roles.is_group_on_way_back(name))
+    });
     roles.is_ordinary(name)
         && (!login.is_monitor || login.may_write)
-        && (login.has_sessions || login.is_admitted() && roles.is_user(name) && !is_group())
+        && (login.has_sessions || login.is_admitted() && roles.is_user(name) && !never_logs_in)
 }

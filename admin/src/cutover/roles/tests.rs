@@ -248,6 +248,7 @@ fn parse_logins(text: &str) -> RoleLogins {
             is_monitor: has("monitor"),
             read_only: (has("read-only").then_some(true), here),
             may_write: has("writes"),
+            is_database_closed: has("closed"),
         };
         found.insert(name.to_owned(), login);
     }
@@ -274,6 +275,8 @@ fn a_client_of_the_publisher_must_be_able_to_connect_to_the_subscriber() {
         ("staff", "staff nologin", true, ""),
         ("staff sessions", "staff nologin", true, login),
         ("web", "web nologin", true, "ALTER ROLE web LOGIN;"),
+        ("web", "web nologin closed", true, ""),
+        ("staff sessions", "staff nologin closed", true, login),
     ] {
         let roles = RoleComparison::new(&catalog, &catalog, is_way_back);
         let found = logins::find_locked_out(&roles, &parse_logins(wanted), &parse_logins(present));
