@@ -44,7 +44,7 @@ impl TopicRole {
             Self::Roster => "the list of subscribers",
             Self::ExportState => "the export's state",
             Self::Events => "exported events",
-            Self::Routed => "outbox events, with each routing value in place of ROUTE",
+            Self::Routed => "the outbox events of one routing value",
         }
     }
 }

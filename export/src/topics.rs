@@ -147,6 +147,13 @@ impl TopicAdmin {
                 "Change \"export.partitions\" or \"kafka.replication_factor\", or ask the Kafka \
                  administrator for the topics that \"walbraid init --print-kafka\" lists.",
             );
+        } else if error.stop.kind == StopKind::KafkaAuthorization {
+            error.stop.message =
+                format!("topic \"{name}\" does not exist, and the Kafka user may not create it");
+            error.stop = error.stop.hint(
+                "Ask the Kafka administrator to create it, or to grant CREATE. \"walbraid init \
+                 --print-kafka\" prints the settings for each kind of topic.",
+            );
         }
         error
     }

@@ -208,7 +208,8 @@ fn hint(kind: StopKind, code: Code) -> Option<&'static str> {
         }
         (StopKind::KafkaAuthorization, _) => {
             "The producer needs DESCRIBE, READ and WRITE on the topic. The consumer needs \
-             DESCRIBE and READ on the topic, and READ on the consumer group."
+             DESCRIBE and READ on the topic, and READ on the consumer group. \
+             \"walbraid init --print-kafka\" lists all topics and ACLs."
         }
         (StopKind::RecordTooLarge, _) => {
             "Lower \"producer.record_bytes_max\", or raise the topic's max.message.bytes."

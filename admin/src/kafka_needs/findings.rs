@@ -148,6 +148,11 @@ impl NeededTopics {
             (false, " Only \"cutover --reverse\" needs it.")
         } else if self.role == TopicRole::Roster && is_unreadable && !config.has_registry() {
             (can_set_up, ROSTER_WITHOUT_REGISTRY)
+        } else if self.role == TopicRole::Routed {
+            (
+                false,
+                " The export stops at a value whose topic is missing.",
+            )
         } else if !self.is_due {
             (false, " The stream can start without it.")
         } else if is_missing && !can_set_up && self.role != TopicRole::Events {
@@ -158,7 +163,11 @@ impl NeededTopics {
     }
 
     fn describe_refusal(&self, name: &str, refusal: &TopicRefusal) -> Stop {
-        let problem = format!("topic \"{name}\" does not exist");
+        let problem = if self.role == TopicRole::Routed {
+            "each new routing value of the outbox needs a new topic".to_owned()
+        } else {
+            format!("topic \"{name}\" does not exist")
+        };
         let creation = format!(
             "the Kafka administrator to create it with `{}`. {SEE_LIST}",
             spell_topic_options(&self.spec)

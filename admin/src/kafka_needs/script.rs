@@ -92,7 +92,8 @@ fn write_topics(topics: &NeededTopics, format: KafkaListFormat) -> Vec<String> {
     for name in &topics.names {
         lines.push(match format {
             _ if topics.role == TopicRole::Routed => write_comment(&format!(
-                "Create {name} with {options}. It needs Read and Write."
+                "Create {name} with {options}, once for each value of ROUTE. It needs Read and \
+                 Write."
             )),
             KafkaListFormat::Commands => format!(
                 "kafka-topics.sh \"$@\" --create --if-not-exists --topic {} {options}",

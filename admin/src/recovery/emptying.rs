@@ -20,7 +20,7 @@ pub(crate) fn advise_reuse(kafka: &Kafka) -> String {
 }
 
 /// The offset -1 stands for the end of a partition.
-fn ask_administrator(topic: &str, partitions: i32) -> String {
+pub(crate) fn ask_administrator(topic: &str, partitions: i32) -> String {
     let describe = |partition: i32| json!({"topic": topic, "partition": partition, "offset": -1});
     let ends = Vec::from_iter((0..partitions).map(describe));
     let offsets = json!({"version": 1, "partitions": ends});

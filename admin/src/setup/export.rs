@@ -4,6 +4,7 @@
 
 use walbraid_export::{ExportConfig, check_state_topic, check_topic_collisions, create_export};
 use walbraid_kafka::snapshot::Subscriber;
+use walbraid_producer::claim::slot_position;
 use walbraid_producer::log::growth;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
@@ -17,7 +18,7 @@ use crate::copies::copy_targets;
 use crate::export::{list_tables, roster_id};
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::recovery::export_loss;
+use crate::recovery::{emptying, export_loss};
 use crate::session::Session;
 use crate::subscriber::fan_out;
 
@@ -70,6 +71,21 @@ pub(super) async fn create_topics(config: &Config, made: &mut SetupProgress) -> 
     Ok(())
 }
 
+/// Fails if the slot has passed the topic's end, as after a return to a former cluster.
+async fn refuse_stale_topic(config: &Config) -> Result<(), Stop> {
+    let producer = &config.producer;
+    let refusal = slot_position::look_with_options(producer, &config.producer_options).await?;
+    let Some(stop) = refusal.filter(|stop| stop.kind == StopKind::SlotAheadOfLog) else {
+        return Ok(());
+    };
+    let request = emptying::ask_administrator(&producer.kafka.topic, producer.kafka.partitions);
+    Err(stop.hint(format!(
+        "Check \"kafka.bootstrap.servers\". To continue with this slot on this cluster, let the \
+         topic's readers finish, {request}, and repeat this command. The export then starts \
+         again, and marks its tables."
+    )))
+}
+
 impl SourceSetup<'_> {
     pub(super) async fn set_up_lone_export(
         &self,
@@ -92,6 +108,9 @@ impl SourceSetup<'_> {
             walbraid_producer::register_envelope(&config.producer, &config.producer_options)
                 .await?;
         } else if let Some(existing) = self.create_missing_stream(entry.clone(), &mut made).await? {
+            if existing.is_listed && existing.producer_stream == self.config.stream {
+                Box::pin(refuse_stale_topic(self.config)).await?;
+            }
             self.prepare_publisher(&mut made).await?;
             self.join_stream(entry, existing, &mut made).await?;
         }

@@ -180,7 +180,10 @@ impl RetentionReport {
         };
         Some(Reason {
             message: format!("{name} uses {:.0}% of the topic's retention", ratio * 100.0),
-            detail: Some(detail + " If that backlog expires, its tables must be copied again."),
+            detail: Some(format!(
+                "{detail} If that backlog expires, its tables must be copied again, and any \
+                 unexported outbox events in it are lost."
+            )),
             hint: Some(format!(
                 "Let it catch up, or raise the topic's {setting} in Kafka. Changing \
                  \"kafka.retention_ms\" does not affect an existing topic."

@@ -120,9 +120,14 @@ impl<'a> ExportTeardown<'a> {
             }
             report.note_topic(&export.state_topic(), removal);
             let prefix = &export.events.topic_prefix;
-            report.kept.push(format!(
-                "the table topics \"{prefix}.*\" and their subjects"
-            ));
+            let subjects = if config.has_registry() {
+                " and their subjects"
+            } else {
+                ""
+            };
+            report
+                .kept
+                .push(format!("the table topics \"{prefix}.*\"{subjects}"));
         }
         if let Some((stream, sharing, publisher)) = &self.stream {
             let (publisher, stream) = (publisher.as_ref(), (stream, true));

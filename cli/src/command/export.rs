@@ -94,8 +94,8 @@ pub(crate) fn refuse_resync() -> Stop {
     let message = "resync needs a subscriber, and \"subscriber.url\" is not set";
     Stop::new(StopKind::Usage, message).hint(
         "To export tables again, run \"walbraid export --again TABLE\". If a stream without a \
-         subscriber has lost its topic, run \"walbraid setup\". If it has lost its slot, run \
-         \"walbraid teardown\" and \"walbraid setup\".",
+         subscriber has lost its topic, or its slot is ahead of the topic, run \"walbraid \
+         setup\". If it has lost its slot, run \"walbraid teardown\" and \"walbraid setup\".",
     )
 }
 

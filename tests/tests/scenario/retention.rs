@@ -148,6 +148,13 @@ mod long {
         exporter.terminate().await;
         pipeline.terminate().await;
         publisher.until_free(&bed.name).await;
+        publisher.run("INSERT INTO t VALUES (3)").await;
+        let slot = &bed.name;
+        let advance = format!("SELECT pg_replication_slot_advance('{slot}', pg_current_wal_lsn())");
+        publisher.run(&advance).await;
+        let stale = pipeline.run(&["setup"]).await.stops(32);
+        assert!(stale.contains("empty the topic"), "{stale}");
+
         bed.topic.empty(0).await;
         publisher.run("INSERT INTO t VALUES (2)").await;
         let refusal = pipeline.run(&["produce"]).await.stops(34);
