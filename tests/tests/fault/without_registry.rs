@@ -231,6 +231,8 @@ mod long {
             publisher.run(&format!("UPDATE t SET c{id} = 1")).await;
             let mut consumer = Process::start_binary(binary, &with, &["consume"]);
             if release.is_some() {
+                // A release asks the registry for a negative id while it searches the topic.
+                consumer.expect_in_log(event("retry_started").with("is not in the registry"));
                 consumer.expect_in_log(event("schema_recovered"));
             }
             let has_arrived = format!("SELECT count(c{id}) > {id} FROM t");

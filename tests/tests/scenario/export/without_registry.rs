@@ -131,7 +131,11 @@ mod long {
         };
         let producer = Process::start(producer_config, &["produce"]);
         let mut exporter = Process::start_binary(binary, exporter_config, &["export"]);
-        exporter.expect_in_log(event("schema_recovered"));
+        if release.is_some() {
+            // A release asks the registry for a negative id while it searches the topic.
+            exporter.expect_in_log(event("retry_started").with("is not in the registry"));
+            exporter.expect_in_log(event("schema_recovered"));
+        }
         // Only a change after the table's copy needs the facts.
         until("the exporter stops", PATIENCE, async || {
             publisher.run("INSERT INTO t SELECT count(*) FROM t").await;
