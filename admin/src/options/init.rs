@@ -111,9 +111,14 @@ impl InitArgs {
 
     /// The name of the slot, and of the publication that the SQL creates.
     pub fn name_slot(&self) -> String {
-        let stream = self.stream.to_lowercase().replace(['-', '.'], "_");
-        format!("walbraid_{stream}")
+        derive_slot_name(&self.stream)
     }
+}
+
+/// The name that `init` gives the slot of a stream.
+pub(crate) fn derive_slot_name(stream: &str) -> String {
+    let stream = stream.to_lowercase().replace(['-', '.'], "_");
+    format!("walbraid_{stream}")
 }
 
 /// A purpose of a stream.

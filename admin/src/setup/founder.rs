@@ -14,6 +14,7 @@ use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use super::source::SourceSetup;
 use super::{SetupProgress, before, relocation};
 use crate::config::Config;
+use crate::options::init::derive_slot_name;
 use crate::recovery::export_loss;
 use crate::stream_slot;
 use crate::subscriber::fan_out;
@@ -89,9 +90,8 @@ impl SourceSetup<'_> {
         if slot.active_pid.is_some() || self.usable(Some(slot), &slot.slot_name).is_err() {
             return Err(foreign_slot(config));
         }
-        let stream = config.stream.to_lowercase().replace(['-', '.'], "_");
         let is_own_slot =
-            slot.slot_name == format!("walbraid_{stream}") || has_lost_roster(config).await;
+            slot.slot_name == derive_slot_name(&config.stream) || has_lost_roster(config).await;
         relocation::announce_move(config, is_own_slot, made.operator).await?;
         export_loss::mark_unknown_position(config, made.operator).await
     }

@@ -2,9 +2,11 @@
 //! it is recent.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+use crate::writer::read_clock_us;
 
 pub(crate) const THROTTLE_KEY: &str = "throttle";
 pub(crate) const THROTTLE_HINT: &str = "Ask the Kafka administrator to raise the user's \
@@ -46,6 +48,5 @@ impl ThrottleWatch {
 }
 
 fn read_clock_ms() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |time| time.as_millis() as u64)
+    read_clock_us().unsigned_abs() / 1_000
 }
