@@ -24,7 +24,7 @@ use crate::subscriber::fan_out;
 /// Stands for a routing value in the name of an outbox topic.
 const SAMPLE_ROUTE: &str = "ROUTE";
 
-/// What a topic holds.
+/// The purpose of a topic.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum TopicRole {
     Main,

@@ -196,7 +196,7 @@ impl ExportWatch {
         self.remove_state(config).await.map(drop)
     }
 
-    /// Like [`Self::remove_export`]. Returns what has become of the state topic.
+    /// Like [`Self::remove_export`]. Returns whether the state topic was deleted or kept.
     #[doc(hidden)]
     pub async fn remove_state(self, config: &ExportConfig) -> Result<TopicRemoval, Stop> {
         let (topics, progress) = (config.side_topics(), self.state.progress.as_ref());

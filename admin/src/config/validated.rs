@@ -68,7 +68,7 @@ pub struct Config {
     pub(crate) has_first_copy: bool,
     /// The settings of `--switch`.
     pub(crate) cutover: CutoverSettings,
-    /// What `init` was asked for.
+    /// The options with which `init` wrote the file.
     pub(crate) init: super::init_comment::InitRecord,
     /// The keys as they were given.
     pub(crate) given: ConfigDraft,

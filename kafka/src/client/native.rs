@@ -309,7 +309,7 @@ pub struct TopicDescription {
     pub id: String,
     /// The number of its partitions.
     pub partitions: usize,
-    /// What the user may do, if that was asked for and the broker reports it.
+    /// The user's permitted operations, if they were requested and the broker reports them.
     pub(crate) operations: Option<Vec<AclOperation>>,
 }
 

@@ -8,7 +8,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use super::topics::{SideTopicAdmin, SideTopics, delete_if_present, until_propagated, visible};
 use crate::error::{Error, classify_call};
 
-/// What has become of a topic that a stream no longer needs.
+/// The outcome of an attempt to delete a topic.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TopicRemoval {

@@ -12,7 +12,7 @@ use super::spec::TopicSpec;
 use crate::client::{self, AclOperation, Client, LastError};
 use crate::error::{Error, classify, classify_call};
 
-/// What the brokers say about one topic.
+/// Whether a topic exists, or could be created.
 #[derive(Clone, Debug)]
 pub enum TopicAvailability {
     /// It exists. The user has these operations, if the brokers report them.

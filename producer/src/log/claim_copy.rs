@@ -28,7 +28,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(240);
 const SEARCH_WINDOWS: [i64; 6] = [8, 64, 256, 1_024, 4_096, 16_384];
 const SEARCH_RECORDS_MAX: u32 = 2 * INTERVAL_RECORDS;
 
-/// What a claim record says.
+/// The content of a claim record.
 pub(crate) struct ClaimCopy {
     pub claim: Claim,
     pub rules: Option<Box<Rules>>,

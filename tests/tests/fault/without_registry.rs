@@ -26,7 +26,7 @@ mod long {
         CREATE TABLE late (id int PRIMARY KEY, v text);
         CREATE TABLE held (id int PRIMARY KEY, v text)";
 
-    /// What happens to the producer after it has written a backlog.
+    /// The treatment of the producer after it has written a backlog.
     #[derive(Clone, Copy, Debug)]
     enum ProducerFate {
         Idle,

@@ -18,7 +18,7 @@ use crate::error::ProducerFailure;
 use crate::log::earlier_copies::{self, SchemaTexts};
 use crate::log::record::{self, AddressedRecord};
 
-/// What the final `seq`, part number and end LSN can add to a measured part.
+/// The bytes that the final `seq`, part number and end LSN can add to a measured part.
 const NUMBER_BYTES: usize = 32;
 
 impl ClaimedLanes {
