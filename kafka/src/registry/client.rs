@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use reqwest::Method;
+use reqwest::{Method, Url};
 use schema_registry_converter::async_impl::schema_registry::{SrSettings, post_schema};
 use schema_registry_converter::schema_registry_common::{SchemaType, SuppliedSchema};
 use serde::Deserialize;
@@ -32,6 +32,7 @@ pub struct RegistryClient {
     qualifier: String,
     /// The prefix of listed subjects if the URL selects the context, as in `/contexts/.name`.
     url_qualifier: String,
+    is_confluent_cloud: bool,
     has_warned_of_compatibility: AtomicBool,
     /// Discarded after a failure, because its credentials may have expired.
     converter: Mutex<Option<SrSettings>>,
@@ -75,6 +76,7 @@ impl RegistryClient {
             topic: topic.to_owned(),
             qualifier: qualifier(options.context.as_deref().unwrap_or_default()),
             url_qualifier: qualifier(in_url.unwrap_or_default().1),
+            is_confluent_cloud: config.urls.iter().all(|url| is_confluent_cloud(url)),
             has_warned_of_compatibility: AtomicBool::new(false),
             converter: Mutex::default(),
         })
@@ -356,11 +358,17 @@ impl RegistryClient {
         Ok(removed)
     }
 
-    /// Makes the deletion of the `removed` table subjects permanent if the registry allows that,
-    /// because a provider counts soft-deleted schemas against its limit. The envelope's id stays
-    /// readable: a kept or mirrored topic has copies only of the tables' schemas.
+    /// Makes the deletion of the `removed` table subjects permanent on Confluent Cloud, which
+    /// counts soft-deleted schemas against its limit. The envelope's id stays readable: a kept or
+    /// mirrored topic has copies only of the tables' schemas.
+    ///
+    /// Any other registry may be Apicurio 2, where a permanent deletion also destroys the schemas
+    /// that other clients are registering at that moment.
     #[doc(hidden)]
     pub async fn purge_table_subjects(&self, removed: &[String]) {
+        if !self.is_confluent_cloud {
+            return;
+        }
         let topic = &self.topic;
         for subject in removed {
             if names::is_table_subject(topic, subject)
@@ -396,6 +404,12 @@ impl RegistryClient {
     }
 }
 
+fn is_confluent_cloud(url: &str) -> bool {
+    let url = Url::parse(url).ok();
+    let host = url.as_ref().and_then(Url::domain);
+    host.is_some_and(|host| host.ends_with(".confluent.cloud"))
+}
+
 fn qualifier(context: &str) -> String {
     match context.trim_matches([':', '/']).trim_start_matches('.') {
         "" => String::new(),
@@ -426,6 +440,9 @@ fn optional<T>(
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
     use super::*;
 
     fn client(url: &str, context: Option<&str>) -> RegistryClient {
@@ -447,6 +464,44 @@ mod tests {
         let url = format!("http://{}", bound.local_addr().unwrap());
         let stop = client(&url, None).reach().await.unwrap_err().stop;
         assert!(stop.message.contains("Connection refused"), "{stop}");
+    }
+
+    #[test]
+    fn confluent_cloud_is_recognized_by_its_host() {
+        for (url, expected) in [
+            ("https://psrc-1.eu-west-1.aws.confluent.cloud", true),
+            (
+                "https://lsrc-1.private.Confluent.Cloud:443/contexts/.a",
+                true,
+            ),
+            ("https://a.confluent.cloud.example", false),
+            ("https://registry.example/a.confluent.cloud", false),
+            ("http://127.0.0.1:8080/apis/ccompat/v7", false),
+        ] {
+            assert_eq!(is_confluent_cloud(url), expected, "{url}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_purge_spares_the_envelope_and_ends_at_a_refusal() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut client = client(&format!("http://{}", listener.local_addr().unwrap()), None);
+        client.is_confluent_cloud = true;
+        let (sender, requests) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            for status in ["200 OK", "403 Forbidden", "200 OK"] {
+                let mut stream = listener.accept().unwrap().0;
+                let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                let mut head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+                sender.send(head.remove(0)).unwrap();
+                write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n[1]").unwrap();
+            }
+        });
+        let removed = ["t-value", "t.s.a", "t.s.b", "t.s.c"].map(String::from);
+        client.purge_table_subjects(&removed).await;
+        let request = |subject| format!("DELETE /subjects/{subject}?permanent=true HTTP/1.1");
+        let expected = ["t.s.a", "t.s.b"].map(request);
+        assert_eq!(Vec::from_iter(requests.try_iter()), expected);
     }
 
     #[test]

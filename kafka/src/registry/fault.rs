@@ -15,8 +15,9 @@ const PATH_HINT: &str = "Is a path missing in \"registry.url\", such as /apis/cc
 const LOGIN_HINT: &str = "Check \"registry.username\" and \"registry.password\", or the bearer \
                           token. The user needs read access to the topic's subjects; the \
                           producer also needs write access.";
-const FULL_HINT: &str = "Delete unused subjects permanently, or raise the registry's limit. A \
-                         running producer or exporter then continues by itself.";
+const FULL_HINT: &str = "Raise the registry's limit, or delete unused subjects permanently (on \
+                         Apicurio 2, only while no client registers schemas). A running \
+                         producer or exporter then continues by itself.";
 const READ_ONLY_HINT: &str = "Set the mode of the subject or the registry to READWRITE. A running \
                               producer or exporter then continues by itself.";
 

@@ -77,7 +77,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn teardown_needs_no_paging_and_deletes_permanently_if_it_may() {
+    async fn teardown_needs_no_paging_and_only_soft_deletes_on_apicurio() {
         let stack = Stack::with_empty_registry().await;
         let bed = Bed::on(stack)
             .await
@@ -90,21 +90,19 @@ mod long {
         let envelope = format!("{}-value", bed.topic.name);
         let table = format!("{}.public.t", bed.topic.name);
         let publisher = bed.publisher().await;
-        for (path, status, remains) in [("offset=", 400, false), ("permanent=true", 403, true)] {
-            let mut pipeline = bed.pipeline_with(&config).await;
-            publisher
-                .run(&format!("INSERT INTO t VALUES ({status})"))
-                .await;
-            pipeline.catch_up().await;
-            pipeline.terminate().await;
-            publisher.until_free(&bed.name).await;
-            registry.refuse("", path, status);
-            let report = pipeline.run(&["teardown", "--yes"]).await.expect(0).stdout;
-            registry.refused(1).await;
-            assert!(report.contains("removed subject"), "{report}");
-            let subjects = list_subjects(url, &bed.topic.name).await;
-            assert_eq!(subjects.contains(&table), remains, "{path}: {subjects:?}");
-            assert!(subjects.contains(&envelope), "{path}: {subjects:?}");
+        let mut pipeline = bed.pipeline_with(&config).await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        pipeline.catch_up().await;
+        pipeline.terminate().await;
+        publisher.until_free(&bed.name).await;
+        registry.refuse("", "offset=", 400);
+        let report = pipeline.run(&["teardown", "--yes"]).await.expect(0).stdout;
+        registry.refused(1).await;
+        let with_deleted = list_subjects(url, &bed.topic.name).await;
+        for subject in [table, envelope] {
+            let line = format!("removed subject \"{subject}\"");
+            assert!(report.contains(&line), "{report}");
+            assert!(with_deleted.contains(&subject), "{with_deleted:?}");
         }
     }
 

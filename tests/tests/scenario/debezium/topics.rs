@@ -134,7 +134,7 @@ impl EventReader {
             .send()
             .await;
         let body: Value = response.unwrap().json().await.unwrap();
-        let text = body["schema"].as_str().unwrap();
+        let text = body["schema"].as_str().unwrap_or_else(|| panic!("{body}"));
         // Read as plain bytes, a decimal keeps its exact length.
         let schema = Schema::parse_str(&text.replace(r#","logicalType":"decimal""#, ""));
         (text.to_owned(), schema.unwrap())
