@@ -27,7 +27,7 @@ mod triggers;
 mod unapplied;
 
 use walbraid_consumer::table_sync;
-use walbraid_kafka::snapshot::{SideTopics, TopicRemoval};
+use walbraid_kafka::snapshot::{Roster, SideTopics, TopicRemoval};
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
@@ -49,7 +49,6 @@ use crate::published;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
 use crate::stream_state::StreamState;
-use crate::subscriber::fan_out::SHARED;
 use crate::subscriber::{location, unknown_stream};
 use crate::write_watch;
 
@@ -314,7 +313,7 @@ async fn remove_shared(
             }
             None => Vec::new(),
         };
-        tables.push((SHARED.0.to_owned(), SHARED.1.to_owned()));
+        tables.push((Roster::SHARED.0.to_owned(), Roster::SHARED.1.to_owned()));
         let subjects = registry.remove_subjects(&tables).await?;
         // Without records, the subjects may serve a topic of that name on another cluster.
         if whose == TopicOwnership::Own {

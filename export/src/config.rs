@@ -64,6 +64,9 @@ pub struct ExportConfig {
     /// The most topics that outbox records may be routed to.
     #[doc(hidden)]
     pub routed_topics_max: usize,
+    /// Whether the configuration has a subscriber, whose `setup` also covers the export.
+    #[doc(hidden)]
+    pub has_subscriber: bool,
 }
 
 impl ExportConfig {
@@ -89,6 +92,7 @@ impl ExportConfig {
             exports_again_on_rewrite: false,
             fallback_topic: None,
             routed_topics_max: 100,
+            has_subscriber: false,
         }
     }
 

@@ -353,7 +353,7 @@ impl<'a> EncoderFactory<'a> {
     }
 }
 
-fn open_registry(config: &ExportConfig) -> Result<Option<RegistryClient>, Stop> {
+pub(crate) fn open_registry(config: &ExportConfig) -> Result<Option<RegistryClient>, Stop> {
     let (source, options) = (&config.source, &config.source_options.registry);
     RegistryClient::open_optional(&source.registry, options, &source.kafka.topic)
 }

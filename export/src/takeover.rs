@@ -1,5 +1,7 @@
 //! Starts a session: reads the state, and continues from it or starts a new export.
 
+mod relocation;
+
 use std::time::{Duration, Instant};
 
 use walbraid_reader::error::{Cause, Failure, Transient};
@@ -40,6 +42,7 @@ pub(crate) async fn open_session<'a>(
     follow_requests(&mut state);
     let resumed = resume_reader(config, &mut state).await?;
     let is_new = resumed.is_none();
+    let may_have_moved = Box::pin(relocation::may_have_moved(config, &state)).await?;
     let mut reader = match resumed {
         Some(reader) => reader,
         None => open_reader(config, Start::End).await?,
@@ -62,6 +65,9 @@ pub(crate) async fn open_session<'a>(
     }
     reader.set_inventory(&inventory);
     follow_inventory(&mut state, config, inventory);
+    if may_have_moved {
+        relocation::mark_moved_export(&mut state, config);
+    }
     let (prefix, lsn) = (&config.events.topic_prefix, reader.position().end_lsn());
     tracing::info!(
         event = "export_started",

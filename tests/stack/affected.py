@@ -273,7 +273,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export/src/session": _export("again exactly_once"),
     "export/src/state": _export("again refusals") + _STORED_EXPORT,
     "export/src/table_topics": _export("other_cluster refusals routes_and_masks"),
-    "export/src/takeover": _export("refusals exactly_once") + _STORED_EXPORT,
+    "export/src/takeover": _export("refusals exactly_once other_cluster") + _STORED_EXPORT,
     "export/src/topics": _export("services"),
     "export/src/writer": _export("exactly_once outbox"),
 

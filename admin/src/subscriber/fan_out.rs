@@ -29,9 +29,6 @@ pub(crate) const AWAITED_CLONE: &str = "clone";
 pub(crate) const COPY_HINT: &str = "A copy of a subscriber cannot become a further subscriber: \
     discard it without a teardown, and clone the publisher instead.";
 
-/// The schema and name under which the registry records that a stream is shared. No table of this
-/// schema is replicated.
-pub(crate) const SHARED: (&str, &str) = (names::OWN_SCHEMA, "subscribers");
 const SHARED_AVRO: &str = r#"{"type":"record","name":"subscribers","fields":[]}"#;
 
 /// Prepared transactions that hold a lock which only DDL takes.
@@ -241,7 +238,7 @@ pub(crate) async fn register_entry(config: &Config, entry: Subscriber) -> Result
     entries.push(entry);
     roster.write(&entries).await?;
     let topic = &config.producer.kafka.topic;
-    let subject = names::table_subject(topic, SHARED.0, SHARED.1);
+    let subject = names::table_subject(topic, Roster::SHARED.0, Roster::SHARED.1);
     if let Some(registry) = config.registry(topic)?
         && let Err(error) = registry.register(&subject, SHARED_AVRO).await
     {
@@ -300,7 +297,7 @@ pub(crate) async fn subscribers(config: &Config) -> Result<Vec<Subscriber>, Stop
         }
         return Ok(subscribers);
     };
-    let subject = names::table_subject(topic, SHARED.0, SHARED.1);
+    let subject = names::table_subject(topic, Roster::SHARED.0, Roster::SHARED.1);
     let found = registry.schemas_of(&subject).await;
     if found.as_ref().is_ok_and(Vec::is_empty) {
         // Those who joined a stream without a registry have left no subject.

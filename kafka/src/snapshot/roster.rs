@@ -1,6 +1,6 @@
 //! The topic `<topic>.subscribers`, which lists the subscribers that share a slot and a topic.
 //!
-//! It is created when the second subscriber joins, and only administrative commands use it. Each
+//! It is created when the second subscriber joins, and a running stream does not need it. Each
 //! record is one [`Subscriber`] as JSON, keyed by its id; the last record of an id counts, and a
 //! tombstone removes it. Consumer group offsets cannot serve as this list, because they expire.
 
@@ -11,7 +11,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::groups::GroupMemberInfo;
 use rdkafka::{Message, Offset};
 use serde::{Deserialize, Serialize};
-use walbraid_schemas::StopKind;
+use walbraid_schemas::{StopKind, names};
 
 use super::clients::{self, Client, READ_TIMEOUT, REQUEST_TIMEOUT, partition_list};
 use super::removal::TopicRemoval;
@@ -68,6 +68,11 @@ pub struct Roster {
 }
 
 impl Roster {
+    /// The schema and name under which the registry records that a stream is shared. No table of
+    /// this schema is replicated.
+    #[doc(hidden)]
+    pub const SHARED: (&str, &str) = (names::OWN_SCHEMA, "subscribers");
+
     /// The list for `topic`, reached with the user's librdkafka `properties`.
     pub fn new(topic: &str, properties: &BTreeMap<String, String>) -> Self {
         Self {

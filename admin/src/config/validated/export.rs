@@ -30,6 +30,7 @@ pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Opti
         .find(|key| key.starts_with("export."))?;
     let mut export = ExportConfig::new(config.consumer.clone(), read_events(check));
     export.source_options = config.consumer_options.clone();
+    export.has_subscriber = config.sides.subscriber;
     export.producer_properties = config.producer.kafka.properties.clone();
     export.replication_factor = config.producer.kafka.replication_factor;
     export.include_tables = check.patterns("export.include_tables", Pattern::of_tables);

@@ -9,6 +9,7 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::committed::CommittedReader;
     use walbraid_tests::config::Config;
+    use walbraid_tests::log::event;
     use walbraid_tests::process::run;
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::service::Service;
@@ -291,6 +292,39 @@ mod long {
         let mark = read_outbox_mark(&mut pipeline).await;
         assert!(mark.contains("has an event twice"), "{mark}");
         bed.topic.kafka = former;
+    }
+
+    #[tokio::test]
+    async fn a_second_export_that_moves_without_setup_marks_its_tables() {
+        let target = SecuredKafka::start(1).await;
+        let address = target.service.address("plain");
+        for has_registry in [true, false] {
+            let mut bed = Bed::new().await;
+            let mut config = with_outbox(with_subscriber(&bed), &bed);
+            if !has_registry {
+                config.remove_section("registry");
+            }
+            let mut pipeline = run_and_drain(&bed, &config, true).await;
+            let mut second = config.clone();
+            second
+                .text("export", "topic_prefix", &format!("{}.second", bed.name))
+                .remove_section("subscriber");
+            let mut reader = bed.set_up(&second).await;
+
+            let former = change_cluster(&mut bed, &mut config, address);
+            pipeline.run(&["setup"]).await.expect(0);
+            pipeline.start_producer();
+            reader.config = bed.write(second.text("kafka", "bootstrap.servers", address), "reader");
+            let exporter = start_marking(&reader, "export");
+            exporter.wait_for_log(event("export_started")).await;
+            wait(&reader).await;
+            let marks = read_marks(&reader).await;
+            assert_eq!(Vec::from_iter(marks.keys()), ["messages", "outbox", "t"]);
+            assert!(marks["outbox"].contains("stream had moved"), "{marks:?}");
+            exporter.terminate().await;
+            pipeline.terminate().await;
+            bed.topic.kafka = former;
+        }
     }
 
     #[tokio::test]

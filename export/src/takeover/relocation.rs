@@ -1,0 +1,60 @@
+//! Marks an export that starts without `setup` on a stream that has moved to this cluster.
+//!
+//! It may have left a position and unread changes on the former cluster.
+
+use walbraid_kafka::error::Error;
+use walbraid_kafka::registry::RegistryClient;
+use walbraid_kafka::snapshot::Roster;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::names;
+
+use crate::config::ExportConfig;
+use crate::encoders::open_registry;
+use crate::listing::{mark_messages, mark_table};
+use crate::state::ExportState;
+
+const MOVED_STREAM: &str = "the export started without a position after the stream had moved to \
+    this cluster, so events may be missing or repeated";
+
+/// Whether the state is empty although the export may have run elsewhere. A `setup` after the move
+/// leaves marked tables in the state, and a subscriber cannot move without one.
+pub(super) async fn may_have_moved(
+    config: &ExportConfig,
+    state: &ExportState,
+) -> Result<bool, Failure> {
+    let has_history = state.progress.is_some() || state.before_reset.is_some();
+    if config.has_subscriber || has_history || !state.tables().is_empty() {
+        return Ok(false);
+    }
+    let registry = open_registry(config).map_err(Failure::Definite)?;
+    match has_stream_moved(config, registry).await {
+        // The privileges that an exporter needs cover neither the roster nor its subject.
+        Err(error) if !error.is_temporary => Ok(false),
+        found => Ok(found?),
+    }
+}
+
+/// The roster records a move, unless a registry shows that the stream had a roster elsewhere.
+async fn has_stream_moved(
+    config: &ExportConfig,
+    registry: Option<RegistryClient>,
+) -> Result<bool, Error> {
+    let topic = &config.source.kafka.topic;
+    let roster = Roster::new(topic, &config.producer_properties);
+    let subscribers = roster.read().await?;
+    let Some(registry) = registry.filter(|_| subscribers.is_empty()) else {
+        return Ok(subscribers.iter().any(|one| one.has_moved));
+    };
+    let subject = names::table_subject(topic, Roster::SHARED.0, Roster::SHARED.1);
+    Ok(!registry.schemas_of(&subject).await?.is_empty() && !roster.is_hidden().await?)
+}
+
+/// Marks every table of the state, and the messages if they are exported.
+pub(super) fn mark_moved_export(state: &mut ExportState, config: &ExportConfig) {
+    for table in Vec::from_iter(state.tables().keys().cloned()) {
+        mark_table(state, &table, MOVED_STREAM);
+    }
+    if !config.events.message_prefixes.is_empty() {
+        mark_messages(state, MOVED_STREAM);
+    }
+}
