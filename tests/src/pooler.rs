@@ -45,10 +45,12 @@ impl PgBouncer {
     }
 }
 
-/// The text of the guide's only code block that contains `words`.
+/// The text of the only code block in the switch's two guides that contains `words`.
 pub fn read_guide_block(words: &str) -> String {
-    let page = std::fs::read_to_string(root().join("docs/guides/switch.md")).unwrap();
-    let blocks = page.split("```").skip(1).step_by(2);
+    let text = ["docs/guides/switch.md", "docs/guides/poolers.md"]
+        .map(|page| std::fs::read_to_string(root().join(page)).unwrap())
+        .concat();
+    let blocks = text.split("```").skip(1).step_by(2);
     let found = Vec::from_iter(blocks.filter(|block| block.contains(words)));
     assert_eq!(found.len(), 1, "blocks with {words:?}");
     found[0].split_once('\n').unwrap().1.to_owned()

@@ -7,7 +7,7 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::config::Config;
 
 pub(crate) const LIFT_DELAY_HINT: &str = "To lift the delay, remove \"consumer.delay\" and restart \
-    the consumer. To stop before a mistake instead, see `walbraid help promotion`.";
+    the consumer. To stop before a mistake instead, see `walbraid help delay`.";
 
 /// The delay as the configuration would spell it, such as "90min".
 pub(crate) fn describe_delay(delay: Duration) -> String {

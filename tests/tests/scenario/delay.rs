@@ -8,7 +8,7 @@ use walbraid_tests::workspace::walbraid;
 
 use crate::promotion::{await_topic, replicate_everything, start};
 
-const GUIDE: &str = include_str!("../../../docs/guides/promotion.md");
+const GUIDE: &str = include_str!("../../../docs/guides/delay.md");
 
 /// The first shell block after a heading of the guide.
 fn read_commands(heading: &str) -> &'static str {

@@ -15,7 +15,7 @@ use crate::session::{OrStop, Session};
 const DIGESTS: &str = "SELECT rolname::text, sha256(convert_to(rolpassword, 'UTF8')) AS digest
     FROM pg_authid WHERE rolname = ANY ($1::text[])";
 
-const REMEDY: &str = "`walbraid help switch logins` shows how to copy the secrets.";
+const REMEDY: &str = "`walbraid help poolers logins` shows how to copy the secrets.";
 
 type SecretDigests = BTreeMap<String, Option<Vec<u8>>>;
 
@@ -48,7 +48,7 @@ pub(super) async fn compare(
     let Some((wanted, present)) = wanted.zip(read_digests(subscriber, roles).await?) else {
         operator.report(&format!(
             "warning   the logins of {} are untested, because walbraid may not read their secrets. \
-             Try each on the subscriber. See `walbraid help switch logins`.",
+             Try each on the subscriber. See `walbraid help poolers logins`.",
             list(roles)
         ));
         return Ok(found);

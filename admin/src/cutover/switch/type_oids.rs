@@ -38,7 +38,7 @@ pub(super) async fn report_differences(
         operator.report(&format!(
             "warning   these types have other OIDs on the subscriber: {}. A driver that has cached \
              one can fail or misread values. Restart such applications after the switch, or start \
-             from a clone, which keeps the OIDs. See `walbraid help switch drivers`.",
+             from a clone, which keeps the OIDs. See `walbraid help poolers drivers`.",
             list(&Vec::from_iter(differing.keys()))
         ));
     }

@@ -22,8 +22,9 @@ const TUTORIALS: [&str; 4] = [
 /// `crate::tutorials` also runs every block of this page. Its recipes write only to the sinks.
 const SINKS: &str = "docs/guides/sinks.md";
 
-/// `crate::tutorials` runs every block of this page while clients write through a pooler.
+/// `crate::tutorials` runs every block of these pages while clients write through a pooler.
 const SWITCH: &str = "docs/guides/switch.md";
+const POOLERS: &str = "docs/guides/poolers.md";
 
 /// `crate::tutorials` follows this page through a site's life, with separate processes for `run`.
 const OTHER_READERS: &str = "docs/guides/other-readers.md";
@@ -172,7 +173,7 @@ fn every_recipe_that_writes_is_run_or_has_a_reason() {
             let is_tutorial = TUTORIALS.contains(&page.as_str()) && !recipe.is_sql;
             let is_known = known.iter().any(|one| one.0 == page && one.1 == recipe);
             let is_page_run =
-                [SINKS, SWITCH, OTHER_READERS, SEVERAL_DATABASES].contains(&page.as_str());
+                [SINKS, SWITCH, POOLERS, OTHER_READERS, SEVERAL_DATABASES].contains(&page.as_str());
             if recipe.may_write() && !is_tutorial && !is_known && !is_page_run {
                 overlooked.push(format!("{page}: {}", recipe.text));
             }

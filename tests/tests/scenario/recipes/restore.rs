@@ -2,7 +2,7 @@
 
 use super::inventory::RecipeName;
 
-const GUIDE: &str = "docs/guides/promotion.md";
+const GUIDE: &str = "docs/guides/delay.md";
 
 pub(super) const RECIPES: &[RecipeName] = &[
     (GUIDE, "consume --until"),
@@ -11,7 +11,7 @@ pub(super) const RECIPES: &[RecipeName] = &[
     (GUIDE, "UPDATE invoices"),
     (GUIDE, "orders.dump"),
     (GUIDE, "NOT VALID"),
-    (GUIDE, "invoice_number"),
+    ("docs/guides/promotion.md", "invoice_number"),
 ];
 
 mod long {
