@@ -32,6 +32,8 @@ pub enum ErrorCode {
     UnreadableBatch,
     /// Kafka or the registry refused a password or token.
     RefusedLogin,
+    /// The registry does not permit the request to this user.
+    Forbidden,
 }
 
 impl Error {

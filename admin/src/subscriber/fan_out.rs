@@ -12,7 +12,7 @@ use walbraid_producer::join;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind, names};
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::fan_out::subscriber_id;
 
 use crate::config::Config;
@@ -238,9 +238,8 @@ pub(crate) async fn register_entry(config: &Config, entry: Subscriber) -> Result
     entries.push(entry);
     roster.write(&entries).await?;
     let topic = &config.producer.kafka.topic;
-    let subject = names::table_subject(topic, Roster::SHARED.0, Roster::SHARED.1);
     if let Some(registry) = config.registry(topic)?
-        && let Err(error) = registry.register(&subject, SHARED_AVRO).await
+        && let Err(error) = registry.register(&roster.subject(), SHARED_AVRO).await
     {
         tracing::warn!(
             event = "shared_slot_not_recorded",
@@ -297,8 +296,7 @@ pub(crate) async fn subscribers(config: &Config) -> Result<Vec<Subscriber>, Stop
         }
         return Ok(subscribers);
     };
-    let subject = names::table_subject(topic, Roster::SHARED.0, Roster::SHARED.1);
-    let found = registry.schemas_of(&subject).await;
+    let found = registry.schemas_of(&roster.subject()).await;
     if found.as_ref().is_ok_and(Vec::is_empty) {
         // Those who joined a stream without a registry have left no subject.
         if is_hidden && detect_producer_registry(config).await? == Some(false) {

@@ -2,11 +2,11 @@
 //!
 //! It may have left a position and unread changes on the former cluster.
 
-use walbraid_kafka::error::Error;
+use walbraid_kafka::error::{Error, ErrorCode};
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_kafka::snapshot::Roster;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::names;
+use walbraid_schemas::StopKind;
 
 use crate::config::ExportConfig;
 use crate::encoders::open_registry;
@@ -29,8 +29,15 @@ pub(super) async fn may_have_moved(
     let registry = open_registry(config).map_err(Failure::Definite)?;
     match has_stream_moved(config, registry).await {
         // The privileges that an exporter needs cover neither the roster nor its subject.
-        Err(error) if !error.is_temporary => Ok(false),
+        Err(error) if is_missing_privilege(&error) => Ok(false),
         found => Ok(found?),
+    }
+}
+
+fn is_missing_privilege(error: &Error) -> bool {
+    match error.code {
+        Some(code) => code == ErrorCode::Forbidden,
+        None => error.stop.kind == StopKind::KafkaAuthorization,
     }
 }
 
@@ -45,8 +52,7 @@ async fn has_stream_moved(
     let Some(registry) = registry.filter(|_| subscribers.is_empty()) else {
         return Ok(subscribers.iter().any(|one| one.has_moved));
     };
-    let subject = names::table_subject(topic, Roster::SHARED.0, Roster::SHARED.1);
-    Ok(!registry.schemas_of(&subject).await?.is_empty() && !roster.is_hidden().await?)
+    Ok(!registry.schemas_of(&roster.subject()).await?.is_empty() && !roster.is_hidden().await?)
 }
 
 /// Marks every table of the state, and the messages if they are exported.
@@ -56,5 +62,30 @@ pub(super) fn mark_moved_export(state: &mut ExportState, config: &ExportConfig) 
     }
     if !config.events.message_prefixes.is_empty() {
         mark_messages(state, MOVED_STREAM);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::Stop;
+
+    use super::*;
+
+    #[test]
+    fn only_a_missing_privilege_skips_the_check() {
+        let kafka = StopKind::KafkaAuthorization;
+        let registry = StopKind::RegistryUnreachable;
+        for (kind, code, is_skipped) in [
+            (kafka, None, true),
+            (kafka, Some(ErrorCode::RefusedLogin), false),
+            (registry, Some(ErrorCode::Forbidden), true),
+            (registry, Some(ErrorCode::RefusedLogin), false),
+            (registry, None, false),
+            (StopKind::RegistryIncompatible, None, false),
+        ] {
+            let mut error = Error::from(Stop::new(kind, "refused"));
+            error.code = code;
+            assert_eq!(is_missing_privilege(&error), is_skipped, "{error:?}");
+        }
     }
 }

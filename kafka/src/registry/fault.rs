@@ -151,6 +151,7 @@ impl RegistryFault {
                     code: match status {
                         StatusCode::CONFLICT => Some(ErrorCode::SchemaConflict),
                         StatusCode::UNAUTHORIZED => Some(ErrorCode::RefusedLogin),
+                        StatusCode::FORBIDDEN => Some(ErrorCode::Forbidden),
                         _ => None,
                     },
                     ..refusal(status, target).detail(detail).into()
@@ -250,6 +251,8 @@ mod tests {
                 );
             }
             for status in [401, 403] {
+                let code = fault(Some(status)).classify(target).code;
+                assert_eq!(code == Some(ErrorCode::Forbidden), status == 403);
                 assert_eq!(permanent(Some(status)), Some(StopKind::RegistryUnreachable));
             }
         }

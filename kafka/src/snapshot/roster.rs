@@ -87,6 +87,12 @@ impl Roster {
         &self.name
     }
 
+    /// The subject whose existence records that the stream is shared.
+    #[doc(hidden)]
+    pub fn subject(&self) -> String {
+        names::table_subject(&self.main, Self::SHARED.0, Self::SHARED.1)
+    }
+
     /// Whether the ACLs hide the topic. Kafka then does not reveal whether it exists.
     pub async fn is_hidden(&self) -> Result<bool, Error> {
         let found = SideTopicAdmin::new(&self.topics.config())?
