@@ -68,6 +68,8 @@ impl StateReader {
             if end.is_some_and(|end| record.offset() >= end) && read_key(&record) == PROGRESS_KEY {
                 return Ok(());
             }
+            // Fetched records need no wait, and `status` queries the databases on the same task.
+            tokio::task::yield_now().await;
         }
         self.read_held_back(state, end.or_else(read_end).unwrap_or(WHOLE_PARTITION.end))
             .await
@@ -263,4 +265,38 @@ async fn send_records(
         delivered.map_err(|(error, _)| error)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::pin::pin;
+
+    use rdkafka::mocking::MockCluster;
+
+    use super::*;
+    use crate::config::sample::build_config;
+
+    #[tokio::test]
+    async fn reading_a_long_state_lets_the_other_work_of_its_task_run() {
+        let cluster = MockCluster::new(1).unwrap();
+        let mut config = build_config();
+        let properties = &mut config.producer_properties;
+        properties.insert("bootstrap.servers".to_owned(), cluster.bootstrap_servers());
+        config.source.kafka.properties.clone_from(properties);
+        cluster.create_topic(&config.state_topic(), 1, 1).unwrap();
+        let records = vec![(ACTIVITY_KEY.to_owned(), Some(b"0".to_vec())); 5_000];
+        write_records(&config, &records).await.unwrap();
+
+        let mut reader = StateReader::open(&config).unwrap();
+        let mut state = ExportState::default();
+        let mut reading = pin!(reader.read_all(&mut state));
+        let mut polls = 0;
+        let counted = poll_fn(|context| {
+            polls += 1;
+            reading.as_mut().poll(context)
+        });
+        counted.await.unwrap();
+        assert!(polls >= records.len(), "{polls} polls");
+    }
 }
