@@ -50,7 +50,7 @@ pub struct ExportConfig {
     pub replication_factor: i32,
     /// The size limit of an event, and `max.message.bytes` of a new table topic.
     pub message_bytes_max: usize,
-    /// The shortest time between two Kafka commits. During a backlog it is ten times as long.
+    /// The shortest time between two Kafka commits. A backlog makes it at least ten times as long.
     pub commit_interval: Duration,
     /// Kafka's `transaction.timeout.ms`.
     pub transaction_timeout: Duration,

@@ -21,6 +21,9 @@ use crate::writer::ExportWriter;
 
 /// During a backlog, commits are this many times rarer.
 const BACKLOG_FACTOR: u32 = 10;
+/// During a backlog, the main reader also works this many times as long as the last commit took.
+const WORK_PER_COMMIT: u32 = 4;
+const EXTRA_WORK_MAX: Duration = Duration::from_secs(5);
 /// How often requests and copies are looked for.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the table topics are compared with the state.
@@ -86,7 +89,10 @@ impl<'a> ExportSession<'a> {
             let read = self.main.take_inventories();
             let inventories = self.inventories.take_reached(read, self.main.exported_lsn);
             let now = Instant::now();
-            if now >= upkeep_at || !inventories.is_empty() || is_idle && self.replay.is_busy() {
+            let timeout = self.context.config.transaction_timeout;
+            let extra_work = choose_extra_work(is_idle, self.writer.commit_duration, timeout);
+            let is_upkeep_due = now >= upkeep_at + extra_work;
+            if is_upkeep_due || !inventories.is_empty() || is_idle && self.replay.is_busy() {
                 if !Box::pin(self.follow_tables(inventories)).await? {
                     self.commit().await?;
                     return Ok(SessionEnd::Restart);
@@ -101,7 +107,7 @@ impl<'a> ExportSession<'a> {
                 return Ok(SessionEnd::Shutdown);
             }
             let factor = if is_idle { 1 } else { BACKLOG_FACTOR };
-            let interval = self.context.config.commit_interval * factor;
+            let interval = self.context.config.commit_interval * factor + extra_work;
             if self.writer.uncommitted_time() >= interval && self.has_uncommitted() {
                 Box::pin(self.commit_success()).await?;
             } else if is_idle && !self.replay.is_busy() {
@@ -178,9 +184,38 @@ impl<'a> ExportSession<'a> {
     }
 }
 
+/// How much longer the main reader keeps the writer. With fixed intervals, slow commits would take
+/// most of the time, and a backlog could keep growing.
+fn choose_extra_work(is_idle: bool, commit: Duration, transaction_timeout: Duration) -> Duration {
+    if is_idle {
+        return Duration::ZERO;
+    }
+    (commit * WORK_PER_COMMIT).min(EXTRA_WORK_MAX.min(transaction_timeout / 8))
+}
+
 fn choose_delta_wait(inventory: Option<&Inventory>) -> Duration {
     let large = inventory.filter(|one| !one.is_small());
     large.map_or(Duration::ZERO, |one| {
         DELTA_WAIT + DELTA_WAIT_PER_TABLE * one.count_tables() as u32
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_commits_are_rarer_only_during_a_backlog() {
+        let ms = Duration::from_millis;
+        for (is_idle, commit_ms, timeout_ms, expected_ms) in [
+            (true, 800, 900_000, 0),
+            (false, 10, 900_000, 40),
+            (false, 800, 900_000, 3_200),
+            (false, 20_000, 900_000, 5_000),
+            (false, 800, 4_000, 500),
+        ] {
+            let extra = choose_extra_work(is_idle, ms(commit_ms), ms(timeout_ms));
+            assert_eq!(extra, ms(expected_ms), "{commit_ms} ms of {timeout_ms}");
+        }
+    }
 }

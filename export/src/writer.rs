@@ -80,6 +80,8 @@ pub(crate) struct ExportWriter<'a> {
     parked: OpenTransaction,
     uncommitted_transactions: u64,
     committed_at: Instant,
+    /// How long the last commit took.
+    pub(crate) commit_duration: Duration,
     /// The main reader's LSN in the last commit. The state can hold a later one.
     pub(crate) committed_lsn: Lsn,
 }
@@ -104,6 +106,7 @@ impl<'a> ExportWriter<'a> {
             parked: OpenTransaction::default(),
             uncommitted_transactions: 0,
             committed_at: Instant::now(),
+            commit_duration: Duration::ZERO,
             committed_lsn: Lsn::INVALID,
         })
     }
@@ -408,11 +411,13 @@ impl<'a> ExportWriter<'a> {
     /// Commits the written events together with the state.
     pub(crate) async fn commit(&mut self) -> Result<(), Failure> {
         let has_table_changes = self.state.has_changes();
+        let began = Instant::now();
         self.output
             .producer
             .commit(&self.state.take_changes())
             .await?;
         self.committed_at = Instant::now();
+        self.commit_duration = began.elapsed();
         let (metrics, transactions) = (self.metrics, self.uncommitted_transactions);
         metrics.commits.inc();
         metrics
