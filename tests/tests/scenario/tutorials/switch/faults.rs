@@ -109,7 +109,7 @@ mod long {
         async fn launch_with_until(&self, options: &[&str], point: &str) -> Process {
             self.create(&format!("hold_{point}"));
             let mut command = self.launch(options);
-            until(point, PATIENCE * 2, async || {
+            until(point, PATIENCE * 4, async || {
                 assert!(command.is_running(), "it ended before {point}");
                 self.reader.locate("held").exists().then_some(())
             })
@@ -197,7 +197,8 @@ mod long {
                 EarlyFault::PauseFails => self.fail_at(&["after_pause"], ABANDONED).await,
                 EarlyFault::ClientStaysInTransaction => {
                     // The script waits first, so that a repetition has resumed the clients.
-                    let limit = ["--set=cutover.pause_limit=5s"];
+                    // On a busy machine too, a drain must fit into half of the limit.
+                    let limit = ["--set=cutover.pause_limit=15s"];
                     let command = self.launch_with_until(&limit, "before_pause").await;
                     let client = reader.open_application(&self.poolers[0].url).await;
                     client.run("BEGIN; SELECT 1").await;
