@@ -51,8 +51,7 @@ mod long {
         let seed = seed.map_or_else(|_| rand::random(), |seed| seed.parse::<u64>().unwrap());
         eprintln!("WALBRAID_SEED={seed}");
         let mut random = StdRng::seed_from_u64(seed);
-        let rounds = soak::count(1, 3);
-        let mut events = EVENTS.repeat(rounds);
+        let mut events = EVENTS.repeat(soak::count(1, 3));
         events.shuffle(&mut random);
 
         let site = PatroniSite::start().await;
@@ -63,7 +62,7 @@ mod long {
 
         let (publisher, subscriber) = (shop::owner_url(&site, "publisher"), &stream.subscriber_url);
         let witness = Witness::start(&publisher, subscriber).await;
-        let load = ShopLoad::start(&site, events.len(), rounds, &mut random);
+        let load = ShopLoad::start(&site, events.len(), &mut random);
         let monitor = ProbeMonitor::new(&stream);
         tokio::select! {
             () = play(&stream, &monitor, &events, &mut random) => {}

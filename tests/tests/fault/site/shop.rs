@@ -102,12 +102,7 @@ pub(super) struct ShopLoad {
 }
 
 impl ShopLoad {
-    pub(super) fn start(
-        site: &PatroniSite,
-        archives: usize,
-        rounds: usize,
-        random: &mut StdRng,
-    ) -> Self {
+    pub(super) fn start(site: &PatroniSite, archives: usize, random: &mut StdRng) -> Self {
         let (url, is_stopping) = (owner_url(site, "haproxy"), Arc::<AtomicBool>::default());
         let mut choices = StdRng::seed_from_u64(random.random());
         let order = move |number| compose_order(number, archives, &mut choices);
@@ -117,9 +112,7 @@ impl ShopLoad {
             template.replace('#', &number.to_string())
         };
         let orders = repeat(url.clone(), Arc::clone(&is_stopping), ORDER_PAUSE_MS, order);
-        // Each new column and index makes the orders costlier, so more rounds add no more of them.
-        let pause_ms = MIGRATION_PAUSE_MS * rounds as u64;
-        let migrations = repeat(url, Arc::clone(&is_stopping), pause_ms, migration);
+        let migrations = repeat(url, Arc::clone(&is_stopping), MIGRATION_PAUSE_MS, migration);
         Self {
             is_stopping,
             sessions: [tokio::spawn(orders), tokio::spawn(migrations)],
