@@ -32,7 +32,7 @@ pub enum ErrorCode {
     UnreadableBatch,
     /// Kafka or the registry refused a password or token.
     RefusedLogin,
-    /// The registry does not permit the request to this user.
+    /// Kafka or the registry does not permit the request to this user.
     Forbidden,
 }
 
@@ -161,7 +161,8 @@ pub fn classify(code: Code, reason: &str, topic: Option<&str>) -> Error {
     stop.hint = hint(kind, code).map(str::to_owned);
     Error {
         is_temporary: kind == StopKind::KafkaUnreachable,
-        ..stop.into()
+        code: (kind == StopKind::KafkaAuthorization).then_some(ErrorCode::Forbidden),
+        stop,
     }
 }
 
@@ -271,6 +272,21 @@ mod tests {
             StopKind::KafkaAuthorization,
             false,
         );
+    }
+
+    #[test]
+    fn only_a_missing_acl_is_forbidden() {
+        let forbidden = Some(ErrorCode::Forbidden);
+        let login = Some(ErrorCode::RefusedLogin);
+        for (code, reason, expected) in [
+            (Code::TopicAuthorizationFailed, "", forbidden),
+            (Code::GroupAuthorizationFailed, "", forbidden),
+            (Code::Authentication, "SASL authentication error", login),
+            (Code::SSL, "certificate verify failed", None),
+            (Code::AllBrokersDown, "", None),
+        ] {
+            assert_eq!(classify(code, reason, None).code, expected, "{code}");
+        }
     }
 
     #[test]

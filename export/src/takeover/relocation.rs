@@ -6,7 +6,6 @@ use walbraid_kafka::error::{Error, ErrorCode};
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_kafka::snapshot::Roster;
 use walbraid_reader::error::Failure;
-use walbraid_schemas::StopKind;
 
 use crate::config::ExportConfig;
 use crate::encoders::open_registry;
@@ -29,15 +28,8 @@ pub(super) async fn may_have_moved(
     let registry = open_registry(config).map_err(Failure::Definite)?;
     match has_stream_moved(config, registry).await {
         // The privileges that an exporter needs cover neither the roster nor its subject.
-        Err(error) if is_missing_privilege(&error) => Ok(false),
+        Err(error) if error.code == Some(ErrorCode::Forbidden) => Ok(false),
         found => Ok(found?),
-    }
-}
-
-fn is_missing_privilege(error: &Error) -> bool {
-    match error.code {
-        Some(code) => code == ErrorCode::Forbidden,
-        None => error.stop.kind == StopKind::KafkaAuthorization,
     }
 }
 
@@ -62,30 +54,5 @@ pub(super) fn mark_moved_export(state: &mut ExportState, config: &ExportConfig) 
     }
     if !config.events.message_prefixes.is_empty() {
         mark_messages(state, MOVED_STREAM);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use walbraid_schemas::Stop;
-
-    use super::*;
-
-    #[test]
-    fn only_a_missing_privilege_skips_the_check() {
-        let kafka = StopKind::KafkaAuthorization;
-        let registry = StopKind::RegistryUnreachable;
-        for (kind, code, is_skipped) in [
-            (kafka, None, true),
-            (kafka, Some(ErrorCode::RefusedLogin), false),
-            (registry, Some(ErrorCode::Forbidden), true),
-            (registry, Some(ErrorCode::RefusedLogin), false),
-            (registry, None, false),
-            (StopKind::RegistryIncompatible, None, false),
-        ] {
-            let mut error = Error::from(Stop::new(kind, "refused"));
-            error.code = code;
-            assert_eq!(is_missing_privilege(&error), is_skipped, "{error:?}");
-        }
     }
 }
