@@ -182,7 +182,10 @@ statements! {
     describe = "UPDATE walbraid_demo.product SET description = $2, rating = rating + 0.1
                 WHERE id = $1";
     reprice = "UPDATE walbraid_demo.product SET price_cents = price_cents + $3
-               WHERE id BETWEEN $1 AND $2 AND price_cents + $3 > 0";
+               WHERE id = ANY (ARRAY (
+                   SELECT id FROM walbraid_demo.product
+                   WHERE id BETWEEN $1 AND $2 AND price_cents + $3 > 0
+                   ORDER BY id FOR NO KEY UPDATE))";
     pay = "UPDATE walbraid_demo.customer SET balance_cents = balance_cents - $2
            WHERE id = $1 AND balance_cents >= $2";
     note = "UPDATE walbraid_demo.customer
