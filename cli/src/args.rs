@@ -126,7 +126,7 @@ pub(crate) enum CliCommand {
     MarkSynced(MarkSynced),
     /// Removes what setup created; replicated tables are kept
     Teardown(TeardownArgs),
-    /// Replicates a sample shop under load, kills the consumer, and compares both sides
+    /// Replicates a sample shop under load, kills the consumer, and checks the recovery
     Demo(DemoArgs),
     /// Prints a shell completion script
     Completions(install::CompletionsArgs),

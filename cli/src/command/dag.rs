@@ -6,7 +6,7 @@
 
 mod html;
 mod text;
-mod timeline;
+pub(crate) mod timeline;
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The line a second: how many transactions are where, and how far behind the subscriber is.
+//! The line of progress: how many transactions are where, and how far behind the subscriber is.
 //!
 //! All of it is asked of the servers, but for "in the log", which the producer counts: what has
 //! been committed, what a reader of the subscriber sees of it, and the age of the newest

@@ -8,7 +8,8 @@ use walbraid_schemas::Stop;
 use super::process::DemoProcess;
 use crate::report::output::line;
 
-const OUTAGE_MS: u64 = 1_000;
+/// The demo takes a step each second, so the restart comes two steps after the kill.
+const OUTAGE_MS: u64 = 1_500;
 
 /// The kill and what has become of it.
 pub(super) enum KillState {
@@ -43,10 +44,19 @@ impl KillState {
         }
     }
 
+    /// Whether the next step would kill or restart the consumer.
+    pub(super) fn is_due(&self) -> bool {
+        match *self {
+            Self::Waiting { due } => Instant::now() >= due,
+            Self::Down { killed } => killed.elapsed() >= Duration::from_millis(OUTAGE_MS),
+            Self::Over { .. } => false,
+        }
+    }
+
     /// Does what is due.
     pub(super) async fn step(&mut self, consumer: &mut DemoProcess) -> Result<(), Stop> {
         match *self {
-            Self::Waiting { due } if Instant::now() >= due => {
+            Self::Waiting { .. } if self.is_due() => {
                 line(format_args!(
                     "        kill -9 {}  (consumer)",
                     consumer.name()
@@ -57,9 +67,7 @@ impl KillState {
                 };
                 Ok(())
             }
-            Self::Down { killed } if killed.elapsed() >= Duration::from_millis(OUTAGE_MS) => {
-                self.finish(consumer).await
-            }
+            Self::Down { .. } if self.is_due() => self.finish(consumer).await,
             Self::Waiting { .. } | Self::Down { .. } | Self::Over { .. } => Ok(()),
         }
     }

@@ -53,6 +53,13 @@ impl DemoPipeline {
         self.consumers.iter_mut().try_for_each(DemoProcess::check)
     }
 
+    /// The place of the consumer that `walbraid.lanes` names as `HOST:PID`.
+    pub(super) fn find_consumer(&self, member: &str) -> Option<usize> {
+        let pid = member.rsplit(':').next()?.parse().ok()?;
+        let mut consumers = self.consumers.iter();
+        consumers.position(|consumer| consumer.pid() == Some(pid))
+    }
+
     /// Stops all processes.
     pub(super) async fn end(&mut self) {
         futures_util::future::join_all(self.consumers.iter_mut().map(DemoProcess::end)).await;

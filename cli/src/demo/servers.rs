@@ -14,6 +14,9 @@ use walbraid_wire::Environment;
 use super::shop::PUBLICATION;
 use crate::args::DemoArgs;
 
+/// The shop's fixed number of apply workers. With `auto`, its light load would get only one.
+pub(super) const WORKERS: u32 = 4;
+
 /// One direction of replication.
 pub(super) struct DemoDirection {
     /// The suffix of the stream's, slot's and topic's names.
@@ -24,6 +27,8 @@ pub(super) struct DemoDirection {
     pub(super) is_reversed: bool,
     pub(super) partitions: u64,
     pub(super) replicates_ddl: bool,
+    /// Whether a prepared transaction is sent at PREPARE TRANSACTION.
+    pub(super) is_two_phase: bool,
 }
 
 impl DemoDirection {
@@ -35,6 +40,7 @@ impl DemoDirection {
             is_reversed: false,
             partitions,
             replicates_ddl: false,
+            is_two_phase: false,
         }
     }
 }
@@ -142,8 +148,14 @@ impl DemoServers {
             quoted(&self.kafka),
             quoted(&self.registry),
         );
+        if flow.is_two_phase {
+            text.push_str("two_phase = true\n");
+        }
         match flow.opposite {
-            None => text.push_str("\n[snapshot]\nmode = \"initial\"\n"),
+            // Groups of the shop's transactions would nearly all share a row, and form a chain.
+            None => text.push_str(&format!(
+                "\n[snapshot]\nmode = \"initial\"\n\n[consumer]\nworkers = {WORKERS}\ngroup = 1\n"
+            )),
             Some(opposite) => text.push_str(&format!(
                 "origin = \"none\"\n\n[conflicts]\npolicy = \"last_update_wins\"\n\
                  feedback_slots = [\"walbraid_{opposite}\"]\n"

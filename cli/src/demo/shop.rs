@@ -12,6 +12,7 @@ use walbraid_admin::config::Config;
 use walbraid_admin::session::{self, OrStop, Session};
 use walbraid_schemas::{Stop, StopKind};
 
+use super::prepared;
 use crate::report::output::line;
 
 /// The schema that holds everything of the demo, on both sides.
@@ -134,6 +135,8 @@ CREATE TABLE visit (
     took        interval,
     at          timestamptz NOT NULL
 );
+ALTER TABLE visit REPLICA IDENTITY FULL;
+CREATE INDEX ON visit (at);
 CREATE TABLE shopper (
     id   int         PRIMARY KEY,
     done bigint      NOT NULL,
@@ -182,6 +185,8 @@ pub(super) async fn close(config: &Config) -> Result<(), Stop> {
     refuse_foreign(config).await?;
     let publisher = session::publisher(config, "walbraid demo").await?;
     let subscriber = session::subscriber(config, "walbraid demo").await?;
+    // A demo that was killed may have left it, with a lock on a table.
+    prepared::roll_back(&publisher).await?;
     execute(&publisher, UNPUBLISH).await?;
     execute(&publisher, DROP).await?;
     execute(&subscriber, DROP).await

@@ -62,6 +62,7 @@ pub(super) async fn run(
             opposite: Some(outgoing),
             is_reversed: name == "A",
             replicates_ddl: false,
+            is_two_phase: false,
             partitions: options.partitions,
         };
         let directory = directory.join(incoming);

@@ -1,7 +1,6 @@
-//! `walbraid demo` removes what it made, and nothing else.
+//! `walbraid demo` shows and checks the design, and removes what it made, and nothing else.
 //!
-//! Here it is refused before it makes anything, or ended when it has just begun: either way it
-//! cleans up after itself at once.
+//! Most of these demos are refused before they make anything, or ended soon after they have begun.
 
 use std::path::Path;
 
@@ -11,6 +10,16 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 /// A schema of the demo's name that somebody else made.
 const FOREIGN: &str = "CREATE SCHEMA walbraid_demo; CREATE TABLE walbraid_demo.theirs (id int)";
+
+/// What a demo leaves on the publisher if it is killed: a prepared transaction that locks a table.
+const LEFTOVERS: [&str; 2] = [
+    "CREATE SCHEMA walbraid_demo; CREATE TABLE walbraid_demo.visit (page text);
+     COMMENT ON SCHEMA walbraid_demo IS 'walbraid demo: may be dropped'",
+    "BEGIN; INSERT INTO walbraid_demo.visit VALUES ('/'); PREPARE TRANSACTION 'walbraid_demo'",
+];
+
+/// Whether a server has the demo's prepared transaction.
+const IS_PREPARED: &str = "EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = 'walbraid_demo')";
 
 /// Demos share their slot and topic names, so only one may run at a time.
 static DEMO: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -41,6 +50,47 @@ async fn demo(bed: &Bed, variables: &[(&str, &str)]) -> Outcome {
     let arguments = arguments(bed);
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     run_under(variables, Path::new("none"), &arguments).await
+}
+
+/// Runs a demo to its end. It must have passed its checks, with a kill and without a warning.
+async fn run_demo(bed: &Bed, options: &str) -> String {
+    let servers = arguments(bed);
+    let mut arguments: Vec<&str> = servers.iter().map(String::as_str).collect();
+    arguments.extend(options.split(' '));
+    let Outcome { stdout, stderr, .. } = run(Path::new("none"), &arguments).await.expect(0);
+    for text in ["kill -9", "both sides are equal"] {
+        assert!(stdout.contains(text), "{stdout}");
+    }
+    assert!(!stdout.to_lowercase().contains("warn"), "{stdout}");
+    assert_eq!(stderr, "", "{stdout}");
+    assert_nothing_prepared(bed).await;
+    stdout
+}
+
+async fn assert_nothing_prepared(bed: &Bed) {
+    for server in [bed.publisher().await, bed.subscriber().await] {
+        assert!(server.holds(&format!("SELECT NOT {IS_PREPARED}")).await);
+    }
+}
+
+#[tokio::test]
+async fn the_demo_shows_a_prepared_transaction_parallel_apply_and_the_offset() {
+    let _only = DEMO.lock().await;
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    for statements in LEFTOVERS {
+        publisher.run(statements).await;
+    }
+    let output = run_demo(&bed, "--seconds 8 --rate 100").await;
+    // The demo prints each of these only after a check has passed, and not if it was skipped.
+    for text in [
+        "visible exactly once",
+        "overlapped with another",
+        "dependency graph",
+        "never ahead of the subscriber",
+    ] {
+        assert!(output.contains(text), "{text} is not in:\n{output}");
+    }
 }
 
 #[tokio::test]
@@ -89,6 +139,7 @@ async fn told_to_end(bed: &Bed, when: &str) {
     let message = demo.stops(1).await;
     assert!(message.contains("interrupted"), "{message}");
     assert_eq!(publisher.value(slots).await, "0", "{message}");
+    assert_nothing_prepared(bed).await;
 }
 
 #[tokio::test]
@@ -97,7 +148,7 @@ async fn a_demo_that_is_told_to_end_leaves_no_process_and_no_slot() {
     let bed = Bed::new().await;
     let read = "EXISTS (SELECT FROM pg_stat_replication r WHERE r.pid = s.active_pid \
                 AND r.application_name = 'walbraid produce')";
-    told_to_end(&bed, read).await;
+    told_to_end(&bed, &format!("{read} AND {IS_PREPARED}")).await;
     // The slot is still being made, as long as another transaction is open.
     let writer = bed.publisher().await;
     writer.run("BEGIN; SELECT pg_current_xact_id()").await;
@@ -117,13 +168,32 @@ mod long {
             ("--two-way", "conflicts on B"),
         ] {
             let bed = Bed::new().await;
-            let servers = arguments(&bed);
-            let mut arguments: Vec<&str> = servers.iter().map(String::as_str).collect();
-            arguments.extend(options.split(' ').chain(["--seconds", "4", "--rate", "50"]));
-            let output = run(Path::new("none"), &arguments).await.expect(0).stdout;
-            for text in ["kill -9", expected, "both sides are equal"] {
-                assert!(output.contains(text), "{output}");
-            }
+            let output = run_demo(&bed, &format!("{options} --seconds 4 --rate 50")).await;
+            assert!(output.contains(expected), "{output}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_demo_fails_if_the_subscriber_loses_the_prepared_transaction() {
+        let _only = DEMO.lock().await;
+        let bed = Bed::new().await;
+        let servers = arguments(&bed);
+        let mut arguments: Vec<&str> = servers.iter().map(String::as_str).collect();
+        arguments.extend(["--seconds", "10", "--rate", "10"]);
+        let mut demo = Process::start(Path::new("none"), &arguments);
+        let subscriber = bed.subscriber().await;
+        until(
+            "the subscriber stores the transaction",
+            PATIENCE,
+            async || {
+                // The table exists only after setup.
+                let delete = "DELETE FROM walbraid.prepared RETURNING gid";
+                subscriber.try_rows(delete).await.ok()?.pop()
+            },
+        )
+        .await;
+        let message = demo.stops(1).await;
+        assert!(message.contains("\"walbraid_demo\" is lost"), "{message}");
+        assert_nothing_prepared(&bed).await;
     }
 }

@@ -6,7 +6,7 @@ use walbraid_admin::text::printable;
 use walbraid_subscriber::diagnostics::recording::{Attempt, Recording, Unit};
 
 use super::RecordedLane;
-use super::timeline::{AttemptOutcome, TimelineBar, TimelineBars};
+use super::timeline::TimelineBars;
 
 /// Columns of a worker's lane.
 const COLUMNS: usize = 80;
@@ -140,25 +140,10 @@ fn workers(lanes: &TimelineBars, text: &mut String) {
     for worker in 0..*workers {
         let mut columns = [' '; COLUMNS];
         for bar in lanes.bars.iter().filter(|bar| bar.worker == worker) {
-            draw(bar, lanes, &mut columns);
+            lanes.draw(bar, &mut columns);
         }
         let columns: String = columns.iter().collect();
         let _ = write!(text, "\n{worker:>4} |{columns}|");
-    }
-}
-
-fn draw(bar: &TimelineBar, lanes: &TimelineBars, columns: &mut [char; COLUMNS]) {
-    let column = |ms| (lanes.place(ms) * COLUMNS as f64) as usize;
-    let from = column(bar.from_ms).min(COLUMNS - 1);
-    let to = column(bar.to_ms).max(from + 1);
-    let counted = column(bar.counted_ms).max(from + 1);
-    for (place, drawn) in columns.iter_mut().enumerate().take(to).skip(from) {
-        *drawn = match bar.outcome {
-            AttemptOutcome::Undone => 'x',
-            AttemptOutcome::Open => '?',
-            AttemptOutcome::Committed if place < counted => '=',
-            AttemptOutcome::Committed => '-',
-        };
     }
 }
 

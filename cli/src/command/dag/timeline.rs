@@ -7,7 +7,7 @@ use walbraid_subscriber::diagnostics::recording::Recording;
 
 /// How an attempt went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AttemptOutcome {
+pub(crate) enum AttemptOutcome {
     /// It committed.
     Committed,
     /// It was rolled back.
@@ -18,37 +18,37 @@ pub(super) enum AttemptOutcome {
 
 /// An attempt on its worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct TimelineBar {
+pub(crate) struct TimelineBar {
     /// Number of the unit.
-    pub(super) unit: usize,
+    pub(crate) unit: usize,
     /// The worker.
-    pub(super) worker: usize,
+    pub(crate) worker: usize,
     /// When the worker took it up.
-    pub(super) from_ms: u64,
+    pub(crate) from_ms: u64,
     /// When its statements were through: from here on it waited for its turn and committed.
-    pub(super) counted_ms: u64,
+    pub(crate) counted_ms: u64,
     /// When it ended.
-    pub(super) to_ms: u64,
+    pub(crate) to_ms: u64,
     /// How it went.
-    pub(super) outcome: AttemptOutcome,
+    pub(crate) outcome: AttemptOutcome,
 }
 
 /// The bars of a recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct TimelineBars {
+pub(crate) struct TimelineBars {
     /// In the order in which they were taken up.
-    pub(super) bars: Vec<TimelineBar>,
+    pub(crate) bars: Vec<TimelineBar>,
     /// How many workers there are.
-    pub(super) workers: usize,
+    pub(crate) workers: usize,
     /// When the first begins.
-    pub(super) from_ms: u64,
+    pub(crate) from_ms: u64,
     /// When the last ends; after `from_ms`.
-    pub(super) to_ms: u64,
+    pub(crate) to_ms: u64,
 }
 
 impl TimelineBars {
     /// The lanes of a recording; none if nothing was sent in it.
-    pub(super) fn of(recording: &Recording) -> Option<Self> {
+    pub(crate) fn of(recording: &Recording) -> Option<Self> {
         let units = recording.units.iter();
         let attempts = units.flat_map(|unit| unit.attempts.iter().map(|one| (unit.unit, one)));
         let mut attempts: Vec<_> = attempts.collect();
@@ -86,10 +86,27 @@ impl TimelineBars {
     }
 
     /// The place of a time, as a share of the whole.
-    pub(super) fn place(&self, ms: u64) -> f64 {
+    pub(crate) fn place(&self, ms: u64) -> f64 {
         let all_ms = self.to_ms - self.from_ms;
         let place_ms = ms.clamp(self.from_ms, self.to_ms) - self.from_ms;
         place_ms as f64 / all_ms as f64
+    }
+
+    /// Draws a bar into `columns`, which stand for the whole time.
+    pub(crate) fn draw(&self, bar: &TimelineBar, columns: &mut [char]) {
+        let width = columns.len();
+        let column = |ms| (self.place(ms) * width as f64) as usize;
+        let from = column(bar.from_ms).min(width.saturating_sub(1));
+        let to = column(bar.to_ms).max(from + 1);
+        let counted = column(bar.counted_ms).max(from + 1);
+        for (place, drawn) in columns.iter_mut().enumerate().take(to).skip(from) {
+            *drawn = match bar.outcome {
+                AttemptOutcome::Undone => 'x',
+                AttemptOutcome::Open => '?',
+                AttemptOutcome::Committed if place < counted => '=',
+                AttemptOutcome::Committed => '-',
+            };
+        }
     }
 }
 
