@@ -9,7 +9,7 @@ mod links;
 mod plot;
 mod report;
 mod tables;
-mod workload;
+pub(crate) mod workload;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::stack::{Server, Stack};

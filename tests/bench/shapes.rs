@@ -4,7 +4,7 @@
 
 mod contest;
 mod report;
-mod workload;
+pub(crate) mod workload;
 
 use std::panic::AssertUnwindSafe;
 

@@ -1,68 +1,115 @@
-//! `shares`: how much of the demo's load runs beside other transactions.
+//! `shares`: the share of transactions that fall back to serial apply.
 //!
-//! The shop's mixed load (hot tills, foreign keys, a renamed product, a table without a key) with
-//! eight workers. The figures are shares, not times: transactions of which nothing was known or of
-//! which some key stood for a whole table, and units that ran again under rule 0.
+//! A transaction is *serial* if the analysis lets it run only alone, or must lock a whole table or
+//! index for it. One that waits for a row is not, and neither is one that `auto` leaves on a single
+//! worker, which analyzes nothing. So each backlog is drained twice: by a fixed number of workers,
+//! for the analysis, and with the default settings. The counts are those of `explain --json`.
+//!
+//! It is a backlog because the consumer does not count a transaction as serial if no earlier one is
+//! unfinished. A stream that keeps up would show too small a share. One workload is a control that
+//! must be serial, so that a counter that stays at zero cannot pass.
 
-use walbraid_tests::bed::Bed;
-use walbraid_tests::process::{Process, run as command};
+mod report;
+mod workload;
 
+use walbraid_tests::bed::{Bed, Pipeline};
+
+use self::report::WorkloadShares;
+use self::workload::ShareWorkload;
 use crate::backlog::explained;
+use crate::database::checksum_as_text;
 
+/// The most that `auto` uses by default.
 const WORKERS: u32 = 8;
-const SECONDS: &str = "20";
-const PER_SECOND: &str = "500";
-const CEILING: f64 = 0.05;
-/// The demo's own.
-const PUBLICATION: &str = "walbraid_demo";
 
-/// Runs once; true when both shares were below their ceiling.
+/// Measures each workload once. Returns whether all shares are within their limits.
 pub(crate) async fn run() -> bool {
-    let bed = Bed::new().await;
-    let mut config = bed.config();
-    config
-        .text("publisher", "publication", PUBLICATION)
-        .set("consumer", "workers", WORKERS);
-    let config = bed.write(&config, "shares");
-    command(&config, &["demo", "--only", "shop"])
-        .await
-        .expect(0);
-    command(&config, &["setup"]).await.expect(0);
-    let producing = Process::start(&config, &["produce"]);
-    let consuming = Process::start(&config, &["consume"]);
-    let load = [
-        "demo",
-        "--only",
-        "load",
-        "--seconds",
-        SECONDS,
-        "--rate",
-        PER_SECOND,
-    ];
-    let load = command(&config, &load).await.expect(0);
-    println!("{}", load.stdout.trim_end());
-    command(&config, &["wait", "--timeout", "100"])
-        .await
-        .expect(0);
-    producing.terminate().await;
-    consuming.terminate().await;
-    let lane = explained(&config).await;
-    command(&config, &["teardown"]).await.expect(0);
-    let transactions = &lane["transactions"];
-    println!("transactions {transactions}\nreruns {}", lane["reruns"]);
-    for table in lane["tables"].as_array().unwrap() {
-        println!("{} serial {}", table["table"], table["serial"]);
+    let workloads = ShareWorkload::list();
+    let mut measured = Vec::new();
+    for workload in &workloads {
+        measured.push(Box::pin(measure_workload(workload)).await);
     }
-    let count = |name: &str| transactions[name].as_f64().unwrap();
-    let looked_at = count("looked_at");
-    assert!(looked_at > 0.0, "nothing ran on several connections");
-    let serial = (count("UNKNOWN") + count("serial")) / looked_at;
-    let reruns = lane["reruns"]["share"].as_f64().unwrap();
-    println!(
-        "shares serial or unknown {:.2} %, run again {:.2} % (ceilings {:.0} %)",
-        100.0 * serial,
-        100.0 * reruns,
-        100.0 * CEILING
-    );
-    serial < CEILING && reruns < CEILING
+    // The table comes last, because the processes' logs would interrupt it.
+    report::print_header(WORKERS);
+    let mut missed = Vec::new();
+    for (workload, shares) in workloads.iter().zip(measured) {
+        shares.print_row(workload.name());
+        if !shares.is_within_limits(workload.is_control()) {
+            missed.push(workload.name());
+        }
+    }
+    report::print_verdict(&missed);
+    missed.is_empty()
+}
+
+async fn measure_workload(workload: &ShareWorkload) -> WorkloadShares {
+    let source = Bed::new().await;
+    workload.create_tables(&source).await;
+    source.both("VACUUM ANALYZE").await;
+    let parallel = BacklogStream::set_up(&source, workload, Some(WORKERS)).await;
+    let default = BacklogStream::set_up(&source, workload, None).await;
+    workload.write_backlog(&source).await;
+
+    let publisher = source.publisher().await;
+    // The loads commit asynchronously, so their WAL may not be written yet.
+    publisher.run("CHECKPOINT").await;
+    let end_lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
+    let parallel = parallel.drain_backlog(&end_lsn).await;
+    let default = default.drain_backlog(&end_lsn).await;
+    WorkloadShares::from_lanes(&parallel, &default)
+}
+
+/// A stream with its own slot, and its own copy of the subscriber's database.
+struct BacklogStream {
+    /// Declared before `bed`, so that the processes end before their databases are dropped.
+    pipeline: Pipeline,
+    bed: Bed,
+    schema: &'static str,
+}
+
+impl BacklogStream {
+    async fn set_up(source: &Bed, workload: &ShareWorkload, workers: Option<u32>) -> Self {
+        let bed = source.with_copied_subscriber().await;
+        let mut config = bed.config();
+        config.remove_section("consumer");
+        if let Some(workers) = workers {
+            config.set("consumer", "workers", workers);
+        }
+        Self {
+            pipeline: bed.set_up(&config).await,
+            bed,
+            schema: workload.schema(),
+        }
+    }
+
+    /// Applies the backlog once all of it is in Kafka, and returns the lane of `explain --json`.
+    async fn drain_backlog(mut self, end_lsn: &str) -> serde_json::Value {
+        let pipeline = &mut self.pipeline;
+        pipeline.start_producer();
+        self.bed.until_confirmed(end_lsn).await;
+        pipeline.start_consumer();
+        pipeline.run(&["wait", "--timeout", "600"]).await.expect(0);
+        // Warnings, such as the one about rows that were not copied, do not change the counts.
+        pipeline.producer().expect_in_log(" WARN ");
+        pipeline.consumer().expect_in_log(" WARN ");
+        // The consumer saves its counts when it stops.
+        pipeline.terminate().await;
+        let lane = explained(&pipeline.config).await;
+        self.compare_tables().await;
+        // This frees the replication origins for the next stream.
+        self.pipeline.run(&["teardown"]).await.expect(0);
+        lane
+    }
+
+    async fn compare_tables(&self) {
+        let publisher = self.bed.publisher().await;
+        let subscriber = self.bed.subscriber().await;
+        let choose_schema = format!("SET search_path = {}", self.schema);
+        publisher.run(&choose_schema).await;
+        subscriber.run(&choose_schema).await;
+        let expected = checksum_as_text(&publisher).await;
+        assert!(!expected.is_empty(), "{} has no tables", self.schema);
+        let applied = checksum_as_text(&subscriber).await;
+        assert_eq!(applied, expected, "the tables differ");
+    }
 }

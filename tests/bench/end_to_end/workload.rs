@@ -24,7 +24,7 @@ const STALLING_TRIGGER: &str = "
     ALTER TABLE pgbench_accounts ENABLE REPLICA TRIGGER stall";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Workload {
+pub(crate) enum Workload {
     Pgbench,
     Sysbench,
     Mix,
@@ -61,7 +61,7 @@ impl Workload {
             .find(|workload| workload.name() == name)
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Pgbench => "pgbench",
             Self::Sysbench => "sysbench",
@@ -128,7 +128,7 @@ impl Workload {
     }
 
     /// Creates the same tables and rows on both sides.
-    pub(super) async fn prepare(self, bed: &Bed, percent: u32) {
+    pub(crate) async fn prepare(self, bed: &Bed, percent: u32) {
         let initialize = async |url: &str| match self {
             Self::Cold => pgbench(url, "--initialize --scale=10").await,
             _ => pgbench(url, "--initialize --scale=5").await,
@@ -157,7 +157,7 @@ impl Workload {
         }
     }
 
-    pub(super) async fn write_backlog(self, bed: &Bed, percent: u32) {
+    pub(crate) async fn write_backlog(self, bed: &Bed, percent: u32) {
         let full_size = match self {
             Self::Pgbench | Self::Sysbench | Self::Mix | Self::Cold => 60_000,
             Self::Short => 15_000,

@@ -43,8 +43,8 @@ pub(super) struct RatioThreshold {
     pub(super) target: f64,
 }
 
-pub(super) struct ShapeWorkload {
-    pub(super) name: &'static str,
+pub(crate) struct ShapeWorkload {
+    pub(crate) name: &'static str,
     pub(super) kind: ShapeKind,
     pub(super) threshold: Option<RatioThreshold>,
     transactions: u32,
@@ -57,7 +57,7 @@ macro_rules! sql {
     };
 }
 
-pub(super) fn list_workloads() -> Vec<ShapeWorkload> {
+pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
     use CostMeasure::{SubscriberCpu, Wall};
     let shape = ShapeWorkload::new;
     vec![
@@ -147,13 +147,13 @@ impl ShapeWorkload {
         )
     }
 
-    pub(super) fn build_schema(&self) -> String {
+    pub(crate) fn build_schema(&self) -> String {
         let tables = String::from_iter(self.scripts.iter().map(|script| split_script(script).0));
         format!("{SHARED_SCHEMA}\n{tables}")
     }
 
     /// One statement that commits all transactions of a round.
-    pub(super) fn build_backlog(&self, round: u32) -> String {
+    pub(crate) fn build_backlog(&self, round: u32) -> String {
         let earlier_rounds = if self.is_repeatable() { round } else { 0 };
         let first = earlier_rounds * self.transactions + 1;
         let last = (earlier_rounds + 1) * self.transactions;
