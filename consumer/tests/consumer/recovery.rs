@@ -2,6 +2,7 @@
 //! point of any call.
 
 mod directory_format;
+mod example;
 mod in_the_consumer;
 
 use std::fs;
