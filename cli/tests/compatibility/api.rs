@@ -42,5 +42,6 @@ mod dfd883b;
 mod producer;
 mod r543fb8a1;
 mod r72e94695;
+mod rd515e7d3;
 mod schemas;
 mod wire;

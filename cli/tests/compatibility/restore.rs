@@ -1,5 +1,9 @@
 //! Puts what a release stored in the registry, Kafka and the subscriber back on the test's servers.
 
+use std::sync::Arc;
+
+use rdkafka::admin::AdminClient;
+use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
@@ -94,6 +98,23 @@ pub(crate) fn side_topic(topic: &Topic, suffix: &str) -> Topic {
 /// Creates the topic. The records get their original offsets, because they start at offset 0.
 pub(crate) async fn restore_records(topic: &Topic, partitions: i32, records: &[Value]) {
     topic.create(partitions).await;
+    write_records(topic, records).await;
+}
+
+/// The id that Kafka has given to a new topic.
+pub(crate) async fn find_topic_id(topic: &Topic) -> String {
+    let mut settings = ClientConfig::new();
+    settings.set("bootstrap.servers", &topic.kafka);
+    let admin: Arc<AdminClient<DefaultClientContext>> = Arc::new(settings.create().unwrap());
+    until("the topic has an id", PATIENCE, async || {
+        let found = walbraid_kafka::topic::find_ids(&admin, vec![topic.name.clone()]).await;
+        found.unwrap().remove(&topic.name)
+    })
+    .await
+}
+
+/// Appends the records to a topic that exists.
+pub(crate) async fn write_records(topic: &Topic, records: &[Value]) {
     let producer: FutureProducer = ClientConfig::new()
         .set("bootstrap.servers", &topic.kafka)
         .set("enable.idempotence", "true")
@@ -103,9 +124,10 @@ pub(crate) async fn restore_records(topic: &Topic, partitions: i32, records: &[V
     for record in records {
         let mut headers = OwnedHeaders::new();
         for (key, value) in record["headers"].as_object().into_iter().flatten() {
+            let binary = value.get("hex").map(from_hex);
             headers = headers.insert(Header {
                 key,
-                value: value.as_str(),
+                value: value.as_str().map(str::as_bytes).or(binary.as_deref()),
             });
         }
         let key = bytes(record, "key", "binary_key").unwrap();

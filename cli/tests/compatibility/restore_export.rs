@@ -1,21 +1,17 @@
 //! Puts a release's export back on the test's servers, and compares how it continues.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use rdkafka::admin::AdminClient;
-use rdkafka::client::DefaultClientContext;
-use rdkafka::{ClientConfig, Message};
+use rdkafka::Message;
 use serde_json::Value;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::committed::CommittedReader;
 use walbraid_tests::topic::Topic;
-use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::Release;
 use crate::restore::{
-    PREFIX, from_hex, json_lines, renamed_lines, restore_chunks, restore_offsets, restore_records,
-    restore_schemas, restore_stream, side_topic,
+    PREFIX, find_topic_id, from_hex, json_lines, renamed_lines, restore_chunks, restore_offsets,
+    restore_records, restore_schemas, restore_stream, side_topic,
 };
 
 /// The fixtures treat the topic of logical messages as that of a table `message`.
@@ -44,20 +40,13 @@ fn events_of(events: &[Value], table: &str) -> Vec<Value> {
 /// Restores the table topics and the state. The latter gets the new ids of those topics, because
 /// the exporter takes another id as a sign that events were lost.
 async fn restore_export(release: Release, bed: &Bed) {
-    let mut settings = ClientConfig::new();
-    settings.set("bootstrap.servers", &bed.topic.kafka);
-    let admin: Arc<AdminClient<DefaultClientContext>> = Arc::new(settings.create().unwrap());
     let events = json_lines(release, "events.jsonl");
     let mut ids = Vec::new();
     for stored in json_lines(release, "topic-ids.jsonl") {
         let table = stored["table"].as_str().unwrap();
         let topic = table_topic(bed, table);
         restore_records(&topic, 1, &events_of(&events, table)).await;
-        let id = until("the topic has an id", PATIENCE, async || {
-            let found = walbraid_kafka::topic::find_ids(&admin, vec![topic.name.clone()]).await;
-            found.unwrap().remove(&topic.name)
-        })
-        .await;
+        let id = find_topic_id(&topic).await;
         ids.push((stored["id"].as_str().unwrap().to_owned(), id));
     }
     ids.push((PREFIX.to_owned(), bed.name.clone()));

@@ -1,4 +1,4 @@
-//! Puts both databases of a stream of 72e94695 back, with their slots, topics and files.
+//! Puts both databases of a released stream back, with their slots, topics and files.
 //!
 //! The servers are new, so each slot can be created before its stored position and advanced to it.
 
@@ -11,8 +11,8 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::session::{Session, with_database};
 use walbraid_tests::stack::Stack;
 
-use crate::restore::{register_schema, restore_records, side_topic};
-use crate::{R72E94695, Release};
+use crate::Release;
+use crate::restore::{find_topic_id, register_schema, side_topic, write_records};
 
 /// The names of the replication origins contain the OID.
 const CREATE_DATABASE: &str = "CREATE DATABASE released OID 50000 STRATEGY FILE_COPY";
@@ -46,11 +46,12 @@ impl RestoredPair {
             replacements: Vec::new(),
         };
         pair.list_replacements().await;
+        pair.create_topics().await;
         pair.install_files();
         tokio::join!(
             pair.restore_database("publisher.sql", &pair.bed.publisher_url),
             pair.restore_database("subscriber.sql", &pair.bed.subscriber_url),
-            pair.restore_topics(),
+            pair.fill_topics(),
         );
         pair
     }
@@ -66,7 +67,7 @@ impl RestoredPair {
             ("released_topic", &bed.topic.name),
         ];
         self.replacements = Vec::from(names.map(|(old, new)| (old.into(), new.into())));
-        let stored = R72E94695.read("system-identifiers.txt");
+        let stored = self.fixture.read("../system-identifiers.txt");
         let servers = [bed.publisher().await, bed.subscriber().await];
         for (old, server) in stored.lines().zip(servers) {
             let select = "SELECT system_identifier FROM pg_control_system()";
@@ -87,12 +88,13 @@ impl RestoredPair {
     }
 
     fn install_files(&self) {
-        let write = |name, text: &str| std::fs::write(self.folder.join(name), text).unwrap();
+        let write = |name: &str, text: &str| std::fs::write(self.folder.join(name), text).unwrap();
         write("pooler", POOLER);
         write("pooler.log", "");
-        for name in ["walbraid.toml", "walbraid.reverse.toml"] {
-            if self.fixture.locate(name).exists() {
-                write(name, &self.read(name));
+        for entry in std::fs::read_dir(self.fixture.locate("")).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            if name.ends_with(".toml") {
+                write(&name, &self.read(&name));
             }
         }
     }
@@ -108,18 +110,30 @@ impl RestoredPair {
         }
     }
 
-    async fn restore_topics(&self) {
+    /// An export's state gets the new id of each topic whose former id the fixture lists.
+    async fn create_topics(&mut self) {
+        let create = async |stored: Value| {
+            let topic = side_topic(&self.bed.topic, stored["suffix"].as_str().unwrap());
+            topic.create(1).await;
+            let former_id = stored["id"].as_str()?.to_owned();
+            Some((former_id, find_topic_id(&topic).await))
+        };
+        let topics = self.read_json_lines("topics.jsonl");
+        let ids = join_all(topics.into_iter().map(create)).await;
+        self.replacements.extend(ids.into_iter().flatten());
+    }
+
+    async fn fill_topics(&self) {
+        let has_registry = self.fixture.read("walbraid.toml").contains("[registry]");
         let records = self.read_json_lines("records.jsonl");
         let restore = async |stored: Value| {
             let topic = side_topic(&self.bed.topic, stored["suffix"].as_str().unwrap());
             let mut own = records.clone();
             own.retain(|record| record["suffix"] == stored["suffix"]);
-            restore_records(&topic, 1, &own).await;
+            write_records(&topic, &own).await;
             // The registry is shared, so the id in the records may belong to any schema.
-            if own
-                .iter()
-                .any(|record| record["headers"]["walbraid.kind"].is_string())
-            {
+            let is_envelope = |record: &Value| record["headers"]["walbraid.kind"].is_string();
+            if has_registry && own.iter().any(is_envelope) {
                 let subject = format!("{}-value", topic.name);
                 let registry_url = &self.bed.stack.addresses.registry_url;
                 register_schema(registry_url, &subject, Version::V1.schema()).await;

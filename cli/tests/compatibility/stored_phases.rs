@@ -1,6 +1,7 @@
-//! In each phase in which 72e94695 can leave a stream, the commands give that release's results.
+//! In the states in which 72e94695 and d515e7d3 left a stream, the commands give those releases'
+//! results.
 //!
-//! The `README.md` in the release's folder describes the fixtures.
+//! The `README.md` in each release's folder describes its fixtures.
 
 use crate::Release;
 use crate::restore::side_topic;
@@ -19,8 +20,28 @@ async fn a_released_schema_map_and_inventory_deltas_are_applied() {
     assert_as_released(Release("72e94695/mapped")).await;
 }
 
+#[tokio::test]
+async fn a_released_stream_without_a_registry_is_applied_and_exported() {
+    assert_as_released(Release("d515e7d3/unregistered")).await;
+}
+
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn a_released_end_of_a_stream_refuses_setup_until_teardown() {
+        assert_as_released(Release("d515e7d3/ended")).await;
+    }
+
+    #[tokio::test]
+    async fn a_released_export_that_has_moved_continues_on_the_new_server() {
+        assert_as_released(Release("d515e7d3/moved")).await;
+    }
+
+    #[tokio::test]
+    async fn a_released_closed_server_is_watched_and_reopened_by_the_switch_back() {
+        assert_as_released(Release("d515e7d3/closed")).await;
+    }
 
     #[tokio::test]
     async fn a_released_stream_still_waits_for_its_clone() {

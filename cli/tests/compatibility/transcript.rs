@@ -1,15 +1,62 @@
 //! Repeats the commands and queries of a fixture's `transcript.txt`, and compares their results
-//! with the release's. `72e94695/README.md` describes the form.
+//! with the release's. The READMEs of 72e94695 and d515e7d3 describe the form.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde_json::Value;
+use rdkafka::Message;
+use serde_json::{Value, json};
 use walbraid_tests::bed::Bed;
-use walbraid_tests::process::run;
+use walbraid_tests::committed::CommittedReader;
+use walbraid_tests::process::{Process, run, signal_process};
 
 use crate::Release;
 use crate::offered::{add_fields, missing};
+use crate::restore::side_topic;
+
+/// Starts `FILE.toml ARGUMENTS`. It may warn, because a restored publisher's tables have new OIDs.
+fn start_process(folder: &Path, command: &str) -> Process {
+    let (file, arguments) = command.split_once(' ').unwrap();
+    let arguments = Vec::from_iter(arguments.split(' '));
+    let mut process = Process::start(&folder.join(file), &arguments);
+    process.expect_in_log("WARN");
+    process
+}
+
+/// Returns the exit code.
+async fn end_process(mut process: Process, manner: &str) -> i32 {
+    match manner {
+        "terminated" => signal_process(process.pid(), "TERM"),
+        other => assert_eq!(other, "ended"),
+    }
+    process.end().await
+}
+
+/// The key and the value of the JSON event at `SUFFIX NUMBER`, without its source and its times.
+async fn describe_event(bed: &Bed, place: &str) -> String {
+    let (suffix, number) = place.split_once(' ').unwrap();
+    let collect = |all: &mut Vec<_>, record| {
+        all.push(record);
+        true
+    };
+    let reader = CommittedReader::open(&side_topic(&bed.topic, suffix));
+    let records = reader.read(Vec::new(), collect).await;
+    let Some(record) = records.get(number.parse::<usize>().unwrap()) else {
+        return "absent".to_owned();
+    };
+    let parse = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap();
+    let mut value = record.payload().map(parse);
+    if let Some(Value::Object(members)) = &mut value {
+        members.retain(|name, _| name != "source" && !name.starts_with("ts_"));
+    }
+    json!([record.key().map(parse), value]).to_string()
+}
+
+/// The order of a JSON object's members does not count.
+fn is_same_result(found: &str, expected: &str) -> bool {
+    let parse = |text: &str| text.parse::<Value>().ok();
+    found == expected || parse(found).is_some_and(|found| Some(found) == parse(expected))
+}
 
 /// Reports all differences together. `folder` has the configuration files.
 pub(crate) async fn assert_transcript(fixture: Release, bed: &Bed, folder: &Path) {
@@ -17,6 +64,7 @@ pub(crate) async fn assert_transcript(fixture: Release, bed: &Bed, folder: &Path
     let mut fields = BTreeSet::new();
     let mut report = Value::Null;
     let mut output = String::new();
+    let mut process = None;
     for line in fixture.read("transcript.txt").lines() {
         let (step, expected) = line.rsplit_once(" => ").unwrap();
         let (subject, rest) = step.trim_start().split_once(' ').unwrap();
@@ -26,6 +74,12 @@ pub(crate) async fn assert_transcript(fixture: Release, bed: &Bed, folder: &Path
             "json" => (report.pointer(rest)).map_or("absent".to_owned(), Value::to_string),
             "logged" => output.contains(rest).to_string(),
             "exists" => folder.join(rest).exists().to_string(),
+            "event" => describe_event(bed, rest).await,
+            "start" => {
+                process = Some(start_process(folder, rest));
+                "started".to_owned()
+            }
+            "process" => end_process(process.take().unwrap(), rest).await.to_string(),
             "lines" => {
                 let text = std::fs::read_to_string(folder.join(rest)).unwrap();
                 format!("{:?}", Vec::from_iter(text.lines()))
@@ -39,7 +93,7 @@ pub(crate) async fn assert_transcript(fixture: Release, bed: &Bed, folder: &Path
                 outcome.code.to_string()
             }
         };
-        if found != expected {
+        if !is_same_result(&found, expected) {
             differences.push(format!("{line}, but is {found}, after:\n{output}"));
         }
     }

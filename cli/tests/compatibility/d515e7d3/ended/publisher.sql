@@ -1,0 +1,30 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET transaction_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE public.item (
+    id integer NOT NULL
+);
+CREATE TABLE public.other (
+    id integer NOT NULL
+);
+INSERT INTO public.item VALUES (1);
+ALTER TABLE ONLY public.item
+    ADD CONSTRAINT item_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY public.other
+    ADD CONSTRAINT other_pkey PRIMARY KEY (id);
+CREATE PUBLICATION everything WITH (publish = 'insert, update, delete, truncate');
+ALTER PUBLICATION everything ADD TABLE ONLY public.item WHERE ((id < 100));
+
+DO $$ BEGIN WHILE pg_current_wal_lsn() < '0/3032200' LOOP
+    PERFORM pg_create_restore_point('filler'), pg_switch_wal();
+END LOOP; END $$;
