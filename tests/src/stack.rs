@@ -8,7 +8,9 @@
 //! - `own`: chosen versions of PostgreSQL around the shared Kafka, gone when the test is over.
 //!
 //! With `WALBRAID_STACK=containers` the shared stack is made of containers (`containers`).
+//! That needs the feature of the same name.
 
+#[cfg(feature = "containers")]
 mod containers;
 mod pool;
 mod replacement;
@@ -16,8 +18,8 @@ mod replacement;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -85,7 +87,8 @@ enum Keeper {
     /// Ended with this value.
     Directory(TempDir),
     /// Ended with the last user.
-    Containers(Arc<containers::Containers>),
+    #[cfg(feature = "containers")]
+    Containers(std::sync::Arc<containers::Containers>),
 }
 
 /// A stack in use.
@@ -111,20 +114,27 @@ impl Stack {
     /// The stack that all tests of this run have in common.
     pub(crate) async fn common() -> Self {
         if std::env::var("WALBRAID_STACK").is_ok_and(|kind| kind == "containers") {
-            let containers = containers::Containers::shared().await;
-            let addresses = containers.addresses().clone();
-            return Self {
-                addresses,
-                directory: None,
-                keeper: Keeper::Containers(containers),
-                configured: AtomicBool::new(false),
-            };
+            #[cfg(feature = "containers")]
+            return Self::on_containers().await;
+            #[cfg(not(feature = "containers"))]
+            panic!("this build cannot start containers: use `bin/test containers`");
         }
         let (addresses, directory) = blocking(common_servers).await;
         Self {
             addresses,
             directory,
             keeper: Keeper::Nobody,
+            configured: AtomicBool::new(false),
+        }
+    }
+
+    #[cfg(feature = "containers")]
+    async fn on_containers() -> Self {
+        let containers = containers::Containers::shared().await;
+        Self {
+            addresses: containers.addresses().clone(),
+            directory: None,
+            keeper: Keeper::Containers(containers),
             configured: AtomicBool::new(false),
         }
     }

@@ -13,6 +13,7 @@
 //!    version instead of a damaged record.
 //! 4. Add `tests/golden/envelope-N.hex`.
 
+use apache_avro::Schema;
 use bytes::Bytes;
 
 use super::{DecodeError, Envelope, codec};
@@ -62,13 +63,11 @@ impl Version {
 
     /// The version with this schema, however a registry has formatted the text.
     pub fn of_schema(text: &str) -> Option<Version> {
-        let canonical = |text: &str| {
-            let schema: serde_avro_fast::Schema = text.parse().ok()?;
-            Some(*schema.rabin_fingerprint())
-        };
-        let wanted = canonical(text)?;
+        // Equality compares names, types and order. `Schema::canonical_form` would do that too, but
+        // it panics on some properties that a foreign schema can have.
+        let wanted = Schema::parse_str(text).ok()?;
         let mut all = Version::ALL.iter().copied();
-        all.find(|version| canonical(version.schema()) == Some(wanted))
+        all.find(|version| Schema::parse_str(version.schema()).is_ok_and(|own| own == wanted))
     }
 
     /// The version that the header of the record at `offset` declares. Fails if it is unknown.

@@ -144,9 +144,7 @@ impl Table {
     /// The table that a registered schema describes.
     pub fn from_avro(text: &str) -> Result<Table, SchemaError> {
         let refused = |reason: String| Err(SchemaError(reason));
-        if let Err(error) = text.parse::<serde_avro_fast::Schema>() {
-            return refused(error.to_string());
-        }
+        // The form and the checks below are stricter than Avro's grammar, so no Avro parser runs.
         let form: RecordForm = match serde_json::from_str(text) {
             Ok(form) => form,
             Err(error) => return refused(error.to_string()),

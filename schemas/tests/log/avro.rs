@@ -19,6 +19,12 @@ fn read(schema: &Schema, bytes: &[u8]) -> Avro {
     value
 }
 
+/// The datum as apache-avro reads it with the schema of an envelope version.
+pub(crate) fn read_as_json(version: envelope::Version, datum: &[u8]) -> serde_json::Value {
+    let schema = Schema::parse_str(version.schema()).unwrap();
+    read(&schema, datum).try_into().unwrap()
+}
+
 fn same(ours: Value<'_>, theirs: &Avro) -> bool {
     match (ours, theirs) {
         (Value::Null, Avro::Union(0, value)) => **value == Avro::Null,

@@ -5,6 +5,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::envelope::{Version, decode_with_lanes, encode_with_lanes};
 use walbraid_schemas::lanes::{Cause, Dependency, KeyKind, LaneInfo, Layout, Rules, TrackedKey};
 
+use crate::avro::read_as_json;
 use crate::random::for_seeds;
 use crate::versions::golden;
 
@@ -27,11 +28,6 @@ fn sample() -> LaneInfo {
 
 #[test]
 fn version_2_matches_its_golden_bytes_and_its_schema() {
-    let schema: serde_avro_fast::Schema = Version::V2.schema().parse().unwrap();
-    #[derive(serde::Deserialize)]
-    struct Generic {
-        lanes: serde_json::Value,
-    }
     for (datum, _) in golden(Version::V2) {
         let (envelope, info) = decode_with_lanes(&datum).unwrap();
         assert_eq!(info, Some(sample()));
@@ -39,7 +35,7 @@ fn version_2_matches_its_golden_bytes_and_its_schema() {
         encode_with_lanes(&envelope, info.as_ref(), &mut written).unwrap();
         assert_eq!(written, datum);
         assert!(Version::V1.decode(&datum).is_err());
-        let Generic { lanes } = serde_avro_fast::from_datum_slice(&datum, &schema).unwrap();
+        let lanes = &read_as_json(Version::V2, &datum)["lanes"];
         assert_eq!(lanes["layout"]["since_lsn"], 1000);
         assert_eq!(lanes["after"][0]["cause"], "ForeignKey");
         assert_eq!(lanes["tracked"][0]["kind"], "Unique");

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use walbraid_schemas::StopKind;
 use walbraid_schemas::envelope::{self, Version};
 
+use crate::avro::read_as_json;
+
 /// The datums of a version, each with the `Debug` text of the envelope it holds.
 pub(crate) fn golden(version: Version) -> Vec<(Bytes, String)> {
     let (directory, number) = (env!("CARGO_MANIFEST_DIR"), version.number());
@@ -46,18 +48,13 @@ fn the_current_version_is_written_byte_for_byte() {
 
 #[test]
 fn version_3_matches_its_schema_and_is_refused_by_earlier_decoders() {
-    #[derive(serde::Deserialize)]
-    struct AppendedFields {
-        has_inventory_delta: bool,
-    }
-    let schema: serde_avro_fast::Schema = Version::V3.schema().parse().unwrap();
     for (datum, _) in golden(Version::V3) {
         let (envelope, info) = envelope::decode_with_lanes(&datum).unwrap();
         let mut written = Vec::new();
         envelope::encode_with_delta(&envelope, info.as_ref(), &mut written).unwrap();
         assert_eq!(written, datum);
-        let fields: AppendedFields = serde_avro_fast::from_datum_slice(&datum, &schema).unwrap();
-        assert!(fields.has_inventory_delta);
+        let fields = read_as_json(Version::V3, &datum);
+        assert_eq!(fields["has_inventory_delta"], true);
         assert!(Version::V1.decode(&datum).is_err() && Version::V2.decode(&datum).is_err());
     }
 }
@@ -67,12 +64,26 @@ fn a_version_is_recognised_by_its_schema_and_by_its_header() {
     for &version in Version::ALL {
         let json: serde_json::Value = serde_json::from_str(version.schema()).unwrap();
         assert_eq!(Version::of_schema(&json.to_string()), Some(version));
+        // Confluent's registry returns the text as an Avro library prints it.
+        let parsed = apache_avro::Schema::parse_str(version.schema()).unwrap();
+        let printed = serde_json::to_string(&parsed).unwrap();
+        for text in [printed, parsed.canonical_form()] {
+            assert_eq!(Version::of_schema(&text), Some(version), "{text}");
+        }
         let header = version.number().to_string();
         assert_eq!(Version::of_header(Some(header.as_bytes()), 7), Ok(version));
     }
     assert_eq!(Version::of_header(None, 7), Ok(Version::V1));
     let changed = envelope::SCHEMA.replace("\"Ddl\"", "\"Ddl\", \"Other\"");
     assert_eq!(Version::of_schema(&changed), None);
+    for foreign in [
+        "",
+        "syntax = \"proto3\";",
+        r#"{"type": "record", "name": "a", "size": "large", "fields": []}"#,
+        r#"{"type":"record","name":"a","fields":[{"name":"b","type":"int","scale":0.5}]}"#,
+    ] {
+        assert_eq!(Version::of_schema(foreign), None, "{foreign}");
+    }
     for (header, expected) in [(&b"99"[..], "version 99"), (b"\xff", "invalid")] {
         let stop = Version::of_header(Some(header), 7).unwrap_err();
         assert_eq!(stop.kind, StopKind::Undecodable);
