@@ -326,7 +326,8 @@ TABLE: dict[str, tuple[str, ...]] = {
     **dict.fromkeys((
         ".ci", "bin/bench", "bin/fuzz", "bin/test", "compose", "producer/decode/fuzz",
         "tests/bench", "tests/long.txt", "tests/stack/affected.py", "tests/stack/history.py",
-        "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
+        "tests/quick.txt", "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
+        "tests/stack/suites.py", "tests/stack/targets.py",
         # These only list their modules.
         "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
 }

@@ -62,7 +62,7 @@ def jdbc() -> Path:
 
 
 def everything():
-    """Fetches what the quick suite needs before it is asked for, the most used servers first."""
+    """Fetches what CI's tests need before it is asked for, the most used servers first."""
     postgres(DEFAULT_POSTGRES)
     kafka()
     registry()

@@ -3,7 +3,7 @@
     python3 -m stack.conda NAME PACKAGE...
 
 Prints the `bin` folder of the environment NAME. Only long tests and benchmarks may depend on it:
-a machine without micromamba must still build, run the demo and pass the quick suite.
+a machine without micromamba must still build, run the demo and pass the tests of CI.
 """
 
 import shutil

@@ -114,6 +114,13 @@ class Outcome:
                 TestRecord(test not in failed, self.seconds.get(test), cpu_s) for test in tests}
 
 
+def find_layer(root: Path, crate: Path, target: str, kind: str) -> str:
+    """Returns the layer of a Cargo target's tests."""
+    if kind != "test":
+        return "unit"
+    return target if crate == root / "tests" else "parts"
+
+
 def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
     """Lists the test executables in Cargo's JSON messages."""
     found = []
@@ -121,25 +128,11 @@ def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
         if not (message.get("executable") and message["profile"]["test"]):
             continue
         name, crate = message["target"]["name"], Path(message["manifest_path"]).parent
-        if message["target"]["kind"] != ["test"]:
-            layer = "unit"
-        else:
-            layer = name if crate == root / "tests" else "parts"
+        layer = find_layer(root, crate, name, message["target"]["kind"][0])
         only_computes = layer == "style" or any(crate == root / pure for pure in PURE_CRATES)
         path, main_file = Path(message["executable"]), Path(message["target"]["src_path"])
         found.append(Executable(name, layer, path, crate, only_computes, main_file))
     return found
-
-
-def read_soak_list(root: Path) -> dict[str, str]:
-    """Maps each test function that the full suite leaves out to the one that it repeats."""
-    repeated, kept = {}, ""
-    for line in (root / "tests" / "soak.txt").read_text(encoding="utf-8").splitlines():
-        if line.startswith(" "):
-            repeated[line.strip()] = kept
-        elif not line.startswith("#"):
-            kept = line
-    return repeated
 
 
 def plan_jobs(tests: dict[Executable, list[str]], whole: bool) -> list[Job]:
@@ -154,7 +147,7 @@ def plan_jobs(tests: dict[Executable, list[str]], whole: bool) -> list[Job]:
 
 
 def order_jobs(jobs: list[Job], history: History, rank_by_edits: Callable[[Executable, str], int],
-               is_long: Callable[[str], bool], start: float = 0) -> list[Job]:
+               is_long: Callable[[str], bool]) -> list[Job]:
     """Puts failed jobs first, then slow ones, then new ones, and then those that edits affect."""
     def position(job: Job) -> tuple[tuple[int, int], float, bool]:
         executable = job.executable
@@ -168,7 +161,7 @@ def order_jobs(jobs: list[Job], history: History, rank_by_edits: Callable[[Execu
             return rank, 0, executable.name not in ("style", "simulation")
         # The tests of a module are equally heavy or need the same servers. A hash spreads them,
         # and gives each run the same order.
-        spread = (zlib.crc32(job.tests[0].encode()) / 2**32 - start) % 1
+        spread = zlib.crc32(job.tests[0].encode()) / 2**32
         return rank, spread * (LONG_SHARE if is_long(job.tests[0]) else 1), True
 
     return sorted(jobs, key=position)

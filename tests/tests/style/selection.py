@@ -12,9 +12,10 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tests"))
 
-from stack import affected, runner  # noqa: E402
+from stack import affected, runner, suites, targets  # noqa: E402
 from stack.history import History, TestRecord, list_changed  # noqa: E402
 from stack.report import Failure  # noqa: E402
+from stack.suites import Suite  # noqa: E402
 
 SCENARIOS = "tests/tests/scenario/"
 NAMES = ("cutover debezium export export/again export/keys export/whole promotion tutorials "
@@ -73,7 +74,7 @@ class Table(unittest.TestCase):
         sources = "".join(file.read_text() for file in ROOT.glob("*/tests/**/*.rs"))
         functions = set(re.findall(r"fn (\w+)\(\)", sources))
         guarantees = (ROOT / "docs/development/guarantee-tests.md").read_text()
-        repeated = runner.read_soak_list(ROOT)
+        repeated = suites.read_soak_list(ROOT)
         self.assertTrue(repeated)
         for test, kept in repeated.items():
             with self.subTest(test):
@@ -85,6 +86,64 @@ class Table(unittest.TestCase):
         for test, file in [("export::long::a", "export.rs"), ("export::keys::a", "export/keys.rs"),
                            ("members::long::a", "members/long.rs"), ("a", "main.rs")]:
             self.assertEqual(EXECUTABLE.find_file(test), ROOT / SCENARIOS / file)
+
+
+class Suites(unittest.TestCase):
+    def test_each_suite_adds_to_the_one_before(self) -> None:
+        lists = suites.SuiteLists(ROOT)
+        lists.quick = ["verify::listed", "api::"]
+        lists.long = ["long::"]
+        lists.soak = {"repeat": "listed"}
+        for test, needs_servers, first in [
+            ("verify::listed", True, Suite.QUICK),
+            ("api::any", True, Suite.QUICK),
+            ("verify::other", False, Suite.QUICK),
+            ("verify::other", True, Suite.CI),
+            ("verify::listed_too", True, Suite.CI),
+            ("api::long::any", True, Suite.FULL),
+            ("verify::long::other", False, Suite.FULL),
+            ("verify::repeat", True, Suite.ALL),
+        ]:
+            with self.subTest(test):
+                found = [suite for suite in Suite if lists.has_test(suite, test, needs_servers)]
+                self.assertEqual(found, [suite for suite in Suite if suite.value >= first.value])
+
+    def test_a_line_of_the_quick_list_that_selects_no_test_is_found(self) -> None:
+        lists = suites.SuiteLists(ROOT)
+        lists.quick = ["verify::listed", "verify::", "verify::renamed", "gone::", "api::long::a"]
+        found = lists.list_stale_lines(["verify::listed", "verify::other", "api::long::a"])
+        self.assertEqual(found, ["verify::renamed", "gone::", "api::long::a"])
+
+    def test_each_test_is_in_exactly_one_part(self) -> None:
+        parts = [suites.parse_part(f"{number}/3") for number in (1, 2, 3)]
+        tests = [f"module::test_{number}" for number in range(300)]
+        found = [[test for test in tests if part.has_test(test)] for part in parts]
+        self.assertEqual(sorted(sum(found, [])), sorted(tests))
+        self.assertGreater(min(map(len, found)), 70)
+        for text in ("", "2", "0/3", "4/3", "1/0", "-1/3", "1/3/5"):
+            self.assertRaises(ValueError, suites.parse_part, text)
+
+    def test_only_the_executables_that_may_have_a_test_are_built(self) -> None:
+        found = targets.list_targets(ROOT)
+        layers = sorted({target.layer for target in found})
+        self.assertEqual(targets.select_targets(found, layers, []), found)
+        for wanted, filters, expected in [
+            (["style", "fault"], [], {"style", "fault"}),
+            (layers, ["scripts::a_second_demo_leaves"], {"scenario"}),
+            (layers, ["value_of_the_specification", "duplicate_delivery_is_absorbed"],
+             {"walbraid_schemas", "consumer"}),
+            (["unit"], ["a_second_demo_leaves"], set()),
+        ]:
+            with self.subTest(filters):
+                selected = targets.select_targets(found, wanted, filters)
+                self.assertEqual({target.name for target in selected}, expected)
+
+    def test_the_build_of_the_demo_has_no_benchmark_to_build(self) -> None:
+        for crate in tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["members"]:
+            manifest = tomllib.loads((ROOT / crate / "Cargo.toml").read_text())
+            for target in (manifest.get("lib", {}), *manifest.get("bin", [])):
+                self.assertIs(target.get("bench"), False, crate)
+            self.assertFalse((ROOT / crate / "benches").exists())
 
 
 class Order(unittest.TestCase):
