@@ -80,6 +80,7 @@ async fn released_json_fields_metrics_and_routes_of_ddl_and_the_export_are_serve
         add_fields("status", &json(&pipeline, &["status"]).await, &mut fields);
         let page = get(&server, "/page.json").await.json().await.unwrap();
         add_fields("status-page", &page, &mut fields);
+        served.extend(metrics(&server).await);
         served.extend(metrics(pipeline.producer()).await);
         served.extend(metrics(pipeline.consumer()).await);
         let is_complete = SINCE_B9A24964.into_iter().all(|release| {
