@@ -7,6 +7,9 @@
 //! So every end of the demo calls [`PreparedVisit::abandon`], and the removal of the shop calls
 //! [`roll_back`] for a demo that was killed. Nothing is ever prepared on the subscriber.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
 use walbraid_admin::config::Config;
 use walbraid_admin::session::{self, Session};
 use walbraid_schemas::{Stop, StopKind};
@@ -16,6 +19,10 @@ use crate::report::output::{block, line};
 const GID: &str = "walbraid_demo";
 /// Identifies the transaction's row. No shopper visits this page.
 const PAGE: &str = "/two-phase";
+
+/// A lane's row reports a flush only once a second, which can be after `wait` has returned.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
+const FLUSH_POLL: Duration = Duration::from_millis(100);
 
 const CAPABILITIES: &str = "
 SELECT current_setting('server_version_num')::int >= 150000 AS can_decode,
@@ -118,13 +125,13 @@ impl PreparedVisit {
             return Ok(());
         }
         let subscriber = session::subscriber(config, "walbraid demo").await?;
-        let row = subscriber
-            .fetch_one(SUBSCRIBER_STATE, &[&config.stream, &GID, &PAGE])
-            .await?;
-        let state = SubscriberState {
-            is_stored: row.get("is_stored"),
-            is_flushed: row.get("is_flushed"),
-            visible_rows: row.get("visible_rows"),
+        let began = Instant::now();
+        let state = loop {
+            let state = read_state(&subscriber, &config.stream).await?;
+            if !state.is_stored || state.is_flushed || began.elapsed() >= FLUSH_TIMEOUT {
+                break state;
+            }
+            tokio::time::sleep(FLUSH_POLL).await;
         };
         if let Some(problem) = find_problem(stage, state) {
             let message = format!("prepared transaction \"{GID}\" {problem}");
@@ -173,6 +180,17 @@ pub(super) async fn roll_back(publisher: &Session) -> Result<(), Stop> {
         publisher.run(&format!("ROLLBACK PREPARED '{GID}'")).await?;
     }
     Ok(())
+}
+
+async fn read_state(subscriber: &Session, stream: &str) -> Result<SubscriberState, Stop> {
+    let row = subscriber
+        .fetch_one(SUBSCRIBER_STATE, &[&stream, &GID, &PAGE])
+        .await?;
+    Ok(SubscriberState {
+        is_stored: row.get("is_stored"),
+        is_flushed: row.get("is_flushed"),
+        visible_rows: row.get("visible_rows"),
+    })
 }
 
 /// What is wrong with the transaction, as the end of a sentence about it.
