@@ -295,7 +295,7 @@ async fn roll_back_prepared(url: &str, name: &str) {
     };
     let sql = format!(
         "SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts
-         WHERE database = current_database() AND gid LIKE '{name} %'"
+         WHERE database = current_database() AND (gid LIKE '{name} %' OR database = '{name}')"
     );
     for row in session.try_rows(&sql).await.unwrap_or_default() {
         for sql in row.into_iter().flatten() {
