@@ -138,6 +138,9 @@ def change_primary(stack, action, side):
 
 def _start(stack, name):
     if processes.running(stack, name) is None:
+        # On the site, PostgreSQL can outlive its Patroni and keep the port.
+        if name not in layout.NODES:
+            ports.require_free(stack, name)
         _MODULES[name].start(stack, name)
 
 

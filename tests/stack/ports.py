@@ -12,6 +12,7 @@ import json
 import os
 import socket
 import tempfile
+import time
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -24,6 +25,9 @@ SITE_NAMES = (*layout.SITE_SERVERS, "etcd_peer", "metrics",
               *(f"{broker}_controller" for broker in layout.BROKERS))
 BLOCK = 8
 BLOCKS = 1000
+# A killed server can keep its port for a moment.
+RELEASE_TIMEOUT_S = 5
+RELEASE_POLL_S = 0.05
 
 
 def _range():
@@ -70,6 +74,17 @@ def _free(port):
         except OSError:
             return False
     return True
+
+
+def require_free(stack: layout.Stack, name: str) -> None:
+    """Fails if a stopped server's port is in use. The other program would pass for that server."""
+    port = stack.ports[name]
+    deadline = time.monotonic() + RELEASE_TIMEOUT_S
+    while not _free(port):
+        if time.monotonic() >= deadline:
+            raise Failure(f"cannot start the {name}: another program listens on port {port}\n"
+                          "stop that program, or remove this stack with bin/stack down --remove")
+        time.sleep(RELEASE_POLL_S)
 
 
 def choose(stack, names=NAMES):

@@ -87,6 +87,20 @@ fn a_path_with_a_space_is_refused_before_anything_is_built() {
 }
 
 #[test]
+fn a_server_is_not_started_on_a_port_that_another_program_has_taken() {
+    let folder = TempDir::new().unwrap();
+    let start = "import pathlib, socket, sys; from stack import control, layout, ports
+stack = layout.Stack(pathlib.Path(sys.argv[1]))
+ports.choose(stack)
+ports.RELEASE_TIMEOUT_S = 0
+with socket.create_server(('127.0.0.1', stack.ports['publisher'])):
+    control.one(stack, 'start', 'publisher')";
+    let output = python(&["-c", start, folder.path().to_str().unwrap()], &[]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("another program listens on port"), "{said}");
+}
+
+#[test]
 fn rust_is_found_by_a_shell_that_was_opened_before_it_was_installed() {
     let home = TempDir::new().unwrap();
     rust(&home.path().join("bin"), "1.999.0");
