@@ -34,7 +34,7 @@ def parse_part(text: str) -> SuitePart:
     """Reads a part such as `2/3`."""
     number, _, count = text.partition("/")
     if not (number.isdecimal() and count.isdecimal() and 1 <= int(number) <= int(count)):
-        raise ValueError(f"not a part such as 2/3: {text}")
+        raise ValueError(f"a part is K/N with K from 1 to N, such as 2/3, and not {text}")
     return SuitePart(int(number), int(count))
 
 
