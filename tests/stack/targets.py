@@ -92,6 +92,7 @@ def build(root: Path, layers: list[str], filters: list[str], cargo_options: list
         return run_cargo("test", "--no-run", "--tests")
     options = dict.fromkeys(tuple(target.list_options()) for target in selected)
     executables = run_cargo("test", "--no-run", *(word for one in options for word in one))
-    if any(executable.needs_servers for executable in executables):
+    # The style tests need no servers, but they read the binary's help.
+    if any(one.needs_servers or one.layer == "style" for one in executables):
         run_cargo("build", *BINARY)
     return executables
