@@ -26,7 +26,7 @@ const RECORDING_TIMEOUT: Duration = Duration::from_secs(600);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_POLL: Duration = Duration::from_millis(100);
 
-/// What a recording shows of parallel apply.
+/// The result of checking a recording for parallel apply.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum OverlapVerdict {
     Shown,

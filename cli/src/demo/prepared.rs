@@ -49,7 +49,7 @@ pub(super) enum PreparedStage {
     Committed,
 }
 
-/// What the subscriber has of the transaction.
+/// The transaction's state on the subscriber.
 #[derive(Clone, Copy, Debug)]
 struct SubscriberState {
     /// The store has it as pending, with all its records.
@@ -193,7 +193,7 @@ async fn read_state(subscriber: &Session, stream: &str) -> Result<SubscriberStat
     })
 }
 
-/// What is wrong with the transaction, as the end of a sentence about it.
+/// Describes a wrong state, as the end of a sentence whose subject is the transaction.
 fn find_problem(stage: PreparedStage, state: SubscriberState) -> Option<String> {
     let moment = match stage {
         PreparedStage::Prepared => "after PREPARE TRANSACTION",

@@ -11,7 +11,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 /// A schema of the demo's name that somebody else made.
 const FOREIGN: &str = "CREATE SCHEMA walbraid_demo; CREATE TABLE walbraid_demo.theirs (id int)";
 
-/// What a demo leaves on the publisher if it is killed: a prepared transaction that locks a table.
+/// A killed demo leaves a prepared transaction on the publisher, which locks a table.
 const LEFTOVERS: [&str; 2] = [
     "CREATE SCHEMA walbraid_demo; CREATE TABLE walbraid_demo.visit (page text);
      COMMENT ON SCHEMA walbraid_demo IS 'walbraid demo: may be dropped'",
