@@ -75,14 +75,14 @@ _COMMANDS = {
 }
 
 TABLE: dict[str, tuple[str, ...]] = {
-    **{f"admin/src/{name}": tests for name, tests in _COMMANDS.items()},
+    **{f"admin/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
-    "admin/src/cutover/obstacle": _scenarios("cutover promotion"),
-    "admin/src/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
+    "admin/src/command/cutover/obstacle": _scenarios("cutover promotion"),
+    "admin/src/command/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
     "admin/src/pending_clone": _scenarios("clone"),
-    "admin/src/setup/relocation": _scenarios("setup retention export/other_cluster"),
-    "admin/src/status/failover": _faults("failover_slot standby"),
-    "admin/src/status/retention": _scenarios("retention"),
+    "admin/src/command/setup/relocation": _scenarios("setup retention export/other_cluster"),
+    "admin/src/command/status/failover": _faults("failover_slot standby"),
+    "admin/src/command/status/retention": _scenarios("retention"),
     "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/explain": _scenarios("dependence dependency_order") + _INTERFACE,
@@ -329,6 +329,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "tests/quick.txt", "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
         "tests/stack/suites.py", "tests/stack/targets.py",
         # These only list their modules.
+        "admin/src/command.rs",
         "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
 }
 

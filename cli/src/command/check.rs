@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use walbraid_admin::check;
+use walbraid_admin::command::check;
 use walbraid_admin::config::Config;
 use walbraid_admin::copies::copy_targets;
 use walbraid_admin::subscriber::SetUp;

@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
+use walbraid_admin::command::cutover::cut_over;
+use walbraid_admin::command::cutover::switch::progress::{ClientLocation, SwitchProgress};
+use walbraid_admin::command::cutover::switch::switch_clients;
+use walbraid_admin::command::verify::outcome::VerifyReport;
 use walbraid_admin::config::{Config, StreamServers};
-use walbraid_admin::cutover::cut_over;
-use walbraid_admin::cutover::switch::progress::{ClientLocation, SwitchProgress};
-use walbraid_admin::cutover::switch::switch_clients;
 use walbraid_admin::options::diagnosis::{CutoverArgs, VerifyArgs};
-use walbraid_admin::verify::outcome::VerifyReport;
 use walbraid_schemas::Stop;
 
 use crate::command::verify;

@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
+use walbraid_admin::command::doctor::finding::FindingLevel;
+use walbraid_admin::command::doctor::{self, DoctorReports};
 use walbraid_admin::config::Config;
-use walbraid_admin::doctor::finding::FindingLevel;
-use walbraid_admin::doctor::{self, DoctorReports};
 use walbraid_admin::options::diagnosis::DoctorArgs;
 use walbraid_schemas::Stop;
 

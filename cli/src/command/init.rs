@@ -8,9 +8,9 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use walbraid_admin::command::init::request::{SCHEMA_MAP_KEY, SqlRequest, read_schema_map};
+use walbraid_admin::command::init::{goal, grants, script};
 use walbraid_admin::config::{self, Config, ConfigViolations, ServerSides};
-use walbraid_admin::init::request::{SCHEMA_MAP_KEY, SqlRequest, read_schema_map};
-use walbraid_admin::init::{goal, grants, script};
 use walbraid_admin::kafka_needs::script::compose_list;
 use walbraid_admin::options::SqlServer;
 use walbraid_admin::options::init::{InitArgs, StreamGoal};

@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use serde_json::json;
+use walbraid_admin::command::cutover::is_clear;
+use walbraid_admin::command::cutover::switch::progress::{ClientLocation, SwitchProgress};
+use walbraid_admin::command::cutover::switch::{redirect_promoted, require_switch_command};
+use walbraid_admin::command::promote::{PromotionReport, find_first_lost, promote};
 use walbraid_admin::config::{Config, StreamServers};
-use walbraid_admin::cutover::is_clear;
-use walbraid_admin::cutover::switch::progress::{ClientLocation, SwitchProgress};
-use walbraid_admin::cutover::switch::{redirect_promoted, require_switch_command};
 use walbraid_admin::options::promotion::PromoteArgs;
-use walbraid_admin::promote::{PromotionReport, find_first_lost, promote};
 use walbraid_admin::text::time::rfc3339;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::promotions::AppliedHistory;

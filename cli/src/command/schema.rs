@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
+use walbraid_admin::command::schema::{apply, describe_equality};
 use walbraid_admin::config::Config;
 use walbraid_admin::copies::copy_progress::CopyProgress;
 use walbraid_admin::ddl::pending::{PENDING_HINT, PendingProbe};
 use walbraid_admin::ddl::reports;
-use walbraid_admin::schema::{apply, describe_equality};
 use walbraid_admin::schema_diff::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, StepExecutor};
 use walbraid_admin::text::shell_word;
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};

@@ -1,10 +1,10 @@
 //! `walbraid setup`: sets the stream up, and prints its warnings last, where they are seen.
 
+use walbraid_admin::command::setup;
 use walbraid_admin::config::Config;
 use walbraid_admin::options::SetupArgs;
 use walbraid_admin::publisher::capture;
 use walbraid_admin::session;
-use walbraid_admin::setup;
 use walbraid_schemas::Stop;
 
 use crate::report::finding;

@@ -4,11 +4,11 @@
 
 use std::path::Path;
 
+use walbraid_admin::command::teardown::report::TeardownReport;
+use walbraid_admin::command::teardown::{self, OnLoss};
 use walbraid_admin::config::Config;
 use walbraid_admin::options::TeardownArgs;
 use walbraid_admin::schema_map::adopt_stored;
-use walbraid_admin::teardown::report::TeardownReport;
-use walbraid_admin::teardown::{self, OnLoss};
 use walbraid_schemas::Stop;
 
 use crate::report::hint::advice;

@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 
 use serde_json::{Map, Value, json};
+use walbraid_admin::command::verify;
+use walbraid_admin::command::verify::compare::TableComparison;
+use walbraid_admin::command::verify::outcome::{VerifyOutcome, VerifyReport, VerifyStatus};
+use walbraid_admin::command::verify::verdict::VerifyTotals;
 use walbraid_admin::config::Config;
 use walbraid_admin::copies::copy_targets;
 use walbraid_admin::options::diagnosis::VerifyArgs;
 use walbraid_admin::text::printable;
-use walbraid_admin::verify;
-use walbraid_admin::verify::compare::TableComparison;
-use walbraid_admin::verify::outcome::{VerifyOutcome, VerifyReport, VerifyStatus};
-use walbraid_admin::verify::verdict::VerifyTotals;
 use walbraid_schemas::Stop;
 
 use crate::report::hint::advice;

@@ -3,12 +3,12 @@
 use std::io::IsTerminal;
 
 use tokio::time::Instant;
+use walbraid_admin::command::wait::export::ExportWait;
+use walbraid_admin::command::wait::{CopyOutcome, publisher_lsn, wait};
 use walbraid_admin::config::Config;
 use walbraid_admin::copies::copy_targets::count;
 use walbraid_admin::subscriber::out_of_sync;
 use walbraid_admin::text::count_of;
-use walbraid_admin::wait::export::ExportWait;
-use walbraid_admin::wait::{CopyOutcome, publisher_lsn, wait};
 use walbraid_schemas::{Lsn, Stop};
 
 use crate::args;

@@ -8,9 +8,9 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use walbraid_admin::command::wait;
 use walbraid_admin::config::Config;
 use walbraid_admin::session::{self, Session};
-use walbraid_admin::wait;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::diagnostics::recording::{self, Answer, Recording, Request};
 

@@ -5,9 +5,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
+use walbraid_admin::command::cutover::is_clear;
+use walbraid_admin::command::cutover::obstacle::CutoverObstacle;
 use walbraid_admin::config::StreamServers;
-use walbraid_admin::cutover::is_clear;
-use walbraid_admin::cutover::obstacle::CutoverObstacle;
 use walbraid_admin::operator::{Operator, ProgressDisplay};
 use walbraid_admin::options::diagnosis::ObstacleWaiver;
 use walbraid_schemas::Stop;

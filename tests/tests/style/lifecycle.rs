@@ -14,8 +14,8 @@ const READS: &[&str] = &[
 /// A switch and a promotion also read these records, while they hold their lock.
 const READERS: &[&str] = &[
     "admin/src/lifecycle/",
-    "admin/src/cutover/switch/",
-    "admin/src/promote.rs",
+    "admin/src/command/cutover/switch/",
+    "admin/src/command/promote.rs",
 ];
 
 #[test]

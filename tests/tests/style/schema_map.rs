@@ -29,8 +29,8 @@ const UNTYPED_ENTRIES: [(&str, &[&str]); 6] = [
     (
         "TransactionReader::open(",
         &[
-            "admin/src/cutover/writes/topic.rs",
-            "admin/src/promote/history.rs",
+            "admin/src/command/cutover/writes/topic.rs",
+            "admin/src/command/promote/history.rs",
             "consumer/subscriber/src/inspect/tail.rs",
         ],
     ),

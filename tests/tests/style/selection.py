@@ -37,11 +37,11 @@ class Table(unittest.TestCase):
             ("", ""),
             ("README.md docs/guides/export.md", ""),
             ("docs/start/events.md", "export tutorials"),
-            ("admin/src/cutover.rs", "cutover tutorials tutorials/reversal"),
-            ("admin/src/cutover/reverse/new.rs", "cutover tutorials tutorials/reversal"),
-            ("admin/src/cutover/obstacle.rs", "cutover promotion"),
+            ("admin/src/command/cutover.rs", "cutover tutorials tutorials/reversal"),
+            ("admin/src/command/cutover/reverse/new.rs", "cutover tutorials tutorials/reversal"),
+            ("admin/src/command/cutover/obstacle.rs", "cutover promotion"),
             ("export/src/lib.rs", "export export/again"),
-            ("export/src/encoders/hidden_columns.rs admin/src/verify.rs",
+            ("export/src/encoders/hidden_columns.rs admin/src/command/verify.rs",
              "export export/keys verify"),
             ("export/debezium/src/parse/array.rs", "debezium"),
             ("export/debezium/src/tests/random.rs", ""),
@@ -57,7 +57,7 @@ class Table(unittest.TestCase):
                 self.assertEqual(affected.list_unmapped(changed.split(), FILES), [])
 
     def test_a_file_without_an_entry_selects_only_the_quick_suite(self) -> None:
-        paths = ["admin/src/cutover_new.rs", "Cargo.lock", "tests/src/bed.rs",
+        paths = ["admin/src/command/cutover_new.rs", "Cargo.lock", "tests/src/bed.rs",
                  f"{SCENARIOS}case.rs"]
         self.assertEqual(affected.list_unmapped([*paths, "README.md"], FILES), paths)
         self.assertEqual(affected.select(paths, FILES), set())
@@ -67,7 +67,11 @@ class Table(unittest.TestCase):
         crates = set(manifest["workspace"]["members"]) - {"tests"}
         folders = {str(file.parent.relative_to(ROOT))
                    for crate in crates for file in (ROOT / crate).glob("src/*/*")}
-        self.assertIn("catalog/src/plan", folders)
+        # A folder that only groups modules needs an entry for each of them instead.
+        groups = {folder for folder in folders if affected.TABLE.get(f"{folder}.rs") == ()}
+        folders -= groups
+        folders |= {f"{group}/{file.stem}" for group in groups for file in (ROOT / group).iterdir()}
+        self.assertLessEqual({"catalog/src/plan", "admin/src/command/setup"}, folders)
         self.assertEqual(folders - set(affected.TABLE), set(), "see tests/stack/affected.py")
 
     def test_each_soak_test_repeats_a_test_of_the_full_suite(self) -> None:
@@ -158,7 +162,7 @@ class Order(unittest.TestCase):
         history.tests = {EXECUTABLE.label(test): TestRecord(test != "promotion", 1, 1)
                          for test in expected if test != "debezium"}
         history.save()
-        ranks = affected.rank([f"{SCENARIOS}export.rs", "admin/src/verify.rs", "Cargo.lock"], FILES)
+        ranks = affected.rank([f"{SCENARIOS}export.rs", "admin/src/command/verify.rs", "Cargo.lock"], FILES)
         jobs = runner.order_jobs(
             runner.plan_jobs({EXECUTABLE: sorted(expected)}, False), History(history.path),
             lambda _, test: ranks[f"{SCENARIOS}{test}.rs"], lambda _: False)

@@ -5,10 +5,10 @@ use std::sync::atomic::AtomicU64;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use walbraid_admin::status::health::StreamHealth;
-use walbraid_admin::status::report::StreamReport;
-use walbraid_admin::status::retention::RetentionReport;
-use walbraid_admin::status::verdict::StreamVerdict;
+use walbraid_admin::command::status::health::StreamHealth;
+use walbraid_admin::command::status::report::StreamReport;
+use walbraid_admin::command::status::retention::RetentionReport;
+use walbraid_admin::command::status::verdict::StreamVerdict;
 use walbraid_reader::metrics::label::LabelText;
 
 type StageLabels = [(&'static str, &'static str); 1];

@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime};
 
+use walbraid_admin::command::status::export::ExportReport;
+use walbraid_admin::command::status::health::StreamHealth;
+use walbraid_admin::command::status::lane::LaneReport;
+use walbraid_admin::command::status::report::StreamReport;
+use walbraid_admin::command::status::verdict::StreamVerdict;
 use walbraid_admin::signals::Interrupts;
-use walbraid_admin::status::export::ExportReport;
-use walbraid_admin::status::health::StreamHealth;
-use walbraid_admin::status::lane::LaneReport;
-use walbraid_admin::status::report::StreamReport;
-use walbraid_admin::status::verdict::StreamVerdict;
 use walbraid_admin::text::time;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -12,12 +12,12 @@ use std::time::Duration;
 use prometheus_client::registry::Registry;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use walbraid_admin::command::status::read_report;
 use walbraid_admin::config::Config;
 use walbraid_admin::ddl::pending::watch_differences;
 use walbraid_admin::drift::DriftFallback;
 use walbraid_admin::schema_diff::DifferenceWatcher;
 use walbraid_admin::signals::Interrupts;
-use walbraid_admin::status::read_report;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::metrics::StreamMetrics;

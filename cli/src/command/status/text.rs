@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
+use walbraid_admin::command::status::report::StreamReport;
+use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
+use walbraid_admin::command::status::{copies, out_of_sync};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::copies::copy_progress::{CopyProgress, describe};
 use walbraid_admin::ddl::reports;
-use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
-use walbraid_admin::status::report::StreamReport;
-use walbraid_admin::status::verdict::{StreamVerdict, describe_activity};
-use walbraid_admin::status::{copies, out_of_sync};
 use walbraid_admin::text::printable;
 use walbraid_admin::text::time::rfc3339;
 use walbraid_consumer::ddl::DdlReport;

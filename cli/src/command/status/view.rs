@@ -4,14 +4,14 @@
 //! a default can contain a secret.
 
 use indicatif::{DecimalBytes, HumanBytes, HumanCount, HumanDuration};
+use walbraid_admin::command::status::health::StreamHealth;
+use walbraid_admin::command::status::lane::{LANE_HEADINGS, LaneReport};
+use walbraid_admin::command::status::report::StreamReport;
+use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity};
+use walbraid_admin::command::status::{SubscriberStatus, copies, out_of_sync};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::copies::copy_progress::CopyProgress;
 use walbraid_admin::ddl::reports::MANUAL_REMEDY;
-use walbraid_admin::status::health::StreamHealth;
-use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport};
-use walbraid_admin::status::report::StreamReport;
-use walbraid_admin::status::verdict::{StreamVerdict, describe_activity};
-use walbraid_admin::status::{SubscriberStatus, copies, out_of_sync};
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;

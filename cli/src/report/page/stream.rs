@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
-use walbraid_admin::status::health::StreamHealth;
+use walbraid_admin::command::status::health::StreamHealth;
 
 /// The number of rows, and of notes, in one panel.
 const ROWS_MAX: usize = 200;

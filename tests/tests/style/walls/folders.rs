@@ -46,9 +46,11 @@ const LAYERS: &[(&str, &str)] = &[
         "text < config shell signals < options < operator < session < published write_gate \
          < copies script startup subscriber < extensions pending_clone stream_slot write_watch \
          < export < kafka_needs lifecycle \
-         < publisher recovery < schema_diff stream_state < ddl schema_map writers < drift \
-         < check doctor init setup status teardown verify wait < cutover schema \
-         < promote resync",
+         < publisher recovery < schema_diff stream_state < ddl schema_map writers < drift < command",
+    ),
+    (
+        "admin/src/command",
+        "check doctor init setup status teardown verify wait < cutover schema < promote resync",
     ),
     ("cli/src", "args < report < command < demo"),
     (

@@ -1,0 +1,325 @@
+//! The slow steps of a switch, which run while the clients still write.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, try_join};
+use tokio::time::{Instant, timeout};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::store::promotions;
+
+use super::clients::ClientList;
+use super::pause::SubscriberOpening;
+use super::type_oids;
+use crate::command::cutover::drain::SwitchDrain;
+use crate::command::cutover::exports::handover::await_export;
+use crate::command::cutover::obstacle::{CutoverObstacle, add_new};
+use crate::command::cutover::schema_version::{SchemaVersion, WatchedSchemas};
+use crate::command::cutover::sequences::SequencePlan;
+use crate::command::cutover::unreplicated::UnreplicatedData;
+use crate::command::cutover::{CutoverProcedure, PreparationMode, gate};
+use crate::lifecycle::{self, StreamCommand};
+use crate::operator::{Operator, ProgressDisplay};
+use crate::options::SqlServer;
+use crate::options::diagnosis::ObstacleKind;
+use crate::published::{ForeignSchemas, describe_search_path};
+use crate::publisher::scope::PublishedScope;
+use crate::session::{OrStop, Session};
+use crate::write_gate::WriteGate;
+
+/// The first drains before the pause aim at this duration. Later ones may take half the limit.
+const DRAIN_TARGET: Duration = Duration::from_millis(250);
+const TARGETED_DRAINS: u32 = 5;
+const DRAINS_MAX: u32 = 50;
+
+/// Everything that the pause needs, with its connections open.
+pub(super) struct PreparedPause<'a> {
+    pub(super) drain: SwitchDrain<'a>,
+    pub(super) sequences: SequencePlan,
+    pub(super) schemas: ComparedSchemas,
+    pub(super) unreplicated: UnreplicatedData,
+    pub(super) closes_publisher: bool,
+    pub(super) publisher_gate: WriteGate<'a>,
+    pub(super) opening: SubscriberOpening<'a>,
+}
+
+/// The versions that both schemas had before their last comparison.
+pub(super) struct ComparedSchemas {
+    sources: WatchedSchemas,
+    targets: WatchedSchemas,
+    on_publisher: SchemaVersion,
+    on_subscriber: SchemaVersion,
+}
+
+async fn read_version(server: &Session, scope: &WatchedSchemas) -> Result<SchemaVersion, Stop> {
+    (SchemaVersion::read(server, scope).await).or_stop(server.server())
+}
+
+impl ComparedSchemas {
+    pub(super) async fn find_migrations(
+        &self,
+        (publisher, subscriber): (&Session, &Session),
+    ) -> Result<Vec<CutoverObstacle>, Stop> {
+        let (on_publisher, on_subscriber) = try_join(
+            read_version(publisher, &self.sources),
+            read_version(subscriber, &self.targets),
+        )
+        .await?;
+        let server = if on_publisher != self.on_publisher {
+            "publisher"
+        } else if on_subscriber != self.on_subscriber {
+            "subscriber"
+        } else {
+            return Ok(Vec::new());
+        };
+        let text = format!(
+            "the schema of the {server} changed after it was compared. Try again when no \
+             migration runs."
+        );
+        Ok(vec![CutoverObstacle::new(ObstacleKind::Writes, "", text)])
+    }
+}
+
+impl<'a> CutoverProcedure<'a> {
+    /// The additional checks of `--check --switch`.
+    pub(in crate::command::cutover) async fn rehearse_switch(
+        &self,
+        found: &mut Vec<CutoverObstacle>,
+    ) -> Result<(), Stop> {
+        Box::pin(self.examine_clients(found)).await?;
+        let drain = SwitchDrain::open(self.config, self.sessions(), &self.tables).await?;
+        found.extend(drain.find_prepared(&self.publisher).await?);
+        match self.is_clear(found) {
+            true => self.reduce_lag(&drain).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Like [`Self::check_switch`], with the reports that a switch gives only once.
+    async fn examine_clients(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
+        let clients = ClientList::read(&self.publisher).await?;
+        clients.report(self.config.cutover.pause_limit, self.operator);
+        type_oids::report_differences(&self.publisher, &self.subscriber, self.operator).await?;
+        if self.check_switch(found).await? {
+            found.extend(self.rehearse_watch().await?);
+        }
+        Ok(())
+    }
+
+    /// Checks the privileges and the other writers. Returns whether the publisher will be closed.
+    async fn check_switch(&self, found: &mut Vec<CutoverObstacle>) -> Result<bool, Stop> {
+        let (config, publisher) = (self.config, &self.publisher);
+        lifecycle::admit(config, &self.subscriber, StreamCommand::Switch).await?;
+        promotions::require_rights(&self.subscriber).await?;
+        let has_pause = config.cutover.pause.is_some();
+        let plan = gate::rehearse(config, publisher, has_pause, self.operator).await?;
+        add_new(found, plan.obstacles);
+        // No check can see the applications' SQL, and a switch gives them no time to change it.
+        let renamed = describe_search_path(config.schema_map()).map(|text| {
+            let text = format!("{text} The switched clients would otherwise use other tables.");
+            CutoverObstacle::new(ObstacleKind::Schema, "map", text)
+        });
+        add_new(found, Vec::from_iter(renamed));
+        Ok(plan.closes_publisher)
+    }
+
+    /// Finds the obstacles before anything is changed, and before the rows take their time.
+    pub(super) async fn rehearse_and_verify(
+        &mut self,
+        found: &mut Vec<CutoverObstacle>,
+    ) -> Result<(), Stop> {
+        if !self.read_tables(found).await? || !Box::pin(self.await_stream(found)).await? {
+            return Ok(());
+        }
+        Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
+        Box::pin(self.examine_clients(found)).await?;
+        // The comparison clears the marks of equal tables. The others are found again later.
+        let may_clear =
+            |one: &CutoverObstacle| self.options.verify && one.kind == ObstacleKind::Mark;
+        let accepted = &self.options.accepted;
+        if (found.iter()).all(|one| may_clear(one) || one.is_waived(accepted)) {
+            found.retain(|one| !may_clear(one));
+            Box::pin(self.compare_rows(found)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if it has found an obstacle that is not waived.
+    pub(super) async fn prepare_pause(
+        &mut self,
+        found: &mut Vec<CutoverObstacle>,
+    ) -> Result<Option<PreparedPause<'a>>, Stop> {
+        let (config, operator) = (self.config, self.operator);
+        if let Some(reverse) = &self.reverse {
+            let preparing =
+                reverse.prepare(config, &self.publisher, self.options.timeout, operator);
+            add_new(found, Box::pin(preparing).await?);
+        }
+        if self.is_clear(found) {
+            self.prepare_moves().await?;
+        }
+        // Any later migration changes a version, and any earlier one is compared below.
+        let scope = PublishedScope::read(config, &self.publisher).await?;
+        let foreign = ForeignSchemas::read(config, &self.subscriber, &scope.tables).await?;
+        let sources = WatchedSchemas::of_publisher(&scope, config.schema_map());
+        let targets = WatchedSchemas::of_subscriber(&scope, &foreign);
+        let on_publisher = read_version(&self.publisher, &sources).await?;
+        if !self.is_clear(found) || !self.read_tables(found).await? {
+            return Ok(None);
+        }
+        Box::pin(self.drain(found)).await?;
+        let schemas = ComparedSchemas {
+            on_subscriber: read_version(&self.subscriber, &targets).await?,
+            on_publisher,
+            sources,
+            targets,
+        };
+        let sessions = self.sessions();
+        let drain = SwitchDrain::open(config, sessions, &self.tables).await?;
+        let mut latest = Vec::new();
+        let (unreplicated, sequences) =
+            Box::pin(self.prepare(&mut latest, PreparationMode::Switch)).await?;
+        add_new(found, latest);
+        if let Some(reverse) = &self.reverse {
+            let renewal = Box::pin(reverse.renew_baseline(config, &self.publisher));
+            add_new(found, renewal.await?);
+            Box::pin(await_export(
+                config,
+                &self.publisher,
+                self.start,
+                self.options.timeout,
+            ))
+            .await?;
+        }
+        self.renew_moves(found).await;
+        let closes_publisher = self.check_switch(found).await?;
+        add_new(found, drain.find_prepared(&self.publisher).await?);
+        let Some(mut sequences) = sequences.filter(|_| self.is_clear(found)) else {
+            return Ok(None);
+        };
+        if closes_publisher {
+            add_new(found, Box::pin(self.prepare_watch()).await?);
+        }
+        let mut publisher_gate = WriteGate::new(config, SqlServer::Publisher);
+        publisher_gate.connect().await?;
+        let mut opening = SubscriberOpening::new(config);
+        Box::pin(opening.connect()).await?;
+        add_new(found, gate::check_watch(config).await);
+        // The pause repeats these checks, but the clients need not wait for a known refusal.
+        add_new(found, schemas.find_migrations(sessions).await?);
+        add_new(found, drain.find_new_work(&self.subscriber).await?);
+        self.recheck_unreplicated(&unreplicated, found).await?;
+        if !self.is_clear(found) {
+            return Ok(None);
+        }
+        self.reduce_lag(&drain).await?;
+        // This comes last, because each sequence that moves afterwards lengthens the pause.
+        let moved = sequences.follow_early_changes(config, sessions).await?;
+        add_new(found, moved);
+        Ok(self.is_clear(found).then_some(PreparedPause {
+            drain,
+            sequences,
+            schemas,
+            unreplicated,
+            closes_publisher,
+            publisher_gate,
+            opening,
+        }))
+    }
+
+    /// Drains the stream repeatedly, until one drain is short enough for the pause.
+    async fn reduce_lag(&self, drain: &SwitchDrain<'_>) -> Result<(), Stop> {
+        let (limit, start) = (self.config.cutover.pause_limit, Instant::now());
+        let mut took = Duration::ZERO;
+        for round in 1..=DRAINS_MAX {
+            let left = self.options.timeout.saturating_sub(start.elapsed());
+            let round_start = Instant::now();
+            let Ok(drained) = timeout(left, drain.catch_up(self.sessions())).await else {
+                took = took.max(round_start.elapsed());
+                break;
+            };
+            drained?;
+            took = round_start.elapsed();
+            if is_short_enough(took, round, limit) {
+                let line = format!("checked   the stream drains in {} ms", took.as_millis());
+                self.operator.report(&line);
+                return Ok(());
+            }
+        }
+        let message = format!(
+            "the stream needs {} ms to drain, which is too long for \"cutover.pause_limit\" ({} s)",
+            took.as_millis(),
+            limit.as_secs_f64()
+        );
+        let hint = "Try again under less load, or raise the limit.";
+        let stop = Stop::new(StopKind::WaitTimedOut, message).hint(hint);
+        Err(crate::stream_slot::add_replay_lag(self.config, None, stop).await)
+    }
+
+    pub(super) fn sessions(&self) -> (&Session, &Session) {
+        (&self.publisher, &self.subscriber)
+    }
+}
+
+fn is_short_enough(drain: Duration, round: u32, pause_limit: Duration) -> bool {
+    drain <= pause_limit / 2 && (drain <= DRAIN_TARGET || round > TARGETED_DRAINS)
+}
+
+/// Reports each line only once, although the checks are repeated.
+pub(super) struct DistinctReporter {
+    operator: &'static dyn Operator,
+    reported: Mutex<BTreeSet<String>>,
+}
+
+impl DistinctReporter {
+    /// The result lives as long as the command's process.
+    pub(super) fn wrap(operator: &'static dyn Operator) -> &'static dyn Operator {
+        let reported = Mutex::default();
+        Box::leak(Box::new(Self { operator, reported }))
+    }
+}
+
+impl Operator for DistinctReporter {
+    fn report(&self, line: &str) {
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if reported.insert(line.to_owned()) {
+            self.operator.report(line);
+        }
+    }
+
+    fn show_statement(&self, sql: &str) {
+        self.operator.show_statement(sql);
+    }
+
+    fn offer_script(&self, script: &str) {
+        self.operator.offer_script(script);
+    }
+
+    fn start_progress(&self, label: &'static str) -> Box<dyn ProgressDisplay> {
+        self.operator.start_progress(label)
+    }
+
+    fn ask(&self, question: String) -> BoxFuture<'static, Option<bool>> {
+        self.operator.ask(question)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_begins_only_after_a_drain_well_below_its_limit() {
+        for (drain_ms, round, limit_ms, expected) in [
+            (100, 1, 5_000, true),
+            (1_000, 1, 5_000, false),
+            (1_000, 6, 5_000, true),
+            (3_000, 6, 5_000, false),
+            (100, 6, 150, false),
+        ] {
+            let [drain, limit] = [drain_ms, limit_ms].map(Duration::from_millis);
+            assert_eq!(is_short_enough(drain, round, limit), expected, "{drain:?}");
+        }
+    }
+}

@@ -1,0 +1,355 @@
+//! Finds the tables that walbraid never copied, and that lack rows on the subscriber.
+//!
+//! Invariant: lag is never taken for a loss. A row counts as missing only if the publisher had it,
+//! unchanged, from before a drain until after the subscriber's count. Sizes and statistics only
+//! choose the tables to count. Extra rows are ignored, because they may be another writer's.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use futures_util::future::try_join;
+use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::inspect::Published;
+use walbraid_subscriber::store::{clones, streams, table_sync};
+
+use super::obstacle::CutoverObstacle;
+use crate::command::wait;
+use crate::config::Config;
+use crate::copies::copy_targets;
+use crate::operator::Operator;
+use crate::options::diagnosis::ObstacleKind;
+use crate::session::{OrStop, Session};
+use crate::subscriber::out_of_sync;
+
+/// Counting starts with the emptiest table, and ends when this many have turned out complete.
+const COMPLETE_TABLES_MAX: usize = 200;
+/// A larger table is counted only if it looks short.
+const SMALL_TABLE_BYTES: f64 = 1e6;
+/// A table looks short below this result of [`TablePair::estimate_share`].
+const SHORT_SHARE: f64 = 0.9;
+/// Of a larger table, only a random sample of about this size is read.
+const SAMPLE_BYTES: f64 = 16e6;
+/// The tolerance for the square root of a sample's row count. With at most 291 rows in a page, that
+/// root has a standard deviation of up to 8.5, however the rows are spread.
+const SAMPLE_TOLERANCE: f64 = 60.0;
+
+/// Extensions' tables and unlogged partitions have their own checks.
+const TABLES: &str = "
+SELECT t.schema, t.name, c.relkind = 'p' AS is_partitioned, s.bytes, s.estimated_rows,
+       has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+           AND NOT row_security_active(c.oid) AS is_readable,
+       s.is_unlogged IS TRUE OR c.oid IN (
+           SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'
+       ) AS is_exempt
+FROM unnest($1::text[], $2::text[]) AS t (schema, name), LATERAL (
+    SELECT oid, relnamespace, relkind FROM pg_class WHERE relname = t.name::name
+        AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = t.schema::name)
+        AND relkind IN ('r', 'p')
+    OFFSET 0) c, LATERAL (
+    SELECT coalesce(sum(pg_relation_size(p.id)), 0)::float8 AS bytes,
+           coalesce(sum(greatest(l.reltuples::int8, pg_stat_get_live_tuples(p.id))), 0)::float8
+               AS estimated_rows,
+           bool_or(l.relpersistence = 'u') AS is_unlogged
+    FROM (SELECT c.oid
+          UNION ALL SELECT relid::oid FROM pg_partition_tree(c.oid) WHERE c.relkind = 'p') p (id),
+         LATERAL (SELECT reltuples, relpersistence FROM pg_class
+                  WHERE oid = p.id AND relkind = 'r' OFFSET 0) l) s";
+
+/// The oldest transaction that may still be running.
+const OLDEST_XID: &str = "pg_snapshot_xmin(pg_current_snapshot())::xid";
+
+/// One obstacle for each such table that is not marked. The stream must be running.
+pub(super) async fn find_obstacles(
+    config: &Config,
+    sessions: (&Session, &Session),
+    tables: &[Published],
+    timeout: Duration,
+    operator: &dyn Operator,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let (publisher, subscriber) = sessions;
+    let unproven = list_unproven(config, subscriber, tables).await?;
+    if unproven.is_empty() {
+        return Ok(Vec::new());
+    }
+    let pairs = read_pairs(sessions, &unproven).await?;
+    let suspects = find_suspects(sessions, pairs, operator).await?;
+    if suspects.is_empty() {
+        return Ok(Vec::new());
+    }
+    let select = format!("SELECT {OLDEST_XID}::text::oid AS horizon");
+    let horizon: u32 = publisher.fetch_one(&select, &[]).await?.get("horizon");
+    wait::wait(config, None, Some(timeout), operator).await?;
+    // A frozen row can have any age. A DELETE can be replicated before it becomes visible, while
+    // its commit waits for a standby.
+    let is_settled = format!(
+        "age(xmin) NOT BETWEEN 0 AND age('{horizon}'::xid)
+         AND age(xmax) NOT BETWEEN 0 AND (SELECT age({OLDEST_XID}))"
+    );
+    let mut short = Vec::new();
+    for pair in suspects {
+        if pair.lacks_rows(sessions, &is_settled).await? {
+            short.push(pair.target.name);
+        }
+    }
+    if !short.is_empty() {
+        let marks = out_of_sync::read(config, subscriber).await?;
+        let marked: HashSet<&TableName> = marks.iter().map(|mark| &mark.table).collect();
+        short.retain(|table| !marked.contains(table));
+    }
+    short.sort();
+    Ok(short.iter().map(describe_table).collect())
+}
+
+/// Turns a lock timeout of [`find_obstacles`] into an obstacle, and passes other errors on.
+pub(super) fn describe_lock(stop: Stop) -> Result<Vec<CutoverObstacle>, Stop> {
+    if stop.kind != StopKind::OpenTransactions {
+        return Err(stop);
+    }
+    let text = format!(
+        "a locked table could not be counted: {}. Let the transaction that locks it end, and \
+         repeat the command.",
+        stop.message
+    );
+    Ok(vec![CutoverObstacle::new(ObstacleKind::Writes, "", text)])
+}
+
+/// The remedy covers all tables, because equal counts prove little about the others.
+fn describe_table(table: &TableName) -> CutoverObstacle {
+    let name = quote::readable(&table.schema, &table.name);
+    let text = format!(
+        "table {name} lacks rows on the subscriber, and walbraid has never copied it. Run \
+         `walbraid verify`, and then `walbraid resync TABLE` for each table that differs."
+    );
+    CutoverObstacle::new(ObstacleKind::Rows, name, text)
+}
+
+/// Clones and reverse streams begin with equal or marked tables. In a two-way stream, a missing row
+/// can be a local DELETE on its way to the publisher.
+async fn list_unproven<'a>(
+    config: &Config,
+    subscriber: &Session,
+    tables: &'a [Published],
+) -> Result<Vec<&'a Published>, Stop> {
+    if config.consumer_options.may_be_two_way()
+        || clones::read(subscriber, &config.stream).await?.is_some()
+        || streams::is_reversal(subscriber, &config.stream).await?
+    {
+        return Ok(Vec::new());
+    }
+    let replicated = copy_targets::select(config, tables.iter().map(name_target));
+    let mut uncopied: HashSet<TableName> = replicated.into_iter().collect();
+    for copy in table_sync::read(subscriber, &config.stream).await? {
+        uncopied.remove(&copy.table);
+    }
+    let is_unproven = |one: &&Published| one.is_mirrored() && uncopied.contains(&name_target(one));
+    Ok(tables.iter().filter(is_unproven).collect())
+}
+
+fn name_source(table: &Published) -> TableName {
+    table.publisher_name().publisher_names().clone()
+}
+
+fn name_target(table: &Published) -> TableName {
+    TableName::new(&table.table().schema, &table.table().name)
+}
+
+/// The tables that both servers have, and that can have rows on the publisher.
+async fn read_pairs(
+    (publisher, subscriber): (&Session, &Session),
+    tables: &[&Published],
+) -> Result<Vec<TablePair>, Stop> {
+    let source_names = Vec::from_iter(tables.iter().copied().map(name_source));
+    let target_names = Vec::from_iter(tables.iter().copied().map(name_target));
+    let (mut sources, mut targets) = try_join(
+        TableFacts::read(publisher, &source_names),
+        TableFacts::read(subscriber, &target_names),
+    )
+    .await?;
+    let mut pairs = Vec::new();
+    for table in tables {
+        if let Some(source) = sources.remove(&name_source(table))
+            && let Some(target) = targets.remove(&name_target(table))
+            && source.bytes > 0.0
+            && !source.is_exempt
+        {
+            let filter = table.row_filter().unwrap_or("true").to_owned();
+            pairs.push(TablePair {
+                source,
+                target,
+                filter,
+            });
+        }
+    }
+    Ok(pairs)
+}
+
+/// The tables that have fewer rows on the subscriber, perhaps only because of lag.
+async fn find_suspects(
+    sessions: (&Session, &Session),
+    mut pairs: Vec<TablePair>,
+    operator: &dyn Operator,
+) -> Result<Vec<TablePair>, Stop> {
+    pairs.sort_by(|one, other| one.estimate_share().total_cmp(&other.estimate_share()));
+    let mut suspects = Vec::new();
+    let mut unreadable = Vec::new();
+    let mut complete = 0;
+    for pair in pairs {
+        let looks_short = pair.estimate_share() < SHORT_SHARE;
+        let is_small = pair.source.bytes <= SMALL_TABLE_BYTES;
+        if !pair.source.is_readable || !pair.target.is_readable {
+            unreadable.extend(looks_short.then_some(pair.target.name));
+        } else if complete < COMPLETE_TABLES_MAX && (looks_short || is_small) {
+            if pair.lacks_rows(sessions, "true").await? {
+                suspects.push(pair);
+            } else {
+                complete += 1;
+            }
+        }
+    }
+    if !unreadable.is_empty() {
+        operator.report(&format!(
+            "warning   these tables look smaller on the subscriber, and walbraid may not count \
+             their rows: {}. Compare them yourself.",
+            copy_targets::list(&unreadable)
+        ));
+    }
+    Ok(suspects)
+}
+
+/// A table on the publisher and on the subscriber.
+struct TablePair {
+    source: TableFacts,
+    target: TableFacts,
+    /// The condition that the published rows meet.
+    filter: String,
+}
+
+impl TablePair {
+    /// How much of the table the subscriber seems to have, from 0 to 1.
+    fn estimate_share(&self) -> f64 {
+        let divide = |part: f64, whole: f64| ((part + 1.0) / (whole + 1.0)).min(1.0);
+        divide(self.target.bytes, self.source.bytes)
+            * divide(self.target.estimated_rows, self.source.estimated_rows)
+    }
+
+    /// Whether the published rows that meet `condition` outnumber all of the subscriber's.
+    async fn lacks_rows(
+        &self,
+        (publisher, subscriber): (&Session, &Session),
+        condition: &str,
+    ) -> Result<bool, Stop> {
+        let condition = format!("({}) AND {condition}", self.filter);
+        let present = self.target.count_rows(subscriber, "true").await?;
+        let expected = self.source.count_rows(publisher, &condition).await?;
+        let counts = present.zip(expected);
+        Ok(counts.is_some_and(|(present, expected)| present.is_below(&expected)))
+    }
+}
+
+/// The size and properties of a table and its partitions on one server.
+struct TableFacts {
+    name: TableName,
+    bytes: f64,
+    estimated_rows: f64,
+    is_partitioned: bool,
+    is_readable: bool,
+    is_exempt: bool,
+}
+
+impl TableFacts {
+    async fn read(server: &Session, names: &[TableName]) -> Result<HashMap<TableName, Self>, Stop> {
+        let rows = copy_targets::query(server, TABLES, names).await?;
+        let tables = rows.iter().map(Self::from_row);
+        Ok(tables.map(|table| (table.name.clone(), table)).collect())
+    }
+
+    fn from_row(row: &Row) -> Self {
+        Self {
+            name: TableName::new(row.get::<_, &str>("schema"), row.get::<_, &str>("name")),
+            bytes: row.get("bytes"),
+            estimated_rows: row.get("estimated_rows"),
+            is_partitioned: row.get("is_partitioned"),
+            is_readable: row.get("is_readable"),
+            is_exempt: row.get("is_exempt"),
+        }
+    }
+
+    /// `None` if the table has been dropped or renamed meanwhile.
+    async fn count_rows(
+        &self,
+        server: &Session,
+        condition: &str,
+    ) -> Result<Option<RowBounds>, Stop> {
+        let fraction = SAMPLE_BYTES / self.bytes.max(SAMPLE_BYTES);
+        let only = if self.is_partitioned { "" } else { "ONLY " };
+        let select = format!(
+            "SELECT count(*)::float8 AS seen
+             FROM {only}{} TABLESAMPLE SYSTEM ({}) WHERE {condition}",
+            quote::qualified(&self.name.schema, &self.name.name),
+            fraction * 100.0
+        );
+        let rows = match server.query_typed(&select, &[]).await {
+            Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => return Ok(None),
+            rows => rows.or_stop(server.server())?,
+        };
+        Ok(rows
+            .first()
+            .map(|row| RowBounds::of_sample(row.get("seen"), fraction)))
+    }
+}
+
+/// The range in which a table's number of rows lies.
+struct RowBounds {
+    least: f64,
+    most: f64,
+}
+
+impl RowBounds {
+    /// `seen` rows were in a random `fraction` of the pages.
+    fn of_sample(seen: f64, fraction: f64) -> Self {
+        if fraction >= 1.0 {
+            return Self {
+                least: seen,
+                most: seen,
+            };
+        }
+        let extrapolate = |error: f64| (seen.sqrt() + error).max(0.0).powi(2) / fraction;
+        Self {
+            least: extrapolate(-SAMPLE_TOLERANCE).max(seen),
+            most: extrapolate(SAMPLE_TOLERANCE),
+        }
+    }
+
+    fn is_below(&self, other: &Self) -> bool {
+        self.most < other.least
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_are_missing_only_beyond_the_error_of_the_samples() {
+        let bound = |(seen, fraction): (u32, f64)| RowBounds::of_sample(f64::from(seen), fraction);
+        for (present, published, expected) in [
+            ((1, 1.0), (101, 1.0), true),
+            ((0, 1.0), (5, 1.0), true),
+            ((5, 1.0), (5, 1.0), false),
+            ((9, 1.0), (5, 1.0), false),
+            ((0, 1.0), (3, 0.001), true),
+            ((100_000, 0.01), (100_000, 0.001), true),
+            ((80_000, 0.001), (100_000, 0.001), false),
+            // A bloated queue has all its rows in a few pages, which a sample hits or misses.
+            ((500, 1.0), (200, 0.001), false),
+            ((0, 0.001), (500, 1.0), false),
+            ((0, 0.001), (200, 0.001), false),
+        ] {
+            let is_short = bound(present).is_below(&bound(published));
+            assert_eq!(is_short, expected, "{present:?} {published:?}");
+        }
+    }
+}

@@ -1,0 +1,378 @@
+//! The statements of a script that concern roles: their attributes, settings and memberships.
+
+use walbraid_producer::source::standby_server::LOG_SNAPSHOT_FUNCTION;
+use walbraid_schemas::quote::{identifier, literal};
+
+use super::GrantScript;
+use crate::command::init::script::FROM_15;
+use crate::command::init::undo::select_subscriber_roles;
+use crate::script::{attempt, do_block, text_array};
+
+/// The role that holds the privileges on the replication origin functions in a migration.
+const ORIGINS_ROLE: &str = "walbraid_origins";
+
+/// Origins are optional, so a server that allows no such grant only warns.
+const NO_ORIGINS: &str = "RAISE WARNING 'replication origins are not granted: %', SQLERRM
+    USING HINT = 'One-way replication works without them.';";
+
+/// The groups whose members, also indirect ones, can no longer log in with a password.
+const LOGIN_GROUPS: [&str; 8] = [
+    "rds_iam",
+    "rds_ad",
+    "cloudsqliamuser",
+    "cloudsqliamserviceaccount",
+    "cloudsqliamgroup",
+    "cloudsqliamgroupuser",
+    "cloudsqliamgroupserviceaccount",
+    "alloydbiamuser",
+];
+
+/// The producer sets the same limit for its session, if it may.
+pub(super) const TEMP_FILE_LIMIT: &str = "2GB";
+
+/// An SQL expression for a login group that `member` would enter by joining `group`, or NULL. Both
+/// are expressions for names. `pg_has_role` would count a superuser as a member of every role.
+fn find_login_group(group: &str, member: &str) -> String {
+    format!(
+        "(WITH RECURSIVE joined (origin, id) AS (
+        SELECT rolname, oid FROM pg_catalog.pg_roles WHERE rolname IN ({group}, {member})
+        UNION SELECT origin, roleid FROM joined JOIN pg_catalog.pg_auth_members ON member = id)
+    SELECT rolname FROM joined JOIN pg_catalog.pg_roles ON oid = id
+    WHERE rolname = ANY ({})
+    GROUP BY rolname HAVING every(origin <> {member}) LIMIT 1)",
+        text_array(&LOGIN_GROUPS)
+    )
+}
+
+impl GrantScript<'_> {
+    /// An SQL condition on the role's row of `pg_roles`.
+    fn test_role(&self, condition: &str) -> String {
+        let name = literal(self.role);
+        format!("(SELECT {condition} FROM pg_catalog.pg_roles WHERE rolname = {name})")
+    }
+
+    /// Returns the statement, which the caller places.
+    fn grant_role(&mut self, group: &str) -> String {
+        self.scopes.add_shared(&["MEMBER", self.role, group]);
+        let (group, role) = (identifier(group), identifier(self.role));
+        format!("GRANT {group} TO {role};\n")
+    }
+
+    /// Amazon RDS has a role instead of the attribute.
+    pub(super) fn allow_replication(&mut self) {
+        self.scopes.add_shared(&["REPLICATION", self.role]);
+        let otherwise = format!(
+            "IF pg_catalog.to_regrole('rds_replication') IS NULL THEN\n    RAISE;\nEND IF;\n{}",
+            self.grant_role("rds_replication").trim_end()
+        );
+        let alter = format!("ALTER ROLE {} REPLICATION;", identifier(self.role));
+        let (has_it, alter) = (
+            self.test_role("rolreplication"),
+            attempt(&alter, &otherwise),
+        );
+        self.sql += &do_block(&format!("IF NOT {has_it} THEN\n{alter}\nEND IF;"));
+    }
+
+    /// With a goal it also covers later tables, because the administrator does not come again.
+    pub(super) fn allow_row_security_bypass(&mut self) {
+        self.scopes.add_shared(&["BYPASSRLS", self.role]);
+        let is_used = format!(
+            "EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n \
+             ON n.oid = relnamespace\n    WHERE relrowsecurity AND nspname = ANY ({}))",
+            text_array(&self.request.schemas)
+        );
+        let alter = attempt(
+            &format!("ALTER ROLE {} BYPASSRLS;", identifier(self.role)),
+            "RAISE WARNING 'BYPASSRLS is not granted: %', SQLERRM\n    \
+             USING HINT = 'Only tables with row-level security need it.';",
+        );
+        let is_needed = if self.request.has_goal {
+            "true"
+        } else {
+            &is_used
+        };
+        let has_it = self.test_role("rolsuper OR rolbypassrls");
+        self.sql += "-- Copies must see all rows of tables with row-level security.\n";
+        self.sql += &do_block(&format!(
+            "IF {is_needed} AND NOT {has_it} THEN\n{alter}\nEND IF;"
+        ));
+    }
+
+    /// For `doctor` and `verify`, which work without it.
+    pub(super) fn allow_monitoring(&mut self) {
+        if self.request.has_goal {
+            let otherwise = "RAISE NOTICE 'walbraid doctor will not see the sessions of other \
+                             roles: %', SQLERRM;";
+            let grant = self.grant_role("pg_read_all_stats");
+            self.sql += &do_block(&attempt(&grant, otherwise));
+        }
+    }
+
+    /// Membership covers future tables, and changes no object's privileges. On the way back, the
+    /// role is a member of the owners, which is enough.
+    pub(super) fn allow_reading_all(&mut self) {
+        let otherwise = if self.request.is_reversible {
+            "NULL;".to_owned()
+        } else {
+            let name = literal(self.role);
+            self.grant_reading(&format!(
+                "NOT pg_has_role({name}, 'pg_read_all_data', 'USAGE')"
+            ))
+        };
+        self.scopes
+            .add_shared(&["MEMBER", self.role, "pg_read_all_data"]);
+        let grant = format!("GRANT pg_read_all_data TO {};", identifier(self.role));
+        self.sql += &do_block(&attempt(&grant, &otherwise));
+    }
+
+    /// PostgreSQL 14 cannot parse the grant of a parameter, and some providers refuse it. Replica
+    /// mode then becomes the role's default, but only if no application can be using the role.
+    pub(super) fn allow_replica_mode(&mut self) {
+        self.scopes.add_shared(&["PARAMETER", self.role]);
+        self.scopes.add_local(&["SETTING", self.role]);
+        let (role, name) = (identifier(self.role), literal(self.role));
+        let grant = grant_parameter("session_replication_role", &role);
+        let default = format!(
+            "ALTER ROLE {role} IN DATABASE {} SET session_replication_role = replica;\nRETURN;",
+            identifier(self.database)
+        );
+        let is_dedicated = self.test_dedication();
+        self.sql += &do_block(&format!(
+            "IF {FROM_15} THEN
+{grant}
+    IF pg_catalog.has_parameter_privilege({name}, 'session_replication_role', 'SET') THEN
+        RETURN;
+    END IF;
+ELSIF {} THEN
+    RETURN;
+END IF;
+IF {is_dedicated} THEN
+{}
+END IF;
+RAISE WARNING 'role \"%\" was not granted session_replication_role', {name}
+    USING HINT = 'walbraid check shows whether it may set the parameter anyway.';",
+            self.test_role("rolsuper"),
+            attempt(&default, "NULL;")
+        ));
+    }
+
+    /// An SQL condition that holds if no application can be using the role.
+    fn test_dedication(&self) -> String {
+        let mut named = self.request.owners.iter().chain(&self.request.roles);
+        let is_unnamed = named.all(|other| other != self.role);
+        format!("{is_unnamed} AND pg_catalog.current_setting('walbraid.is_own_role')::boolean")
+    }
+
+    /// Lets the producer limit the temporary file of its catch-up session, unless the server has a
+    /// limit, which the role could then lift. The fallback is a default for all its sessions.
+    /// A role that is also a subscriber's does not get that, because its index builds would fail.
+    pub(super) fn limit_temporary_files(&mut self) {
+        self.scopes.add_shared(&["TEMP PARAMETER", self.role]);
+        self.scopes.add_local(&["TEMP SETTING", self.role]);
+        let (role, name) = (identifier(self.role), literal(self.role));
+        let default = format!(
+            "ALTER ROLE {role} IN DATABASE {} SET temp_file_limit = '{TEMP_FILE_LIMIT}';\nRETURN;",
+            identifier(self.database)
+        );
+        self.sql += "-- Catching up writes a temporary file, which must not fill the disk.\n";
+        self.sql += &do_block(&format!(
+            "IF {} OR EXISTS (
+    SELECT FROM pg_catalog.pg_settings WHERE name = 'temp_file_limit' AND setting <> '-1'
+        AND source NOT IN ('user', 'database user', 'client', 'session')
+) OR EXISTS (
+    SELECT FROM pg_catalog.pg_db_role_setting LEFT JOIN pg_catalog.pg_database d
+        ON d.oid = setdatabase, pg_catalog.unnest(setconfig) one
+    WHERE pg_catalog.pg_get_userbyid(setrole) = {name} AND one ~ '^temp_file_limit=[^-]'
+        AND (setdatabase = 0 OR datname = pg_catalog.current_database()))
+THEN
+    RETURN;
+ELSIF {FROM_15} THEN
+{}
+    IF pg_catalog.has_parameter_privilege({name}, 'temp_file_limit', 'SET') THEN
+        RETURN;
+    END IF;
+END IF;
+IF {} AND {} AND {name} NOT IN ({}) THEN
+{}
+END IF;
+RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
+    USING HINT = 'Set that parameter for the server if you can. walbraid check shows the effect.';",
+            self.test_role("rolsuper"),
+            grant_parameter("temp_file_limit", &role),
+            !self.request.is_reversible,
+            self.test_dedication(),
+            select_subscriber_roles(),
+            attempt(&default, "NULL;")
+        ));
+    }
+
+    /// The creation of a slot on a standby waits for the record that this function writes.
+    pub(super) fn allow_standby_snapshots(&mut self) {
+        self.scopes
+            .add_local(&["STANDBY FUNCTION", "EXECUTE", self.role, "pg_catalog"]);
+        let role = identifier(self.role);
+        self.sql += &do_block(&format!(
+            "IF current_setting('server_version_num')::integer < 160000 THEN
+    RAISE EXCEPTION 'reading from a standby needs PostgreSQL 16'
+        USING HINT = 'Remove publisher.standby_url from the configuration.';
+END IF;
+{}",
+            attempt(
+                &format!("GRANT EXECUTE ON FUNCTION {LOG_SNAPSHOT_FUNCTION} TO {role};"),
+                "RAISE WARNING 'pg_log_standby_snapshot is not granted: %', SQLERRM;"
+            )
+        ));
+    }
+
+    pub(super) fn allow_origins(&mut self) {
+        let grant = self.grant_origin_functions(self.role);
+        self.sql += &do_block(&attempt(&grant, NO_ORIGINS));
+    }
+
+    /// `pg_dump` lists privileges on functions, but not memberships.
+    pub(super) fn create_origins_role(&mut self, joins: bool) {
+        self.scopes.add_shared(&["ROLE", ORIGINS_ROLE]);
+        let mut statements = format!(
+            "IF pg_catalog.to_regrole('{ORIGINS_ROLE}') IS NULL THEN\n    \
+             CREATE ROLE {ORIGINS_ROLE};\nEND IF;\n{}",
+            self.grant_origin_functions(ORIGINS_ROLE)
+        );
+        if joins {
+            statements += &self.grant_role(ORIGINS_ROLE);
+        }
+        self.sql += &do_block(&attempt(&statements, NO_ORIGINS));
+    }
+
+    /// Functions are named without their arguments, which differ between PostgreSQL versions.
+    fn grant_origin_functions(&mut self, grantee: &str) -> String {
+        let scope = ["FUNCTION", "EXECUTE", grantee, "pg_catalog"];
+        self.scopes.add_local(&scope);
+        let names = [
+            "create",
+            "drop",
+            "oid",
+            "progress",
+            "session_setup",
+            "session_reset",
+            "xact_setup",
+            "xact_reset",
+        ];
+        let functions = names.map(|name| format!("    pg_catalog.pg_replication_origin_{name}"));
+        let (functions, grantee) = (functions.join(",\n"), identifier(grantee));
+        format!("GRANT EXECUTE ON FUNCTION\n{functions}\nTO {grantee};\n")
+    }
+
+    pub(super) fn require_owners(&mut self, hint: &str) {
+        for owner in &self.request.owners {
+            let (name, hint) = (literal(owner), literal(hint));
+            self.sql += &do_block(&format!(
+                "IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
+                 RAISE EXCEPTION 'owner \"%\" does not exist', {name}\n        \
+                 USING HINT = {hint};\nEND IF;"
+            ));
+        }
+    }
+
+    /// The undo leaves them, because the replicated objects need them.
+    pub(super) fn create_application_roles(&mut self) {
+        let request = self.request;
+        let login = if request.is_migration { " LOGIN" } else { "" };
+        for role in request.owners.iter().chain(&request.roles) {
+            let (name, role) = (literal(role), identifier(role));
+            self.sql += &do_block(&format!(
+                "IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
+                 CREATE ROLE {role}{login};\n    \
+                 RAISE NOTICE 'created role \"%\"', {name};\nEND IF;"
+            ));
+        }
+    }
+
+    /// A role cannot grant itself, which matters where the administrator owns the application.
+    pub(super) fn join_owners(&mut self) {
+        let (own, request) = (self.role, self.request);
+        for owner in request.owners.iter().filter(|owner| *owner != own) {
+            let (name, role) = (literal(owner), literal(own));
+            let otherwise = format!(
+                "RAISE insufficient_privilege USING MESSAGE = SQLERRM, HINT = format(\n    \
+                 'Run init again with %s instead of %s in this server''s URL.', {name}, {role});"
+            );
+            let grant = attempt(&self.grant_role(owner), &otherwise);
+            self.sql += &do_block(&format!(
+                "DECLARE login_group name := {};
+BEGIN
+IF login_group IS NOT NULL THEN
+    RAISE EXCEPTION 'role \"%\" cannot join owner \"%\", which is a member of \"%\"',
+        {role}, {name}, login_group USING
+        DETAIL = 'It could no longer log in with a password, nor could its administrator.',
+        HINT = 'Let a role outside that group own the tables here, or take the owner out of the '
+            'group while the stream exists. The publisher needs this only without --no-reverse.';
+END IF;
+{grant}
+END;",
+                find_login_group(&name, &role)
+            ));
+        }
+    }
+
+    /// An administrator who is no superuser needs the owners' privileges to publish their tables
+    /// and to grant access to them. The DDL capture, which runs as that role, needs them for good.
+    /// A schema's owner is needed only to grant what not every role has.
+    ///
+    /// The grantee is named, because supautils before 3.2.3 crashes the server on `CURRENT_USER`.
+    pub(super) fn join_table_owners(&mut self, grants_creation: bool) {
+        let grant = attempt(
+            "EXECUTE pg_catalog.format('GRANT %I TO %I', owner_name, current_user);\n\
+             RAISE NOTICE 'made role \"%\" a member of role \"%\"', current_user, owner_name;",
+            "RAISE WARNING 'cannot act for role \"%\": %', owner_name, SQLERRM;",
+        );
+        self.sql += &do_block(&format!(
+            "DECLARE owner_name name; login_group name;
+BEGIN
+FOR owner_name IN SELECT rolname FROM pg_catalog.pg_roles
+    WHERE rolname !~ '^pg_' AND rolname <> {} AND NOT rolsuper AND (rolname = ANY ({}) OR oid IN (
+        WITH space AS (SELECT * FROM pg_catalog.pg_namespace WHERE nspname = ANY ({}))
+        SELECT relowner FROM pg_catalog.pg_class JOIN space ON space.oid = relnamespace
+        WHERE relkind IN ('r', 'p')
+        UNION SELECT CASE nspowner WHEN 'pg_database_owner'::regrole THEN datdba ELSE nspowner END
+        FROM space, pg_catalog.pg_database WHERE datname = pg_catalog.current_database()
+            AND ({grants_creation}
+                OR NOT pg_catalog.has_schema_privilege('public', space.oid, 'USAGE'))))
+LOOP
+CONTINUE WHEN pg_catalog.pg_has_role(owner_name, 'USAGE');
+login_group := {};
+IF login_group IS NOT NULL THEN
+    RAISE WARNING 'cannot act for role \"%\", which is a member of \"%\"', owner_name, login_group
+        USING DETAIL = 'By joining it, this role could no longer log in with a password.',
+            HINT = 'If its tables are replicated, run the script as a member of that group.';
+    CONTINUE;
+END IF;
+{grant}
+END LOOP;
+END;",
+            literal(self.role),
+            text_array(&self.request.owners),
+            text_array(&self.request.schemas),
+            find_login_group("owner_name", "current_user")
+        ));
+    }
+}
+
+/// Lets a role set a parameter, if the administrator may grant that. All databases of a server
+/// share the parameter's catalog row, so the grant is repeated if another script changed the row
+/// at the same moment.
+fn grant_parameter(parameter: &str, quoted_role: &str) -> String {
+    let grant = format!("GRANT SET ON PARAMETER {parameter} TO {quoted_role}");
+    format!(
+        "FOR tries_left IN REVERSE 9..0 LOOP
+    BEGIN
+        EXECUTE {};
+        EXIT;
+    EXCEPTION WHEN insufficient_privilege THEN
+        EXIT;
+    WHEN unique_violation OR internal_error THEN
+        IF tries_left = 0 THEN RAISE; END IF;
+    END;
+END LOOP;",
+        literal(&grant)
+    )
+}

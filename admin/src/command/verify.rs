@@ -1,0 +1,189 @@
+//! `walbraid verify`: compares the published tables of both servers at one point of the stream.
+//!
+//! `align` opens two matching snapshots, `plan` builds each table's SQL, `compare` finds the rows
+//! that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted, so
+//! neither keys nor collations matter.
+
+mod accounting;
+mod align;
+pub mod compare;
+mod conversion;
+mod directions;
+mod in_flight;
+pub mod outcome;
+mod plan;
+mod recheck;
+mod repair;
+mod row_writer;
+mod side;
+mod snapshot;
+mod standby;
+pub mod verdict;
+
+use walbraid_consumer::table_sync;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::out_of_sync::MarkSnapshot;
+
+use self::align::ServerPair;
+use self::directions::OtherDirections;
+use self::outcome::{VerifyOutcome, VerifyStatus};
+use self::plan::ComparisonPlan;
+use crate::command::verify::outcome::VerifyReport;
+use crate::config::Config;
+use crate::lifecycle::{self, StreamCommand};
+use crate::operator::{Operator, confirm};
+use crate::options::diagnosis::VerifyArgs;
+use crate::subscriber::delay;
+
+/// How often a table is compared again because it was truncated or rewritten meanwhile.
+const ROUNDS_MAX: u32 = 10;
+
+/// A table that differs, or that could not be compared.
+pub struct UnequalTable {
+    pub name: String,
+    pub error: Option<Stop>,
+    /// The error is that the stream does not carry all its rows.
+    pub(crate) is_gap: bool,
+    pub(crate) is_different: bool,
+}
+
+/// Compares, and repairs if asked to. `show` gets the result, and the differences before a repair.
+pub async fn unequal_tables(
+    config: &Config,
+    options: &VerifyArgs,
+    clears_marks: bool,
+    operator: &'static dyn Operator,
+    show: &dyn Fn(&VerifyReport<'_>),
+) -> Result<Vec<UnequalTable>, Stop> {
+    if options.repair && config.consumer_options.may_be_two_way() {
+        return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
+            .detail("A difference can be a local change that has not reached the other node.")
+            .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
+    }
+    let reason = "The comparison would hold a snapshot on the publisher for the whole delay.";
+    delay::refuse_delayed(config, "verify", reason)?;
+    let pair = ServerPair::connect(config, options, operator).await?;
+    if options.repair {
+        lifecycle::admit(config, &pair.control, StreamCommand::Repair).await?;
+    }
+    // Read first, so that the plans and the snapshots are newer than the cause of each mark.
+    let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;
+    let directions = OtherDirections::find(&pair).await?;
+    let mut clears_marks = clears_marks && !marks.is_empty();
+    // A change that is on its way to both servers can still make a marked table differ.
+    if clears_marks && let Err(stop) = directions.wait(&pair).await {
+        tracing::warn!(
+            event = "marks_not_cleared",
+            detail = stop.detail,
+            "marks are not cleared: {}",
+            stop.message
+        );
+        clears_marks = false;
+    }
+    let mut aligned = None;
+    if config.producer_options.replicates_ddl {
+        // The plans need the tables of a migration that is still on its way.
+        aligned = Some(pair.align(None).await?);
+    }
+    let mut tables = plan::read(&pair).await?;
+    let mut lsn = compare_pending(&pair, &mut tables, aligned).await?;
+    if pair.may_be_two_way() {
+        in_flight::clear(&pair, &directions, &mut tables).await?;
+    }
+    if options.repair {
+        repair::refuse_shared(&pair, &mut tables).await?;
+    }
+    if options.repair && tables.iter().any(VerifyOutcome::is_repairable) {
+        if !options.json {
+            show(&VerifyReport::new(&pair, &tables, lsn));
+        }
+        confirm(
+            operator,
+            "repair",
+            &outcome::describe_repair(&tables),
+            options.yes,
+        )
+        .await?;
+        for table in tables.iter_mut().filter(|one| one.is_repairable()) {
+            match repair::run(&pair, table).await {
+                Ok(()) => table.status = VerifyStatus::Pending,
+                Err(stop) => table.error = Some(stop),
+            }
+        }
+        lsn = compare_pending(&pair, &mut tables, None).await?.max(lsn);
+    }
+    for table in &mut tables {
+        // Extra rows can be what a mark is about.
+        if let Some(plan) = &table.plan
+            && table.status == VerifyStatus::Equal
+            && !options.ignore_extra
+            && clears_marks
+        {
+            table.is_unmarked = marks.clear(&pair.control, &plan.name).await?;
+        }
+    }
+    accounting::add_gaps(&pair, &mut tables).await?;
+    show(&VerifyReport::new(&pair, &tables, lsn));
+    tables.retain(|table| table.status == VerifyStatus::Different || table.error.is_some());
+    let unequal = |one: VerifyOutcome| UnequalTable {
+        name: one.name,
+        error: one.error,
+        is_gap: one.is_gap,
+        is_different: one.status == VerifyStatus::Different,
+    };
+    Ok(tables.into_iter().map(unequal).collect())
+}
+
+/// Returns the LSN of the last comparison. `aligned` is the LSN of snapshots that are open already.
+async fn compare_pending(
+    pair: &ServerPair<'_>,
+    tables: &mut [VerifyOutcome],
+    mut aligned: Option<Lsn>,
+) -> Result<Lsn, Stop> {
+    let mut lsn = Lsn::INVALID;
+    for round in 1..=ROUNDS_MAX {
+        let mut pending = Vec::from_iter(
+            tables
+                .iter_mut()
+                .filter(|one| one.status == VerifyStatus::Pending),
+        );
+        if pending.is_empty() && aligned.is_none() {
+            break;
+        }
+        pair.meter.expect(
+            pending
+                .iter()
+                .filter_map(|one| Some(one.plan.as_ref()?.pages))
+                .sum(),
+        );
+        lsn = match aligned.take() {
+            Some(lsn) => lsn,
+            None => pair.align(None).await?,
+        };
+        let mut copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await?;
+        copies.retain(|copy| copy.state != table_sync::State::Ready);
+        for table in &mut pending {
+            let Some(plan @ ComparisonPlan { name, .. }) = &table.plan else {
+                continue;
+            };
+            let busy = |why: &str| {
+                Stop::new(StopKind::WaitTimedOut, format!("table {name} {why}"))
+                    .hint("Run walbraid wait, and then verify it again.")
+            };
+            let compared = match copies.iter().any(|copy| copy.table == *name) {
+                true => Err(busy("is still being copied")),
+                false => compare::table(pair, plan).await,
+            };
+            match compared {
+                Ok(Some(comparison)) => table.record(comparison),
+                Ok(None) if round < ROUNDS_MAX => {}
+                Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
+                Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),
+                Err(stop) => table.fail(stop),
+            }
+        }
+        pair.end().await?;
+    }
+    pair.meter.finish();
+    Ok(lsn)
+}
