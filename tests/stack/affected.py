@@ -83,7 +83,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "admin/src/command/setup/relocation": _scenarios("setup retention export/other_cluster"),
     "admin/src/command/status/failover": _faults("failover_slot standby"),
     "admin/src/command/status/retention": _scenarios("retention"),
-    "admin/src/writers": _scenarios("shared_tables table_sync/other_writers"),
+    "admin/src/schema/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/explain": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/export": _export("again services"),
@@ -94,9 +94,6 @@ TABLE: dict[str, tuple[str, ...]] = {
     **_map_modules("admin/src", {
         "config": "first_steps refused_input fault:settings",
         "copies": "copy_commands copy shared_tables table_sync/refusals",
-        "ddl": "ddl_commands capture.rs capture/cost capture/unseen keyless "
-               "compatibility:capture.rs",
-        "drift": "capture/drift pending",
         "export": "export.rs export/again export/services",
         "extensions": "unreplicated_rows tutorials/extensions",
         "kafka_needs": "check kafka_list tutorials/platform_kafka",
@@ -106,10 +103,6 @@ TABLE: dict[str, tuple[str, ...]] = {
         "publisher": "publications setup check standby_commands unreplicated_rows "
                      "fault:failover_slot",
         "recovery": "recovery.rs recovery/schema",
-        "schema_diff": "schema_changes.rs schema_changes/long schema_changes/owners "
-                       "schema_changes/scope create_schema pending",
-        "schema_map": "schema_map/commands schema_map/comparison schema_map/installation "
-                      "schema_map/refusals",
         "script": "init_scripts keyless leaving",
         "session": "commands split fault:connections",
         "shell": "copy switch_commands",
@@ -123,6 +116,15 @@ TABLE: dict[str, tuple[str, ...]] = {
         "text": "reports tutorials/terminal",
         "write_gate": "tutorials/write_gate switch_commands tutorials/switch/closure",
         "write_watch": "tutorials/switch/closure switch_commands",
+    }),
+    **_map_modules("admin/src/schema", {
+        "ddl": "ddl_commands capture.rs capture/cost capture/unseen keyless "
+               "compatibility:capture.rs",
+        "drift": "capture/drift pending",
+        "schema_diff": "schema_changes.rs schema_changes/long schema_changes/owners "
+                       "schema_changes/scope create_schema pending",
+        "schema_map": "schema_map/commands schema_map/comparison schema_map/installation "
+                      "schema_map/refusals",
     }),
     **_map_modules("catalog/src", {
         ".": "schema_changes.rs schema_changes/random schema_changes/owners create_schema ddl.rs",
@@ -329,7 +331,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "tests/quick.txt", "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
         "tests/stack/suites.py", "tests/stack/targets.py",
         # These only list their modules.
-        "admin/src/command.rs",
+        "admin/src/command.rs", "admin/src/schema.rs",
         "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
 }
 

@@ -32,10 +32,10 @@ use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::schema_maps;
 
 use crate::config::Config;
-use crate::ddl::pending::PendingProbe;
 use crate::extensions;
 use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::publisher::relations::gaps::{self, RowGap};
+use crate::schema::ddl::pending::PendingProbe;
 use crate::session;
 use crate::startup::{refusal, resume, same_database};
 use crate::stream_slot;

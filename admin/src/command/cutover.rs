@@ -49,15 +49,15 @@ use crate::command::verify::outcome::VerifyReport;
 use crate::command::verify::{self, UnequalTable};
 use crate::command::wait;
 use crate::config::Config;
-use crate::ddl::pending::PendingProbe;
-use crate::ddl::reports;
 use crate::extensions::jobs::resume_paused;
 use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::published::describe_search_path;
 use crate::publisher::coverage::EmptyPublications;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::ddl::pending::PendingProbe;
+use crate::schema::ddl::reports;
+use crate::schema::schema_diff::SchemaComparer;
 use crate::session::{self, OrStop, Session};
 use crate::subscriber::{delay, statistics};
 

@@ -20,9 +20,9 @@ use crate::options::ResyncArgs;
 use crate::published::{explain_publisher_name, locate_tables};
 use crate::publisher::capture::{self, CAPTURE_NAME};
 use crate::recovery::{self, RecoveryAction, export_loss};
+use crate::schema::writers::{self, SharedTable};
 use crate::session::{self, Session};
 use crate::subscriber::location;
-use crate::writers::{self, SharedTable};
 
 const APPLICATION: &str = "walbraid resync";
 const DELAYED: &str = "This subscriber is delayed, but a copy brings the publisher's present rows.";

@@ -43,14 +43,14 @@ use walbraid_subscriber::store::write_watches::{self, WatchRecord};
 
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
-use crate::ddl::reports;
-use crate::ddl::running::RunningSchemaChange;
-use crate::drift::is_watched;
 use crate::extensions::jobs::JobTable;
 use crate::lifecycle::{self, PhaseInquiry, StreamCommand, StreamPhase};
 use crate::pending_clone::AwaitedClone;
 use crate::publisher::coverage::EmptyPublications;
 use crate::publisher::relations::gaps::RowGap;
+use crate::schema::ddl::reports;
+use crate::schema::ddl::running::RunningSchemaChange;
+use crate::schema::drift::is_watched;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal;
 use crate::stream_slot;

@@ -9,8 +9,8 @@ mod view;
 use walbraid_admin::command::status::read_report;
 use walbraid_admin::command::status::verdict::StreamVerdict;
 use walbraid_admin::config::Config;
-use walbraid_admin::drift::DriftFallback;
-use walbraid_admin::schema_map::adopt_stored;
+use walbraid_admin::schema::drift::DriftFallback;
+use walbraid_admin::schema::schema_map::adopt_stored;
 use walbraid_schemas::Stop;
 
 use crate::args::StatusArgs;

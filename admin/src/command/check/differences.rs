@@ -11,9 +11,9 @@ use super::delay::postpones_schema;
 use super::unchecked;
 use crate::config::Config;
 use crate::copies::copy_targets::list;
-use crate::ddl::catch_up::DDL_SCHEMA_VERSION;
-use crate::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork, await_schema_changes};
-use crate::schema_diff::{SchemaComparer, SchemaComparison, UncomparedObject};
+use crate::schema::ddl::catch_up::DDL_SCHEMA_VERSION;
+use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork, await_schema_changes};
+use crate::schema::schema_diff::{SchemaComparer, SchemaComparison, UncomparedObject};
 use crate::session::{self, Session};
 use crate::stream_state::StreamState;
 

@@ -7,8 +7,8 @@ use walbraid_subscriber::store::schema_maps;
 
 use super::{has_passed, unchecked};
 use crate::config::Config;
-use crate::schema_diff::{SchemaComparer, SchemaComparison};
-use crate::schema_map::SchemaMapSurvey;
+use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::schema::schema_map::SchemaMapSurvey;
 use crate::session::Session;
 
 const SUBJECT: &str = CheckId::SchemaMap.subject();

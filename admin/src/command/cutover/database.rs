@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::extensions::grants;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::SchemaComparer;
 use crate::subscriber::locale::LocaleComparison;
 
 pub(super) async fn obstacles(

@@ -21,8 +21,8 @@ use super::writes::topic::TopicWatch;
 use crate::command::wait;
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
-use crate::ddl::reports;
 use crate::options::diagnosis::ObstacleKind;
+use crate::schema::ddl::reports;
 use crate::session::Session;
 
 /// A transaction manager finishes a prepared transaction well within this time.

@@ -20,10 +20,11 @@ use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
 use crate::published::{ForeignSchemas, locate_tables};
 use crate::publisher::relations::RelationList;
+use crate::schema::writers;
 use crate::session::{self, OrStop, Session};
 use crate::write_gate::step::GateStep;
 use crate::write_gate::{self, GateState, OtherSession, WriteGate};
-use crate::{write_watch, writers};
+use crate::write_watch;
 
 /// Defines `listed`: the tables whose schemas and names are in `$1` and `$2`.
 const WITH_LISTED: &str = "

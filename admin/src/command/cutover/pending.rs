@@ -9,9 +9,9 @@ use walbraid_schemas::{Stop, quote};
 
 use super::obstacle::CutoverObstacle;
 use crate::config::Config;
-use crate::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork};
 use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
-use crate::schema_diff::SchemaComparison;
+use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork};
+use crate::schema::schema_diff::SchemaComparison;
 use crate::session::Session;
 
 const SEQUENCES_AND_VIEWS: &str = "

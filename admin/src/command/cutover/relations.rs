@@ -8,7 +8,7 @@ use walbraid_schemas::schema_map::SchemaMap;
 use crate::config::Config;
 use crate::published::ForeignSchemas;
 use crate::publisher::scope::PublishedScope;
-use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::session::Session;
 
 /// Unlike a cast to `regclass`, this needs no privilege on the schemas. The names in `$1` have the

@@ -23,7 +23,7 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::published::ForeignSchemas;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::SchemaComparer;
 use crate::session::Session;
 
 /// The session's role, its database, and whether every role may connect to that.

@@ -7,10 +7,10 @@ use walbraid_schemas::Stop;
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
-use crate::ddl::reports;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::schema::ddl::reports;
+use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 
 /// One obstacle for each difference between the two schemas, and for each unreplicated command that
 /// the comparison cannot see.

@@ -20,14 +20,16 @@ use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql
 use super::replicated::ReplicatedDdl;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, count, list};
-use crate::ddl::reports;
 use crate::lifecycle::{self, StreamCommand};
 use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
 use crate::published::locate_tables;
-use crate::schema_diff::{CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison};
+use crate::schema::ddl::reports;
+use crate::schema::schema_diff::{
+    CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
+};
+use crate::schema::writers;
 use crate::subscriber::{delay, out_of_sync};
-use crate::writers;
 
 struct ApplyCommand<'a> {
     config: &'a Config,

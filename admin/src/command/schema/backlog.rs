@@ -17,9 +17,9 @@ use walbraid_subscriber::store::streams::{self, Stream};
 
 use crate::command::wait;
 use crate::config::Config;
-use crate::ddl::pending::{BacklogSearch, open_tail, read_applied, search_backlog};
 use crate::operator::Operator;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::ddl::pending::{BacklogSearch, open_tail, read_applied, search_backlog};
+use crate::schema::schema_diff::SchemaComparer;
 use crate::session::OrStop;
 use crate::stream_state::{BacklogFinding, SlotState, StreamState};
 

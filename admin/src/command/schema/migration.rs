@@ -11,7 +11,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::sequences;
 
 use crate::config::Config;
-use crate::schema_diff::{
+use crate::schema::schema_diff::{
     CopyPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
 };
 

@@ -16,9 +16,9 @@ use walbraid_subscriber::store::schema;
 
 use super::backlog::may_hold_schema_changes;
 use crate::config::Config;
-use crate::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_last_change};
-use crate::ddl::reports;
-use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::schema::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_last_change};
+use crate::schema::ddl::reports;
+use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::session::Session;
 use crate::stream_state::{StreamState, poll_within};
 

@@ -28,7 +28,7 @@ use crate::copies::copy_targets::{list, missing};
 use crate::operator::Operator;
 use crate::options::ResyncArgs;
 use crate::recovery::RestoredSchema;
-use crate::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison};
+use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison};
 use crate::session::OrStop;
 use crate::subscriber::fan_out;
 use crate::text::{count_of, printable};
@@ -86,7 +86,7 @@ impl<'a> SchemaRestorer<'a> {
     ) -> Result<Self, Stop> {
         let mut servers = SchemaComparer::open(config, APPLICATION).await?;
         // The limits decide by the real owner whether an object's code is trusted.
-        servers.owner_policy = crate::schema_diff::OwnerPolicy::Exact;
+        servers.owner_policy = crate::schema::schema_diff::OwnerPolicy::Exact;
         let mut comparison = servers.compare(config).await?;
         let limits = ReplicationLimits::read(config, &servers).await?;
         let withheld = limits.restrict(&mut comparison);

@@ -17,7 +17,7 @@ use crate::operator::Operator;
 use crate::publisher::relations::fate::GapCause;
 use crate::publisher::relations::gaps::RowGap;
 use crate::recovery::emptying::advise_reuse;
-use crate::schema_map::SchemaMapSurvey;
+use crate::schema::schema_map::SchemaMapSurvey;
 use crate::session::Session;
 use crate::startup::same_database;
 use crate::stream_slot;

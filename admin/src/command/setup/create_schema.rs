@@ -32,7 +32,7 @@ use super::{SetupProgress, SetupRun};
 use crate::copies::copy_targets::{self, count, list};
 use crate::extensions::{access, grants};
 use crate::options::SchemaExtent;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::SchemaComparer;
 use crate::session::{self, Session};
 
 /// The generated columns whose values are published. Before PostgreSQL 18 there are none, and

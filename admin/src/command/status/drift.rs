@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use walbraid_consumer::ddl::DdlReport;
 
 use super::report::StreamReport;
-use crate::drift::{DriftFallback, is_watched, list_drifted};
+use crate::schema::drift::{DriftFallback, is_watched, list_drifted};
 use crate::text::time::rfc3339;
 
 impl StreamReport<'_> {

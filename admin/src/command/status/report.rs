@@ -18,10 +18,10 @@ use super::standby::StandbyReport;
 use super::verdict::StreamVerdict;
 use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::{Config, StreamServers};
-use crate::ddl::reports;
-use crate::ddl::running::RunningSchemaChange;
 use crate::lifecycle::{StreamEnding, StreamPhase, UnfinishedSwitch};
 use crate::pending_clone::AwaitedClone;
+use crate::schema::ddl::reports;
+use crate::schema::ddl::running::RunningSchemaChange;
 use crate::stream_slot;
 use crate::stream_state::{StreamAnswer, StreamState};
 

@@ -15,7 +15,7 @@ use super::lane::{LaneReport, describe_time};
 use super::report::StreamReport;
 use crate::command::status::health::StreamHealth;
 use crate::copies::copy_targets::{count, list};
-use crate::drift::DRIFT_HINT;
+use crate::schema::drift::DRIFT_HINT;
 use crate::stream_state::StreamAnswer;
 use crate::subscriber::delay::describe_delay;
 use crate::text::count_of;

@@ -21,7 +21,7 @@ use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::side::VerifySide;
 use crate::options::diagnosis::selects;
 use crate::published::{explain_publisher_name, read_applied};
-use crate::schema_diff::read_translator;
+use crate::schema::schema_diff::read_translator;
 use crate::session::OrStop;
 
 /// One row for each column of a table. `b` is the type below all domains and arrays.

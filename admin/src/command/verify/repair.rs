@@ -14,8 +14,9 @@ use super::outcome::VerifyOutcome;
 use super::plan::{ComparedColumn, ComparisonPlan};
 use super::recheck::{self, BATCH_ROWS};
 use super::row_writer::{self, TextParameter};
+use crate::schema::writers;
 use crate::session::OrStop;
-use crate::{write_watch, writers};
+use crate::write_watch;
 
 const PIPELINED_MAX: usize = 32;
 

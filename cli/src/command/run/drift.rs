@@ -6,7 +6,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
-use walbraid_admin::drift::{self, monitor};
+use walbraid_admin::schema::drift::{self, monitor};
 
 /// Watches for drift while `pipeline` runs. The monitor has its own thread, because comparing large
 /// schemas computes for seconds.

@@ -8,7 +8,7 @@ use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity}
 use walbraid_admin::command::status::{copies, out_of_sync};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::copies::copy_progress::{CopyProgress, describe};
-use walbraid_admin::ddl::reports;
+use walbraid_admin::schema::ddl::reports;
 use walbraid_admin::text::printable;
 use walbraid_admin::text::time::rfc3339;
 use walbraid_consumer::ddl::DdlReport;

@@ -11,7 +11,7 @@ use walbraid_admin::command::status::verdict::{StreamVerdict, describe_activity}
 use walbraid_admin::command::status::{SubscriberStatus, copies, out_of_sync};
 use walbraid_admin::config::StreamServers;
 use walbraid_admin::copies::copy_progress::CopyProgress;
-use walbraid_admin::ddl::reports::MANUAL_REMEDY;
+use walbraid_admin::schema::ddl::reports::MANUAL_REMEDY;
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;

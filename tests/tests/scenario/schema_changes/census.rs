@@ -11,7 +11,7 @@ use walbraid_tests::workspace::root;
 const CENSUS: &str = include_str!("census.txt");
 
 /// The file that holds the comparison's SQL for privileges, comments and dependencies.
-const READER: &str = "admin/src/schema_diff/reader.rs";
+const READER: &str = "admin/src/schema/schema_diff/reader.rs";
 
 const COLUMNS: &str = "
 SELECT relname, attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid

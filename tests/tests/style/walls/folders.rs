@@ -45,8 +45,11 @@ const LAYERS: &[(&str, &str)] = &[
         "admin/src",
         "text < config shell signals < options < operator < session < published write_gate \
          < copies script startup subscriber < extensions pending_clone stream_slot write_watch \
-         < export < kafka_needs lifecycle \
-         < publisher recovery < schema_diff stream_state < ddl schema_map writers < drift < command",
+         < export < kafka_needs lifecycle < publisher recovery < stream_state < schema < command",
+    ),
+    (
+        "admin/src/schema",
+        "schema_diff < ddl schema_map writers < drift",
     ),
     (
         "admin/src/command",

@@ -10,7 +10,7 @@ use walbraid_schemas::quote::identifier;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::copies::copy_targets::list;
 use crate::options::diagnosis::ObstacleKind;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::SchemaComparer;
 use crate::session::{OrStop, Session};
 
 /// From this version, a generated column of a replica identity must be published.

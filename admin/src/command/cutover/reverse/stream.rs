@@ -33,10 +33,11 @@ use crate::options::TeardownArgs;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind};
 use crate::publisher::scope::PublishedScope;
 use crate::recovery::emptying::advise_reuse;
+use crate::schema::writers;
 use crate::session::{self, OrStop, Session};
 use crate::subscriber::tables;
 use crate::subscriber::{self, SetUp};
-use crate::{stream_slot, write_watch, writers};
+use crate::{stream_slot, write_watch};
 
 const APPLICATION: &str = "walbraid cutover";
 

@@ -6,7 +6,7 @@
 use walbraid_catalog::{CatalogObject, ObjectId, ObjectKind};
 use walbraid_schemas::quote;
 
-use crate::schema_diff::SchemaComparison;
+use crate::schema::schema_diff::SchemaComparison;
 
 /// A label that only the subscriber has, and the publisher's label in its place.
 pub(super) struct LabelRename {

@@ -11,7 +11,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::schema_map::OnPublisher;
 
 use crate::config::Config;
-use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::session::{OrStop, Session};
 
 const TRUSTED_ROLES: &str =

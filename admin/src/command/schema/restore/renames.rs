@@ -14,7 +14,7 @@ use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::SchemaComparer;
 use crate::session;
 use crate::subscriber::out_of_sync;
 

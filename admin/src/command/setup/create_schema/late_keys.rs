@@ -7,7 +7,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::OnPublisher;
 
 use crate::config::Config;
-use crate::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::SchemaComparer;
 
 /// For a small table, a separate statement costs more than it saves. A view that groups by a key
 /// needs that key at once.

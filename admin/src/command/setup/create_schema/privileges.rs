@@ -9,7 +9,7 @@ use tokio_postgres::Row;
 use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::SchemaComparer;
 use crate::session::Session;
 
 /// Each statement that can restrict an object: a key that is the same on both servers, whether the

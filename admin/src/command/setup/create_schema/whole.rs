@@ -18,7 +18,7 @@ use walbraid_schemas::inventory::TableName;
 use super::archive::ObjectAddress;
 use crate::config::Config;
 use crate::copies::copy_targets::list;
-use crate::schema_diff::{
+use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
     UntranslatedObject,
 };

@@ -19,7 +19,7 @@ use walbraid_subscriber::store::schema_maps::read_foreign_targets;
 use super::comparison::{APPLICATION, DriftComparison, DriftSurvey, is_being_built};
 use super::{DRIFT_HINT, list_drifted};
 use crate::config::Config;
-use crate::ddl::catch_up::read_last_change;
+use crate::schema::ddl::catch_up::read_last_change;
 use crate::session::{self, OrStop, Session};
 use crate::stream_state::{StreamAnswer, StreamState, WalTarget};
 use crate::subscriber::progress::request_heartbeat;

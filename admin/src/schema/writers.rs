@@ -14,7 +14,7 @@ use walbraid_subscriber::inspect::Published;
 use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::published::read_applied;
-use crate::schema_diff::read_tables;
+use crate::schema::schema_diff::read_tables;
 use crate::session::Session;
 
 /// A table of the subscriber, and the writer whose rows it has.

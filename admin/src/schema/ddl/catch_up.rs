@@ -13,7 +13,7 @@ use walbraid_schemas::Stop;
 use walbraid_subscriber::store::ddl_state;
 
 use crate::config::Config;
-use crate::schema_diff::{SchemaComparer, SchemaComparison};
+use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::session::{OrStop, Session};
 use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 use crate::subscriber::progress::request_heartbeat;

@@ -14,8 +14,8 @@ use walbraid_schemas::pattern::matches_glob;
 use walbraid_subscriber::store::reports::ReportSubject;
 
 use super::FINDINGS_MAX;
-use crate::schema_diff::SchemaComparison;
-use crate::schema_diff::survey::{DifferenceJudge, FindingClass, SurveyOutcome};
+use crate::schema::schema_diff::SchemaComparison;
+use crate::schema::schema_diff::survey::{DifferenceJudge, FindingClass, SurveyOutcome};
 
 /// The facts of a table that are access rules.
 const ROW_SECURITY_FACTS: [&str; 2] = ["row security", "forced row security"];

@@ -25,7 +25,7 @@ use super::catch_up::{catch_up, read_last_change};
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
 use crate::copies::copy_targets::{count, list};
-use crate::schema_diff::DifferenceWatcher;
+use crate::schema::schema_diff::DifferenceWatcher;
 use crate::session::{self, OrStop, Session};
 use crate::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::subscriber::out_of_sync;

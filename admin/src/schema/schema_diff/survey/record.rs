@@ -8,8 +8,8 @@ use walbraid_catalog::{CatalogObject, DifferenceKind, ObjectId, ObjectKind, Sche
 
 use super::outline::{CatalogOutline, hash_of};
 use super::{DifferenceJudge, FindingClass};
-use crate::schema_diff::SchemaComparison;
-use crate::schema_diff::uncompared::ComparisonRemarks;
+use crate::schema::schema_diff::SchemaComparison;
+use crate::schema::schema_diff::uncompared::ComparisonRemarks;
 
 /// The number of findings of each class that a survey keeps.
 const FINDINGS_MAX: usize = 20_000;

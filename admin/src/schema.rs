@@ -1,0 +1,7 @@
+//! The schemas of both databases: their differences and names, DDL capture, and other writers.
+
+pub mod ddl;
+pub mod drift;
+pub mod schema_diff;
+pub mod schema_map;
+pub(crate) mod writers;
