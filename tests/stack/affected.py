@@ -79,7 +79,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     "admin/src/command/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/command/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
-    "admin/src/pending_clone": _scenarios("clone"),
+    "admin/src/stream/pending_clone": _scenarios("clone"),
     "admin/src/command/setup/relocation": _scenarios("setup retention export/other_cluster"),
     "admin/src/command/status/failover": _faults("failover_slot standby"),
     "admin/src/command/status/retention": _scenarios("retention"),
@@ -94,28 +94,30 @@ TABLE: dict[str, tuple[str, ...]] = {
     **_map_modules("admin/src", {
         "config": "first_steps refused_input fault:settings",
         "copies": "copy_commands copy shared_tables table_sync/refusals",
-        "export": "export.rs export/again export/services",
         "extensions": "unreplicated_rows tutorials/extensions",
-        "kafka_needs": "check kafka_list tutorials/platform_kafka",
         "operator": "advice commands",
         "options": "first_steps refused_input compatibility:interface.rs",
         "published": "publications table_checks partition_roots",
         "publisher": "publications setup check standby_commands unreplicated_rows "
                      "fault:failover_slot",
-        "recovery": "recovery.rs recovery/schema",
         "script": "init_scripts keyless leaving",
         "session": "commands split fault:connections",
         "shell": "copy switch_commands",
         "signals": "copy switch_commands",
         "startup": "commands table_checks clone unfinished_switch fault:connections",
         "stream_slot": "setup advice standby_commands",
-        "stream_state": "commands check split fault:topic cli:agreement.rs",
         "subscriber": "commands split advice fan_out",
-        "lifecycle": "lifecycle clone unfinished_switch compatibility:stream_ends.rs "
-                     "compatibility:stored_phases.rs",
         "text": "reports tutorials/terminal",
         "write_gate": "tutorials/write_gate switch_commands tutorials/switch/closure",
         "write_watch": "tutorials/switch/closure switch_commands",
+    }),
+    **_map_modules("admin/src/stream", {
+        "export": "export.rs export/again export/services",
+        "kafka_needs": "check kafka_list tutorials/platform_kafka",
+        "recovery": "recovery.rs recovery/schema",
+        "stream_state": "commands check split fault:topic cli:agreement.rs",
+        "lifecycle": "lifecycle clone unfinished_switch compatibility:stream_ends.rs "
+                     "compatibility:stored_phases.rs",
     }),
     **_map_modules("admin/src/schema", {
         "ddl": "ddl_commands capture.rs capture/cost capture/unseen keyless "
@@ -331,7 +333,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "tests/quick.txt", "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
         "tests/stack/suites.py", "tests/stack/targets.py",
         # These only list their modules.
-        "admin/src/command.rs", "admin/src/schema.rs",
+        "admin/src/command.rs", "admin/src/stream.rs", "admin/src/schema.rs",
         "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
 }
 

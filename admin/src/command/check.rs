@@ -33,11 +33,11 @@ use walbraid_subscriber::store::schema_maps;
 
 use crate::config::Config;
 use crate::extensions;
-use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::publisher::relations::gaps::{self, RowGap};
 use crate::schema::ddl::pending::PendingProbe;
 use crate::session;
 use crate::startup::{refusal, resume, same_database};
+use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::stream_slot;
 use crate::subscriber::{self, SetUp};
 use crate::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};

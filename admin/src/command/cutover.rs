@@ -50,7 +50,6 @@ use crate::command::verify::{self, UnequalTable};
 use crate::command::wait;
 use crate::config::Config;
 use crate::extensions::jobs::resume_paused;
-use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::published::describe_search_path;
@@ -59,6 +58,7 @@ use crate::schema::ddl::pending::PendingProbe;
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::SchemaComparer;
 use crate::session::{self, OrStop, Session};
+use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::subscriber::{delay, statistics};
 
 const APPLICATION: &str = "walbraid cutover";

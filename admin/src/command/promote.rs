@@ -33,11 +33,11 @@ use crate::command::cutover::gate;
 use crate::command::cutover::materialized_views::{self, ViewList};
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
-use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::promotion::PromoteArgs;
 use crate::published::describe_search_path;
 use crate::startup::refusal::PATIENCE;
+use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::subscriber::statistics;
 use crate::text::append_sentence;
 

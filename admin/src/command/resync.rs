@@ -14,14 +14,14 @@ use walbraid_subscriber::store::streams::{Stream, StreamEnd};
 use crate::command::schema::restore::{self, SchemaRestorer};
 use crate::config::Config;
 use crate::copies::copy_targets::{self, count, list};
-use crate::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::operator::{Operator, confirm};
 use crate::options::ResyncArgs;
 use crate::published::{explain_publisher_name, locate_tables};
 use crate::publisher::capture::{self, CAPTURE_NAME};
-use crate::recovery::{self, RecoveryAction, export_loss};
 use crate::schema::writers::{self, SharedTable};
 use crate::session::{self, Session};
+use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
+use crate::stream::recovery::{self, RecoveryAction, export_loss};
 use crate::subscriber::location;
 
 const APPLICATION: &str = "walbraid resync";

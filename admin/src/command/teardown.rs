@@ -42,13 +42,13 @@ use self::report::{NO_DELETION, TeardownReport};
 use self::shared::StreamSharing;
 use crate::config::Config;
 use crate::extensions::jobs;
-use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::{TeardownArgs, TeardownCause};
 use crate::published;
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
-use crate::stream_state::StreamState;
+use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
+use crate::stream::stream_state::StreamState;
 use crate::subscriber::{location, unknown_stream};
 use crate::write_watch;
 

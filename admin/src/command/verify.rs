@@ -30,9 +30,9 @@ use self::outcome::{VerifyOutcome, VerifyStatus};
 use self::plan::ComparisonPlan;
 use crate::command::verify::outcome::VerifyReport;
 use crate::config::Config;
-use crate::lifecycle::{self, StreamCommand};
 use crate::operator::{Operator, confirm};
 use crate::options::diagnosis::VerifyArgs;
+use crate::stream::lifecycle::{self, StreamCommand};
 use crate::subscriber::delay;
 
 /// How often a table is compared again because it was truncated or rewritten meanwhile.

@@ -4,7 +4,7 @@
 
 use walbraid_admin::config::Config;
 use walbraid_admin::copies::copy_targets::list;
-use walbraid_admin::export::{require_export, require_state};
+use walbraid_admin::stream::export::{require_export, require_state};
 use walbraid_export::{ExportConfig, ExportRequest, ExportStatus, send_requests};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;

@@ -1,8 +1,8 @@
 //! `walbraid skip`: discards the transaction that stopped the stream.
 
 use walbraid_admin::config::Config;
-use walbraid_admin::lifecycle::{self, StreamCommand};
 use walbraid_admin::session;
+use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::conflicts;
 use walbraid_subscriber::database::holder;

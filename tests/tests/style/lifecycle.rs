@@ -13,7 +13,7 @@ const READS: &[&str] = &[
 
 /// A switch and a promotion also read these records, while they hold their lock.
 const READERS: &[&str] = &[
-    "admin/src/lifecycle/",
+    "admin/src/stream/lifecycle/",
     "admin/src/command/cutover/switch/",
     "admin/src/command/promote.rs",
 ];

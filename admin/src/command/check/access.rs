@@ -10,9 +10,9 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::export::list_tables;
-use crate::kafka_needs::findings::{SUBJECT, TestedStream};
-use crate::kafka_needs::{KafkaNeeds, derive_reverse};
+use crate::stream::export::list_tables;
+use crate::stream::kafka_needs::findings::{SUBJECT, TestedStream};
+use crate::stream::kafka_needs::{KafkaNeeds, derive_reverse};
 use crate::subscriber::SetUp;
 use crate::text::append_sentence;
 use crate::text::warnings::unchecked;

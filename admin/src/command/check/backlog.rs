@@ -8,8 +8,8 @@ use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 use walbraid_subscriber::store::lanes::status;
 
 use crate::config::Config;
-use crate::lifecycle::{self, StreamCommand};
 use crate::session;
+use crate::stream::lifecycle::{self, StreamCommand};
 use crate::subscriber::progress;
 
 const RECORDS: &str = "kafka: unapplied records";

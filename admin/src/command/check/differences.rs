@@ -15,7 +15,7 @@ use crate::schema::ddl::catch_up::DDL_SCHEMA_VERSION;
 use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork, await_schema_changes};
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison, UncomparedObject};
 use crate::session::{self, Session};
-use crate::stream_state::StreamState;
+use crate::stream::stream_state::StreamState;
 
 const APPLICATION: &str = "walbraid check";
 const SCHEMA: &str = "subscriber: replicated schema";

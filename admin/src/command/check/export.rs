@@ -22,8 +22,8 @@ use self::whole_rows::check_whole_rows;
 use super::{has_passed, unchecked};
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::export::{describe_marks, describe_stop, list_tables};
 use crate::session;
+use crate::stream::export::{describe_marks, describe_stop, list_tables};
 
 const TABLES: &str = "export: tables";
 const STATE: &str = "export: state";

@@ -4,7 +4,7 @@ use walbraid_schemas::StopKind;
 use walbraid_schemas::finding::Finding;
 use walbraid_subscriber::store::streams::StreamEnd;
 
-use crate::lifecycle::StreamPhase;
+use crate::stream::lifecycle::StreamPhase;
 use crate::text::warnings::warn_of;
 
 const SWITCH: &str = "subscriber: switch";

@@ -10,9 +10,9 @@ use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table, quote};
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use crate::config::Config;
-use crate::export::list_tables;
 use crate::options::diagnosis::ObstacleKind;
 use crate::session::Session;
+use crate::stream::export::list_tables;
 
 /// Whether a publication has stored generated columns, or a replica identity may need them.
 const MAY_PUBLISH: &str = "

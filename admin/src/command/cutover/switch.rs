@@ -36,11 +36,11 @@ use super::obstacle::CutoverObstacle;
 use super::reverse::ReverseStream;
 use super::{CutoverProcedure, ShowRows, is_clear};
 use crate::config::Config;
-use crate::lifecycle::{StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
 use crate::signals::Interrupts;
+use crate::stream::lifecycle::{StreamCommand, StreamPhase};
 use crate::write_gate::WriteGate;
 
 /// How long an update of the record is retried while no client waits for it.

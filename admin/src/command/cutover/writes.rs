@@ -21,7 +21,7 @@ use self::topic::TopicWatch;
 use crate::config::Config;
 use crate::published::read_published;
 use crate::session::{OrStop, Session};
-use crate::stream_state::{BacklogFinding, SlotState, poll_within};
+use crate::stream::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::subscriber::progress::request_heartbeat;
 
 const SLOT_POLL: Duration = Duration::from_millis(50);

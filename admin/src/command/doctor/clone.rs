@@ -3,7 +3,7 @@
 use super::DoctorReports;
 use super::finding::{DoctorFinding, FindingLevel};
 use crate::config::Config;
-use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
+use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 
 /// Adds the note to the publisher's report. A subscriber that is not there yet is no error.
 pub(super) async fn add_finding(config: &Config, reports: &mut DoctorReports) {

@@ -4,8 +4,8 @@ use walbraid_schemas::quote;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use crate::config::Config;
-use crate::lifecycle::{StreamPhase, read_stored_phase};
 use crate::session;
+use crate::stream::lifecycle::{StreamPhase, read_stored_phase};
 
 /// Puts the switch first, and withdraws the advice to drop the slot that it has prepared.
 pub(super) async fn add_finding(config: &Config, findings: &mut Vec<DoctorFinding>) {

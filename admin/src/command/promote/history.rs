@@ -16,8 +16,8 @@ use walbraid_subscriber::store::promotions::AppliedHistory;
 use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
-use crate::lifecycle::{self, StreamCommand};
 use crate::session::{self, OrStop, Session};
+use crate::stream::lifecycle::{self, StreamCommand};
 
 /// A stream, with a session on its subscriber.
 pub(super) struct SubscriberStream {
@@ -176,7 +176,7 @@ impl SubscriberStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream_state::tests::lane;
+    use crate::stream::stream_state::tests::lane;
 
     #[test]
     fn lanes_in_dependency_order_are_complete_only_up_to_the_slowest() {

@@ -20,7 +20,6 @@ use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql
 use super::replicated::ReplicatedDdl;
 use crate::config::Config;
 use crate::copies::copy_targets::{self, count, list};
-use crate::lifecycle::{self, StreamCommand};
 use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
 use crate::published::locate_tables;
@@ -29,6 +28,7 @@ use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
 };
 use crate::schema::writers;
+use crate::stream::lifecycle::{self, StreamCommand};
 use crate::subscriber::{delay, out_of_sync};
 
 struct ApplyCommand<'a> {

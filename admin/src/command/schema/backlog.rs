@@ -21,7 +21,7 @@ use crate::operator::Operator;
 use crate::schema::ddl::pending::{BacklogSearch, open_tail, read_applied, search_backlog};
 use crate::schema::schema_diff::SchemaComparer;
 use crate::session::OrStop;
-use crate::stream_state::{BacklogFinding, SlotState, StreamState};
+use crate::stream::stream_state::{BacklogFinding, SlotState, StreamState};
 
 /// How long a running stream gets to show that it has no backlog.
 const CATCH_UP: Duration = Duration::from_secs(3);

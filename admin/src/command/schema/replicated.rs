@@ -20,7 +20,7 @@ use crate::schema::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_l
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::session::Session;
-use crate::stream_state::{StreamState, poll_within};
+use crate::stream::stream_state::{StreamState, poll_within};
 
 const CONSUMER_POLL: Duration = Duration::from_millis(250);
 

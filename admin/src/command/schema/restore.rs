@@ -27,9 +27,9 @@ use crate::config::Config;
 use crate::copies::copy_targets::{list, missing};
 use crate::operator::Operator;
 use crate::options::ResyncArgs;
-use crate::recovery::RestoredSchema;
 use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison};
 use crate::session::OrStop;
+use crate::stream::recovery::RestoredSchema;
 use crate::subscriber::fan_out;
 use crate::text::{count_of, printable};
 

@@ -29,7 +29,7 @@ use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun, export};
 use crate::copies::copy_targets;
 use crate::operator::Operator;
-use crate::pending_clone::{self, AwaitedClone};
+use crate::stream::pending_clone::{self, AwaitedClone};
 use crate::subscriber::{self, conflicts, fan_out, out_of_sync};
 
 /// The members that have been changed since the clone's recovery, which resets the counters.

@@ -15,11 +15,11 @@ use super::relocation::record_move;
 use super::source::SourceSetup;
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::export::{list_tables, roster_id};
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::recovery::{emptying, export_loss};
 use crate::session::Session;
+use crate::stream::export::{list_tables, roster_id};
+use crate::stream::recovery::{emptying, export_loss};
 use crate::subscriber::fan_out;
 
 /// Fails if the export could not start. Changes nothing.

@@ -15,7 +15,7 @@ use super::source::SourceSetup;
 use super::{SetupProgress, before, relocation};
 use crate::config::Config;
 use crate::options::init::derive_slot_name;
-use crate::recovery::export_loss;
+use crate::stream::recovery::export_loss;
 use crate::stream_slot;
 use crate::subscriber::fan_out;
 

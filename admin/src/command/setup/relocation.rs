@@ -27,8 +27,8 @@ use super::{SetupProgress, SetupRun};
 use crate::config::Config;
 use crate::copies::copy_targets;
 use crate::operator::Operator;
-use crate::recovery::export_loss;
 use crate::session::OrStop;
+use crate::stream::recovery::export_loss;
 use crate::subscriber::{fan_out, location};
 use crate::text::append_sentence;
 

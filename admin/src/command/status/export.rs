@@ -9,7 +9,7 @@ use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::copies::copy_targets::count;
-use crate::export::{describe_end, describe_marks, describe_stop};
+use crate::stream::export::{describe_end, describe_marks, describe_stop};
 use crate::text::time::rfc3339;
 
 /// The number of marked tables in the text form.

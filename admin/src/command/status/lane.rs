@@ -14,7 +14,7 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_subscriber::store::lanes::status::LaneStatus;
 
 use super::prepared::PreparedSummary;
-use crate::stream_state::StreamAnswer;
+use crate::stream::stream_state::StreamAnswer;
 use crate::text::time;
 
 /// A row that is older is not the word of a consumer that is well: it writes one every second.

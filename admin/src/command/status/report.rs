@@ -18,12 +18,12 @@ use super::standby::StandbyReport;
 use super::verdict::StreamVerdict;
 use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::{Config, StreamServers};
-use crate::lifecycle::{StreamEnding, StreamPhase, UnfinishedSwitch};
-use crate::pending_clone::AwaitedClone;
 use crate::schema::ddl::reports;
 use crate::schema::ddl::running::RunningSchemaChange;
+use crate::stream::lifecycle::{StreamEnding, StreamPhase, UnfinishedSwitch};
+use crate::stream::pending_clone::AwaitedClone;
+use crate::stream::stream_state::{StreamAnswer, StreamState};
 use crate::stream_slot;
-use crate::stream_state::{StreamAnswer, StreamState};
 
 /// The answers of all servers. A server that is not configured or not reachable has no part.
 pub struct StreamReport<'a> {

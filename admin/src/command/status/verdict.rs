@@ -16,7 +16,7 @@ use super::report::StreamReport;
 use crate::command::status::health::StreamHealth;
 use crate::copies::copy_targets::{count, list};
 use crate::schema::drift::DRIFT_HINT;
-use crate::stream_state::StreamAnswer;
+use crate::stream::stream_state::StreamAnswer;
 use crate::subscriber::delay::describe_delay;
 use crate::text::count_of;
 use crate::write_watch;

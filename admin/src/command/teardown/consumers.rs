@@ -14,7 +14,7 @@ use super::{TopicOwnership, whose_log};
 use crate::config::Config;
 use crate::options::TeardownArgs;
 use crate::session::Session;
-use crate::stream_state::poll_within;
+use crate::stream::stream_state::poll_within;
 use crate::subscriber::fan_out;
 
 /// The time that the brokers get to remove a member whose session has expired.

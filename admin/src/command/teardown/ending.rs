@@ -11,9 +11,9 @@ use super::report::TeardownReport;
 use super::triggers;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::lifecycle::{self, StreamPhase};
 use crate::options::TeardownCause;
 use crate::session::{self, Session};
+use crate::stream::lifecycle::{self, StreamPhase};
 
 /// Removes the stream from the subscriber, and then the schema if nothing else needs it.
 pub(super) async fn remove_state(

@@ -14,11 +14,11 @@ use super::report::TeardownReport;
 use super::shared::StreamSharing;
 use super::{OnLoss, ending, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::config::Config;
-use crate::export::{read_seal, require_export, roster_id};
 use crate::options::{TeardownArgs, TeardownCause};
 use crate::session::{self, Session};
 use crate::startup::refusal;
-use crate::stream_state::SlotState;
+use crate::stream::export::{read_seal, require_export, roster_id};
+use crate::stream::stream_state::SlotState;
 use crate::subscriber::fan_out;
 
 const UNLISTED_HINT: &str = "Check \"kafka.bootstrap.servers\". If the stream's former cluster is \

@@ -12,9 +12,9 @@ use walbraid_subscriber::store::streams;
 use super::open_subscriber;
 use crate::config::Config;
 use crate::config::file::replace_file;
-use crate::export::{read_status, roster_id};
-use crate::lifecycle::read_stored_phase;
 use crate::options::{TeardownArgs, TeardownCause};
+use crate::stream::export::{read_status, roster_id};
+use crate::stream::lifecycle::read_stored_phase;
 use crate::subscriber::fan_out;
 
 /// The start of every configuration file that a cutover writes.

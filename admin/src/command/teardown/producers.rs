@@ -8,7 +8,7 @@ use walbraid_producer::source::slot;
 use walbraid_schemas::Stop;
 
 use crate::session::{OrStop, Session};
-use crate::stream_state::poll_within;
+use crate::stream::stream_state::poll_within;
 
 /// How long `walbraid run` gets to release the slot by itself.
 const EXIT_PATIENCE: Duration = Duration::from_secs(3);

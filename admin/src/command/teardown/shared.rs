@@ -10,8 +10,8 @@ use walbraid_subscriber::store::streams::{self, Stream};
 use super::report::TeardownReport;
 use crate::config::Config;
 use crate::copies::copy_targets::{list, side_topics};
-use crate::export::roster_id;
 use crate::session::Session;
+use crate::stream::export::roster_id;
 use crate::subscriber::fan_out::{self, FIRST};
 
 /// This subscriber's place among those of its stream.

@@ -12,7 +12,7 @@ use crate::command::teardown::OnLoss;
 use crate::config::Config;
 use crate::copies::copy_targets::list;
 use crate::session::Session;
-use crate::stream_state::BacklogFinding;
+use crate::stream::stream_state::BacklogFinding;
 
 /// `None` for a place in which the teardown discards nothing.
 pub(super) fn describe_loss(stream: &Stream, finding: &BacklogFinding) -> Option<String> {

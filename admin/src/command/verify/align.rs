@@ -17,12 +17,12 @@ use super::side::{PageMeter, VerifySide};
 use super::snapshot;
 use super::standby::{self, StandbyWait, StandbyWaiters};
 use crate::config::Config;
-use crate::lifecycle::{self, StreamCommand};
 use crate::operator::Operator;
 use crate::options::diagnosis::VerifyArgs;
 use crate::session::{self, OrStop, Session};
+use crate::stream::lifecycle::{self, StreamCommand};
+use crate::stream::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
 use crate::stream_slot;
-use crate::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
 use crate::subscriber::progress;
 
 const POLL: Duration = Duration::from_millis(15);

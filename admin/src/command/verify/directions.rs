@@ -12,7 +12,7 @@ use walbraid_subscriber::store::tracking::feedback;
 
 use super::align::ServerPair;
 use crate::session::OrStop;
-use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
+use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
 const POLL: Duration = Duration::from_millis(100);
 

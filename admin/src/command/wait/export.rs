@@ -13,9 +13,11 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::copies::copy_targets::{count, list};
-use crate::export::{describe_end, describe_marks, describe_stop, list_tables, require_state};
 use crate::startup::refusal;
-use crate::stream_state::{find_notice, poll};
+use crate::stream::export::{
+    describe_end, describe_marks, describe_stop, list_tables, require_state,
+};
+use crate::stream::stream_state::{find_notice, poll};
 use crate::subscriber::{out_of_sync, progress};
 
 const POLL: Duration = Duration::from_millis(20);

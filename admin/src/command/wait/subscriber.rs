@@ -21,12 +21,12 @@ use super::copies::{self, CopyWait, PendingCopies};
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::copies::copy_progress::CopyProgress;
-use crate::lifecycle::{self, StreamCommand};
 use crate::schema::ddl::running::RunningSchemaChange;
 use crate::session::{self, Session};
 use crate::startup::refusal::{self, PATIENCE};
+use crate::stream::lifecycle::{self, StreamCommand};
+use crate::stream::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
 use crate::stream_slot;
-use crate::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
 use crate::subscriber::progress;
 
 /// The pause between polls is a tenth of the time waited so far, within these bounds.
@@ -359,7 +359,7 @@ fn warn_of_idle_producer() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream_state::tests::{lane, state_of, stopped};
+    use crate::stream::stream_state::tests::{lane, state_of, stopped};
 
     #[test]
     fn a_stop_from_before_the_wait_ends_it_only_if_it_stays() {

@@ -15,7 +15,7 @@ use walbraid_subscriber::store::ddl_state;
 use crate::config::Config;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::session::{OrStop, Session};
-use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
+use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 use crate::subscriber::progress::request_heartbeat;
 
 /// The first version of the subscriber's schema `walbraid` that can replicate DDL.

@@ -27,7 +27,7 @@ use crate::copies::copy_progress::CopyProgress;
 use crate::copies::copy_targets::{count, list};
 use crate::schema::schema_diff::DifferenceWatcher;
 use crate::session::{self, OrStop, Session};
-use crate::stream_state::{BacklogFinding, SlotState, poll_within};
+use crate::stream::stream_state::{BacklogFinding, SlotState, poll_within};
 use crate::subscriber::out_of_sync;
 use crate::text::count_of;
 

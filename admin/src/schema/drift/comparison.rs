@@ -20,7 +20,7 @@ use crate::schema::ddl::catch_up::read_last_change;
 use crate::schema::schema_diff::survey::SchemaSurvey;
 use crate::schema::schema_diff::{SchemaComparer, UncomparedObject};
 use crate::session::{self, OrStop, Session};
-use crate::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
+use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 use crate::subscriber::progress::request_heartbeat;
 
 /// The `application_name` of the sessions.

@@ -21,7 +21,7 @@ use super::{DRIFT_HINT, list_drifted};
 use crate::config::Config;
 use crate::schema::ddl::catch_up::read_last_change;
 use crate::session::{self, OrStop, Session};
-use crate::stream_state::{StreamAnswer, StreamState, WalTarget};
+use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget};
 use crate::subscriber::progress::request_heartbeat;
 
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(150);

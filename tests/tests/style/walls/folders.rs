@@ -44,8 +44,12 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "admin/src",
         "text < config shell signals < options < operator < session < published write_gate \
-         < copies script startup subscriber < extensions pending_clone stream_slot write_watch \
-         < export < kafka_needs lifecycle < publisher recovery < stream_state < schema < command",
+         < copies script startup subscriber < extensions stream_slot write_watch < publisher \
+         < stream < schema < command",
+    ),
+    (
+        "admin/src/stream",
+        "pending_clone < export < kafka_needs lifecycle < recovery < stream_state",
     ),
     (
         "admin/src/schema",

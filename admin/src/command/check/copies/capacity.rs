@@ -11,9 +11,9 @@ use walbraid_schemas::finding::Finding;
 use super::APPLICATION;
 use crate::config::Config;
 use crate::copies::copy_targets;
-use crate::export::list_tables;
 use crate::published::locate_tables;
 use crate::session;
+use crate::stream::export::list_tables;
 use crate::text::warnings::unchecked;
 
 const SUBJECT: &str = "kafka: room for copies";

@@ -15,12 +15,12 @@ use crate::command::cutover::reverse::publication::{ASK_ADMINISTRATOR, ReversePu
 use crate::command::cutover::{APPLICATION, CutoverProcedure};
 use crate::config::Config;
 use crate::copies::copy_targets::{list, require_readable};
-use crate::export::{describe_end, require_export, require_state, roster_id};
 use crate::publisher::capture::{self, CaptureDefect};
 use crate::publisher::whole_rows::WholeRowRule;
-use crate::recovery::emptying::advise_reuse;
 use crate::session::{self, OrStop, Session};
 use crate::startup::same_database;
+use crate::stream::export::{describe_end, require_export, require_state, roster_id};
+use crate::stream::recovery::emptying::advise_reuse;
 use crate::stream_slot;
 use crate::subscriber::fan_out;
 use crate::text::append_sentence;

@@ -9,9 +9,9 @@ use walbraid_schemas::{Lsn, Stop};
 use crate::command::cutover::writes::LateWrites;
 use crate::command::wait::export::ExportWait;
 use crate::config::Config;
-use crate::export::{read_seal, read_status, require_export, require_state};
 use crate::operator::Operator;
 use crate::session::Session;
+use crate::stream::export::{read_seal, read_status, require_export, require_state};
 use crate::subscriber::out_of_sync;
 use crate::subscriber::progress::request_heartbeat;
 

@@ -11,10 +11,10 @@ use crate::command::cutover::writes::LateWrites;
 use crate::command::cutover::{APPLICATION, CutoverProcedure};
 use crate::command::setup::reversal;
 use crate::command::teardown::report::TeardownReport;
-use crate::export::read_seal;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
 use crate::session::{self, Session};
+use crate::stream::export::read_seal;
 
 impl ExportMove {
     /// Whether an earlier command has sealed the export for this successor.

@@ -8,9 +8,9 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::command::teardown::report::TeardownReport;
 use crate::command::teardown::{self, OnLoss};
 use crate::config::Config;
-use crate::export::roster_id;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
+use crate::stream::export::roster_id;
 use crate::subscriber::fan_out;
 
 /// How long the stream's consumers and exporters get to exit. Kafka lists a killed one for 10 s.

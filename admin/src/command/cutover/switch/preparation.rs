@@ -19,13 +19,13 @@ use crate::command::cutover::schema_version::{SchemaVersion, WatchedSchemas};
 use crate::command::cutover::sequences::SequencePlan;
 use crate::command::cutover::unreplicated::UnreplicatedData;
 use crate::command::cutover::{CutoverProcedure, PreparationMode, gate};
-use crate::lifecycle::{self, StreamCommand};
 use crate::operator::{Operator, ProgressDisplay};
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
 use crate::published::{ForeignSchemas, describe_search_path};
 use crate::publisher::scope::PublishedScope;
 use crate::session::{OrStop, Session};
+use crate::stream::lifecycle::{self, StreamCommand};
 use crate::write_gate::WriteGate;
 
 /// The first drains before the pause aim at this duration. Later ones may take half the limit.

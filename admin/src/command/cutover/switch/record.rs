@@ -14,9 +14,9 @@ use super::RECORD_PATIENCE;
 use super::commands::SwitchTarget;
 use crate::command::cutover::APPLICATION;
 use crate::config::Config;
-use crate::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::operator::Operator;
 use crate::session::{self, Session};
+use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 
 /// How long one try of a step may take.
 const TRY_LIMIT: Duration = Duration::from_secs(10);

@@ -13,7 +13,7 @@ use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
 use crate::session::Session;
-use crate::stream_state::poll_within;
+use crate::stream::stream_state::poll_within;
 
 const POLL: Duration = Duration::from_millis(10);
 /// How many transactions are described.

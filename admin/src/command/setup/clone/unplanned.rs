@@ -9,7 +9,7 @@ use walbraid_subscriber::store::clones;
 
 use crate::command::setup::{SetupProgress, SetupRun};
 use crate::copies::copy_targets;
-use crate::pending_clone;
+use crate::stream::pending_clone;
 use crate::subscriber::{fan_out, unknown_stream};
 
 impl SetupRun<'_> {

@@ -11,8 +11,8 @@ use crate::command::status::lane::tests::lane;
 use crate::command::status::silence::ProducerLag;
 use crate::command::status::standby::StandbyReport;
 use crate::config::{self, ServerSides};
-use crate::stream_state::StreamState;
-use crate::stream_state::tests::slot;
+use crate::stream::stream_state::StreamState;
+use crate::stream::stream_state::tests::slot;
 
 fn check(has_publisher: bool, change: fn(&mut StreamReport<'_>), expected: &str) {
     let text = r#"stream = "shop"

@@ -9,8 +9,8 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::Config;
-use crate::export::{list_tables, read_status};
 use crate::operator::Operator;
+use crate::stream::export::{list_tables, read_status};
 
 const UNKNOWN_POSITION: &str = "the export lost its position with the stream's former topics, so \
     events may be missing or repeated";

@@ -9,7 +9,7 @@ use walbraid_subscriber::store::streams::StreamEnd;
 
 use super::admission::{CommandAdmission, StreamCommand};
 use super::phase::{OpenQuestion, StreamAbsence, StreamEnding, StreamPhase};
-use crate::pending_clone::describe_clone;
+use crate::stream::pending_clone::describe_clone;
 use crate::text::time::rfc3339;
 use crate::text::{append_sentence, printable, shell_word};
 

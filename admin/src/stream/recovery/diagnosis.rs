@@ -264,7 +264,7 @@ mod tests {
     use walbraid_subscriber::store::lanes::reason::Reason;
 
     use super::*;
-    use crate::stream_state::tests::stopped;
+    use crate::stream::stream_state::tests::stopped;
 
     /// A stop in the released words that once decided, and the same stop in other words.
     fn list_wordings(kind: StopKind) -> [Stop; 2] {

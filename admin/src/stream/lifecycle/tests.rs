@@ -172,7 +172,7 @@ fn every_command_has_an_admission_in_every_phase() {
 
 #[test]
 fn the_manual_lists_every_phase_with_its_admissions() {
-    let page = include_str!("../../../docs/reference/phases.md");
+    let page = include_str!("../../../../docs/reference/phases.md");
     let table = page.split("phases -->").nth(1).unwrap();
     let commands = [
         Setup,

@@ -5,7 +5,7 @@ use walbraid_subscriber::store::ended_streams::EndRecord;
 use walbraid_subscriber::store::streams::StreamEnd;
 
 use super::switch::UnfinishedSwitch;
-use crate::pending_clone::AwaitedClone;
+use crate::stream::pending_clone::AwaitedClone;
 
 /// A server's answer. A fact that the command does not need counts as absent.
 #[derive(Clone, Debug, Default)]

@@ -20,9 +20,9 @@ use super::phase::{StoredStream, StreamEnding, StreamFact, StreamFacts, StreamPh
 use super::switch::UnfinishedSwitch;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::pending_clone::{AwaitedClone, has_cloned_rows};
 use crate::session::{self, OrStop, Session};
 use crate::startup::refusal::PATIENCE;
+use crate::stream::pending_clone::{AwaitedClone, has_cloned_rows};
 use crate::subscriber::unknown_stream;
 use crate::write_gate::read_closure;
 

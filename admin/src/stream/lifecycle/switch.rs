@@ -178,7 +178,7 @@ impl UnfinishedSwitch {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::lifecycle) fn interrupted(
+    pub(in crate::stream::lifecycle) fn interrupted(
         phase: SwitchPhase,
         has_slot: bool,
     ) -> UnfinishedSwitch {
