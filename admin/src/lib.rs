@@ -11,21 +11,11 @@
 
 pub mod command;
 pub mod config;
-pub mod copies;
-mod extensions;
 pub mod operator;
 pub mod options;
-pub mod published;
-pub mod publisher;
 pub mod schema;
-mod script;
-pub mod session;
+pub mod servers;
 mod shell;
 pub mod signals;
-pub mod startup;
 pub mod stream;
-mod stream_slot;
-pub mod subscriber;
 pub mod text;
-mod write_gate;
-pub mod write_watch;

@@ -40,7 +40,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use walbraid_admin::command::{teardown, wait};
 use walbraid_admin::config::{self, Config};
 use walbraid_admin::options::SetupArgs;
-use walbraid_admin::session::{self, OrStop};
+use walbraid_admin::servers::session::{self, OrStop};
 use walbraid_admin::signals::Interrupts;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -93,21 +93,23 @@ TABLE: dict[str, tuple[str, ...]] = {
 
     **_map_modules("admin/src", {
         "config": "first_steps refused_input fault:settings",
-        "copies": "copy_commands copy shared_tables table_sync/refusals",
-        "extensions": "unreplicated_rows tutorials/extensions",
         "operator": "advice commands",
         "options": "first_steps refused_input compatibility:interface.rs",
+        "shell": "copy switch_commands",
+        "signals": "copy switch_commands",
+        "text": "reports tutorials/terminal",
+    }),
+    **_map_modules("admin/src/servers", {
+        "copies": "copy_commands copy shared_tables table_sync/refusals",
+        "extensions": "unreplicated_rows tutorials/extensions",
         "published": "publications table_checks partition_roots",
         "publisher": "publications setup check standby_commands unreplicated_rows "
                      "fault:failover_slot",
         "script": "init_scripts keyless leaving",
         "session": "commands split fault:connections",
-        "shell": "copy switch_commands",
-        "signals": "copy switch_commands",
         "startup": "commands table_checks clone unfinished_switch fault:connections",
         "stream_slot": "setup advice standby_commands",
         "subscriber": "commands split advice fan_out",
-        "text": "reports tutorials/terminal",
         "write_gate": "tutorials/write_gate switch_commands tutorials/switch/closure",
         "write_watch": "tutorials/switch/closure switch_commands",
     }),
@@ -333,7 +335,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "tests/quick.txt", "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
         "tests/stack/suites.py", "tests/stack/targets.py",
         # These only list their modules.
-        "admin/src/command.rs", "admin/src/stream.rs", "admin/src/schema.rs",
+        "admin/src/command.rs", "admin/src/servers.rs", "admin/src/stream.rs", "admin/src/schema.rs",
         "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
 }
 

@@ -32,15 +32,15 @@ use walbraid_subscriber::inspect::trust;
 use walbraid_subscriber::store::schema_maps;
 
 use crate::config::Config;
-use crate::extensions;
-use crate::publisher::relations::gaps::{self, RowGap};
 use crate::schema::ddl::pending::PendingProbe;
-use crate::session;
-use crate::startup::{refusal, resume, same_database};
+use crate::servers::extensions;
+use crate::servers::publisher::relations::gaps::{self, RowGap};
+use crate::servers::session;
+use crate::servers::startup::{refusal, resume, same_database};
+use crate::servers::stream_slot;
+use crate::servers::subscriber::{self, SetUp};
+use crate::servers::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
-use crate::stream_slot;
-use crate::subscriber::{self, SetUp};
-use crate::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};
 use crate::text::warnings::{unchecked, warn_of};
 
 /// What is said of a thing that is to come.

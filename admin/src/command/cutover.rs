@@ -49,17 +49,17 @@ use crate::command::verify::outcome::VerifyReport;
 use crate::command::verify::{self, UnequalTable};
 use crate::command::wait;
 use crate::config::Config;
-use crate::extensions::jobs::resume_paused;
 use crate::operator::Operator;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
-use crate::published::describe_search_path;
-use crate::publisher::coverage::EmptyPublications;
 use crate::schema::ddl::pending::PendingProbe;
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::session::{self, OrStop, Session};
+use crate::servers::extensions::jobs::resume_paused;
+use crate::servers::published::describe_search_path;
+use crate::servers::publisher::coverage::EmptyPublications;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::{delay, statistics};
 use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
-use crate::subscriber::{delay, statistics};
 
 const APPLICATION: &str = "walbraid cutover";
 

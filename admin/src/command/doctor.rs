@@ -23,7 +23,7 @@ use walbraid_wire::{ConnectOptions, Environment, STANDBY_SERVER};
 use self::server::ServerReport;
 use crate::config::Config;
 use crate::options::diagnosis::DoctorArgs;
-use crate::stream_slot;
+use crate::servers::stream_slot;
 
 /// How long one server may take, so that a monitoring check always ends.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -35,10 +35,10 @@ use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::promotion::PromoteArgs;
-use crate::published::describe_search_path;
-use crate::startup::refusal::PATIENCE;
+use crate::servers::published::describe_search_path;
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::subscriber::statistics;
 use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
-use crate::subscriber::statistics;
 use crate::text::append_sentence;
 
 const APPLICATION: &str = "walbraid promote";

@@ -13,16 +13,16 @@ use walbraid_subscriber::store::streams::{Stream, StreamEnd};
 
 use crate::command::schema::restore::{self, SchemaRestorer};
 use crate::config::Config;
-use crate::copies::copy_targets::{self, count, list};
 use crate::operator::{Operator, confirm};
 use crate::options::ResyncArgs;
-use crate::published::{explain_publisher_name, locate_tables};
-use crate::publisher::capture::{self, CAPTURE_NAME};
 use crate::schema::writers::{self, SharedTable};
-use crate::session::{self, Session};
+use crate::servers::copies::copy_targets::{self, count, list};
+use crate::servers::published::{explain_publisher_name, locate_tables};
+use crate::servers::publisher::capture::{self, CAPTURE_NAME};
+use crate::servers::session::{self, Session};
+use crate::servers::subscriber::location;
 use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::stream::recovery::{self, RecoveryAction, export_loss};
-use crate::subscriber::location;
 
 const APPLICATION: &str = "walbraid resync";
 const DELAYED: &str = "This subscriber is delayed, but a copy brings the publisher's present rows.";

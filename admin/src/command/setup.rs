@@ -62,18 +62,18 @@ use walbraid_wire::replication::SystemIdentity;
 use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::config::Config;
-use crate::copies::copied;
-use crate::extensions::{self, jobs};
 use crate::operator::Operator;
 use crate::options::{SchemaExtent, SetupArgs};
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copied;
+use crate::servers::extensions::{self, jobs};
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::resume;
+use crate::servers::stream_slot;
+use crate::servers::subscriber::{conflicts, fan_out, out_of_sync, statistics};
+use crate::servers::subscriber::{has_foreign_schema, refuse_foreign_schema};
 use crate::signals::Interrupts;
-use crate::startup::resume;
 use crate::stream::export::refuse_sealed_export;
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand};
-use crate::stream_slot;
-use crate::subscriber::{conflicts, fan_out, out_of_sync, statistics};
-use crate::subscriber::{has_foreign_schema, refuse_foreign_schema};
 use crate::text::append_sentence;
 
 /// The schema holds row values, so its tables cannot be readable for every role that takes backups.

@@ -41,16 +41,16 @@ pub use self::kept_export::remove_subscriber_section;
 use self::report::{NO_DELETION, TeardownReport};
 use self::shared::StreamSharing;
 use crate::config::Config;
-use crate::extensions::jobs;
 use crate::operator::Operator;
 use crate::options::{TeardownArgs, TeardownCause};
-use crate::published;
-use crate::session::{self, OrStop, Session};
-use crate::startup::refusal::PATIENCE;
+use crate::servers::extensions::jobs;
+use crate::servers::published;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::subscriber::{location, unknown_stream};
+use crate::servers::write_watch;
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::stream::stream_state::StreamState;
-use crate::subscriber::{location, unknown_stream};
-use crate::write_watch;
 
 /// What to do about unapplied transactions.
 #[derive(Clone, Copy)]

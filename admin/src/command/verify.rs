@@ -32,8 +32,8 @@ use crate::command::verify::outcome::VerifyReport;
 use crate::config::Config;
 use crate::operator::{Operator, confirm};
 use crate::options::diagnosis::VerifyArgs;
+use crate::servers::subscriber::delay;
 use crate::stream::lifecycle::{self, StreamCommand};
-use crate::subscriber::delay;
 
 /// How often a table is compared again because it was truncated or rewritten meanwhile.
 const ROUNDS_MAX: u32 = 10;

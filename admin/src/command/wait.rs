@@ -17,10 +17,10 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use self::progress_meter::ProgressMeter;
 pub(crate) use self::subscriber::drain;
 use crate::config::Config;
-use crate::copies::copy_progress::CopyProgress;
 use crate::operator::Operator;
-use crate::session::{self, OrStop};
-use crate::subscriber::delay::{LIFT_DELAY_HINT, describe_delay};
+use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::session::{self, OrStop};
+use crate::servers::subscriber::delay::{LIFT_DELAY_HINT, describe_delay};
 
 const APPLICATION: &str = "walbraid wait";
 /// How often the end of the log is looked at for the last words of a producer.

@@ -46,9 +46,9 @@ pub use self::translation::UntranslatedObject;
 pub(crate) use self::translation::read_translator;
 pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
-use crate::copies::copy_targets::list;
-use crate::publisher::scope::PublishedScope;
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copy_targets::list;
+use crate::servers::publisher::scope::PublishedScope;
+use crate::servers::session::{self, OrStop, Session};
 
 /// With these settings, both servers print and read a definition alike.
 const SETTINGS: &str = "

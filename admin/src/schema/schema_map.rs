@@ -21,9 +21,9 @@ use walbraid_subscriber::store::schema_maps::{self, SchemaClaim};
 use self::helper_schemas::HelperSchema;
 use crate::config::Config;
 use crate::config::nearest::nearest;
-use crate::copies::copy_targets::{self, list};
-use crate::published::read_applied;
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::published::read_applied;
+use crate::servers::session::{self, OrStop, Session};
 
 /// The time that [`adopt_stored`] may add to a command whose subscriber does not answer.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -12,10 +12,10 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
-use crate::copies::copy_targets::list;
-use crate::published::read_applied;
 use crate::schema::schema_diff::read_tables;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::published::read_applied;
+use crate::servers::session::Session;
 
 /// A table of the subscriber, and the writer whose rows it has.
 pub(crate) type SharedTable = (TableName, OtherWriter);

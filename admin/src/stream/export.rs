@@ -7,7 +7,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::subscriber::out_of_sync;
+use crate::servers::subscriber::out_of_sync;
 use crate::text::{append_sentence, printable};
 
 /// The export of a command that cannot do without one.

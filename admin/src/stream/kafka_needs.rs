@@ -18,8 +18,8 @@ use walbraid_producer::log::topic::specify_main_topic;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::Config;
-use crate::copies::copy_targets;
-use crate::subscriber::fan_out;
+use crate::servers::copies::copy_targets;
+use crate::servers::subscriber::fan_out;
 
 /// Stands for a routing value in the name of an outbox topic.
 const SAMPLE_ROUTE: &str = "ROUTE";

@@ -24,7 +24,7 @@ pub(crate) use self::phase::{StreamEnding, StreamPhase};
 pub use self::process::conclude_process;
 pub use self::switch::UnfinishedSwitch;
 use crate::config::Config;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// Returns the stream's phase, or fails if the command may not run in it.
 pub(crate) async fn admit(

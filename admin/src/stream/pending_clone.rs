@@ -9,10 +9,10 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use crate::config::Config;
-use crate::copies::copy_targets;
-use crate::session::Session;
-use crate::startup::same_database;
-use crate::subscriber::fan_out;
+use crate::servers::copies::copy_targets;
+use crate::servers::session::Session;
+use crate::servers::startup::same_database;
+use crate::servers::subscriber::fan_out;
 
 /// Servers that were built from one image share the first two values, so the oldest tables are
 /// compared too. The row of `ctid` names the transaction that created a table.

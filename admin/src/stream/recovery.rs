@@ -28,10 +28,10 @@ use crate::text::append_sentence;
 
 pub(crate) use self::diagnosis::diagnose;
 use crate::config::Config;
-use crate::copies::copy_targets;
-use crate::session::{self, Session};
-use crate::stream_slot;
-use crate::subscriber::{fan_out, out_of_sync};
+use crate::servers::copies::copy_targets;
+use crate::servers::session::{self, Session};
+use crate::servers::stream_slot;
+use crate::servers::subscriber::{fan_out, out_of_sync};
 
 const APPLICATION: &str = "walbraid resync";
 /// A failing producer can append a notice to the topic just after it was emptied.

@@ -20,8 +20,8 @@ use walbraid_subscriber::store::streams::Stream;
 
 pub(crate) use self::backlog::BacklogFinding;
 pub(crate) use self::slot::SlotState;
-use crate::session::{OrStop, Session};
-use crate::subscriber::progress;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::subscriber::progress;
 
 /// A consumer updates the rows of its lanes every second.
 const ROW_AGE_MAX: Duration = Duration::from_secs(5);

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value, json};
 use walbraid_admin::config::Config;
-use walbraid_admin::published::explain_publisher_name;
-use walbraid_admin::session;
+use walbraid_admin::servers::published::explain_publisher_name;
+use walbraid_admin::servers::session;
 use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_schemas::Stop;
 use walbraid_subscriber::conflicts::{self, Filter};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, Session};
+use walbraid_admin::servers::session::{self, Session};
 use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use walbraid_admin::config::Config;
-use walbraid_admin::session;
+use walbraid_admin::servers::session;
 use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_admin::text::{printable, time};
 use walbraid_reader::error::Failure;

@@ -3,7 +3,7 @@
 //! A request waits in the export's state topic, so the exporter need not be running.
 
 use walbraid_admin::config::Config;
-use walbraid_admin::copies::copy_targets::list;
+use walbraid_admin::servers::copies::copy_targets::list;
 use walbraid_admin::stream::export::{require_export, require_state};
 use walbraid_export::{ExportConfig, ExportRequest, ExportStatus, send_requests};
 use walbraid_schemas::inventory::TableName;

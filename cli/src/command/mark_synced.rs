@@ -1,8 +1,8 @@
 //! `walbraid mark-synced`: clears out-of-sync marks after a manual repair. It compares no rows.
 
 use walbraid_admin::config::Config;
-use walbraid_admin::published::explain_publisher_name;
-use walbraid_admin::session::{self, OrStop};
+use walbraid_admin::servers::published::explain_publisher_name;
+use walbraid_admin::servers::session::{self, OrStop};
 use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::out_of_sync::{self, Mark};

@@ -17,12 +17,12 @@ use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::command::promote::target::consume_until;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::as_producer;
+use walbraid_admin::servers::session::as_producer;
+use walbraid_admin::servers::startup::resume;
+use walbraid_admin::servers::write_watch::monitor_writes;
 use walbraid_admin::signals::listen;
-use walbraid_admin::startup::resume;
 use walbraid_admin::stream::export::require_export;
 use walbraid_admin::stream::lifecycle::{StreamCommand, conclude_process};
-use walbraid_admin::write_watch::monitor_writes;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -3,8 +3,8 @@
 use walbraid_admin::command::setup;
 use walbraid_admin::config::Config;
 use walbraid_admin::options::SetupArgs;
-use walbraid_admin::publisher::capture;
-use walbraid_admin::session;
+use walbraid_admin::servers::publisher::capture;
+use walbraid_admin::servers::session;
 use walbraid_schemas::Stop;
 
 use crate::report::finding;

@@ -1,7 +1,7 @@
 //! `walbraid skip`: discards the transaction that stopped the stream.
 
 use walbraid_admin::config::Config;
-use walbraid_admin::session;
+use walbraid_admin::servers::session;
 use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::conflicts;

@@ -6,8 +6,8 @@ use tokio::time::Instant;
 use walbraid_admin::command::wait::export::ExportWait;
 use walbraid_admin::command::wait::{CopyOutcome, publisher_lsn, wait};
 use walbraid_admin::config::Config;
-use walbraid_admin::copies::copy_targets::count;
-use walbraid_admin::subscriber::out_of_sync;
+use walbraid_admin::servers::copies::copy_targets::count;
+use walbraid_admin::servers::subscriber::out_of_sync;
 use walbraid_admin::text::count_of;
 use walbraid_schemas::{Lsn, Stop};
 

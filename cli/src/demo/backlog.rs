@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_admin::command::wait;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, Session};
+use walbraid_admin::servers::session::{self, Session};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::diagnostics::recording::{self, Answer, Recording, Request};
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, Session};
+use walbraid_admin::servers::session::{self, Session};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::lanes::status;
 

@@ -18,7 +18,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 use tokio_postgres::{Client, Error, Statement};
-use walbraid_admin::session::Session;
+use walbraid_admin::servers::session::Session;
 
 use super::shop::{CUSTOMERS, PRODUCTS, TILLS};
 

@@ -2,7 +2,7 @@
 
 use tokio_postgres::error::SqlState;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, OrStop};
+use walbraid_admin::servers::session::{self, OrStop};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::report::output::{block, line};

@@ -18,7 +18,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, Session};
+use walbraid_admin::servers::session::{self, Session};
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::unread::read_group_offsets;
 use walbraid_reader::log::client::Clients;

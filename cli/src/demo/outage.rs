@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, Session};
+use walbraid_admin::servers::session::{self, Session};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::backlog::BacklogRecording;

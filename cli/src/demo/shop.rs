@@ -9,7 +9,7 @@
 //! tables of one transaction seen apart would break it.
 
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, OrStop, Session};
+use walbraid_admin::servers::session::{self, OrStop, Session};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::prepared;

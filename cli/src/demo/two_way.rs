@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_admin::config::Config;
 use walbraid_admin::options::SetupArgs;
-use walbraid_admin::session::{self, OrStop, Session};
+use walbraid_admin::servers::session::{self, OrStop, Session};
 use walbraid_admin::signals::Interrupts;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
-use walbraid_admin::session::{self, OrStop};
+use walbraid_admin::servers::session::{self, OrStop};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::audit::{self, AuditResult};

@@ -9,11 +9,11 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::copies::copy_targets;
+use crate::servers::copies::copy_targets;
+use crate::servers::subscriber::SetUp;
 use crate::stream::export::list_tables;
 use crate::stream::kafka_needs::findings::{SUBJECT, TestedStream};
 use crate::stream::kafka_needs::{KafkaNeeds, derive_reverse};
-use crate::subscriber::SetUp;
 use crate::text::append_sentence;
 use crate::text::warnings::unchecked;
 

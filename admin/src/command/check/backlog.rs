@@ -8,9 +8,9 @@ use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 use walbraid_subscriber::store::lanes::status;
 
 use crate::config::Config;
-use crate::session;
+use crate::servers::session;
+use crate::servers::subscriber::progress;
 use crate::stream::lifecycle::{self, StreamCommand};
-use crate::subscriber::progress;
 
 const RECORDS: &str = "kafka: unapplied records";
 

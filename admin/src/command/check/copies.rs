@@ -8,11 +8,11 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 use super::{NOT_THERE, access, unchecked};
 use crate::config::Config;
-use crate::copies::copy_targets;
-use crate::published::locate_tables;
-use crate::session::{self, Session};
-use crate::stream_slot;
-use crate::subscriber::SetUp;
+use crate::servers::copies::copy_targets;
+use crate::servers::published::locate_tables;
+use crate::servers::session::{self, Session};
+use crate::servers::stream_slot;
+use crate::servers::subscriber::SetUp;
 
 const APPLICATION: &str = "walbraid check";
 

@@ -7,9 +7,11 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
-use crate::copies::copy_targets;
-use crate::publisher::capture::{self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT};
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copy_targets;
+use crate::servers::publisher::capture::{
+    self, ADMINISTRATOR_HINT, CaptureDefect, REPLACE_CAPTURE_HINT,
+};
+use crate::servers::session::{self, OrStop, Session};
 
 const CAPTURE: &str = "publisher: DDL capture";
 const PRIVILEGES: &str = "subscriber: DDL privileges";

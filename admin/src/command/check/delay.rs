@@ -9,8 +9,8 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::unchecked;
 use crate::config::Config;
-use crate::session::{self, OrStop};
-use crate::subscriber::delay::describe_delay;
+use crate::servers::session::{self, OrStop};
+use crate::servers::subscriber::delay::describe_delay;
 
 const RETENTION: &str = "delay: retention";
 const CLOCKS: &str = "delay: clocks";

@@ -10,11 +10,11 @@ use walbraid_subscriber::store::schema::{self, UPGRADE_HINT};
 use super::delay::postpones_schema;
 use super::unchecked;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
 use crate::schema::ddl::catch_up::DDL_SCHEMA_VERSION;
 use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork, await_schema_changes};
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison, UncomparedObject};
-use crate::session::{self, Session};
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::{self, Session};
 use crate::stream::stream_state::StreamState;
 
 const APPLICATION: &str = "walbraid check";

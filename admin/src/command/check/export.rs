@@ -21,8 +21,8 @@ use self::keys::{check_hashed_types, check_key};
 use self::whole_rows::check_whole_rows;
 use super::{has_passed, unchecked};
 use crate::config::Config;
-use crate::copies::copy_targets;
-use crate::session;
+use crate::servers::copies::copy_targets;
+use crate::servers::session;
 use crate::stream::export::{describe_marks, describe_stop, list_tables};
 
 const TABLES: &str = "export: tables";

@@ -11,7 +11,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
 
 use crate::config::Config;
-use crate::startup::refusal::PATIENCE;
+use crate::servers::startup::refusal::PATIENCE;
 
 const SAMPLING_TIME: Duration = Duration::from_secs(2);
 

@@ -3,7 +3,7 @@
 use walbraid_schemas::finding::Finding;
 
 use crate::config::Config;
-use crate::session;
+use crate::servers::session;
 
 const SUBJECT: &str = "publisher: routing key";
 

@@ -9,7 +9,7 @@ use super::{has_passed, unchecked};
 use crate::config::Config;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 use crate::schema::schema_map::SchemaMapSurvey;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 const SUBJECT: &str = CheckId::SchemaMap.subject();
 

@@ -7,8 +7,8 @@ use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::inspect::replicated_sequences;
 
 use crate::config::Config;
-use crate::published::read_published;
-use crate::session::{self, OrStop, Session};
+use crate::servers::published::read_published;
+use crate::servers::session::{self, OrStop, Session};
 
 const SUBJECT: &str = "publisher: sequences";
 

@@ -6,8 +6,8 @@ use walbraid_schemas::quote;
 
 use super::unchecked;
 use crate::config::Config;
-use crate::publisher::coverage::EmptyPublications;
-use crate::session;
+use crate::servers::publisher::coverage::EmptyPublications;
+use crate::servers::session;
 
 const SUBJECT: &str = "publisher: size";
 

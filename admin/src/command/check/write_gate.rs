@@ -4,8 +4,8 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
 
 use crate::config::Config;
-use crate::session::{OrStop, Session};
-use crate::write_gate::{self, GateState};
+use crate::servers::session::{OrStop, Session};
+use crate::servers::write_gate::{self, GateState};
 
 pub(super) async fn findings(
     config: &Config,

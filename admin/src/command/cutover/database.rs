@@ -9,11 +9,11 @@ use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use super::{gate, roles};
 use crate::config::Config;
-use crate::extensions::grants;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::subscriber::locale::LocaleComparison;
+use crate::servers::extensions::grants;
+use crate::servers::subscriber::locale::LocaleComparison;
 
 pub(super) async fn obstacles(
     config: &Config,

@@ -20,10 +20,10 @@ use super::writes::open::{OpenWriter, WriterWatch};
 use super::writes::topic::TopicWatch;
 use crate::command::wait;
 use crate::config::Config;
-use crate::copies::copy_progress::CopyProgress;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
-use crate::session::Session;
+use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::session::Session;
 
 /// A transaction manager finishes a prepared transaction well within this time.
 const PREPARED_PATIENCE: Duration = Duration::from_secs(2);

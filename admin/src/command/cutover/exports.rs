@@ -22,7 +22,7 @@ pub(super) use self::plan::ExportMove;
 use super::obstacle::{CutoverObstacle, add_new};
 use super::unreplicated::UnreplicatedData;
 use super::{CutoverProcedure, exposure, is_clear, readers};
-use crate::session::OrStop;
+use crate::servers::session::OrStop;
 
 const STREAM_STAYS: &str = "note      until you tear this stream down, a later write on the old \
     server reaches the new one, and is exported from there without its logical messages";

@@ -11,7 +11,7 @@ use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table, quote};
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use crate::config::Config;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::Session;
+use crate::servers::session::Session;
 use crate::stream::export::list_tables;
 
 /// Whether a publication has stored generated columns, or a replica identity may need them.

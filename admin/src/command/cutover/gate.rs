@@ -14,17 +14,17 @@ use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::roles;
 use crate::command::init::reverse;
 use crate::config::Config;
-use crate::copies::copy_targets::{self, list};
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
-use crate::published::{ForeignSchemas, locate_tables};
-use crate::publisher::relations::RelationList;
 use crate::schema::writers;
-use crate::session::{self, OrStop, Session};
-use crate::write_gate::step::GateStep;
-use crate::write_gate::{self, GateState, OtherSession, WriteGate};
-use crate::write_watch;
+use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::published::{ForeignSchemas, locate_tables};
+use crate::servers::publisher::relations::RelationList;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::write_gate::step::GateStep;
+use crate::servers::write_gate::{self, GateState, OtherSession, WriteGate};
+use crate::servers::write_watch;
 
 /// Defines `listed`: the tables whose schemas and names are in `$1` and `$2`.
 const WITH_LISTED: &str = "

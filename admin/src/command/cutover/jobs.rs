@@ -13,12 +13,12 @@ use self::plan::{JobMove, JobPlan};
 use super::obstacle::{CutoverObstacle, add_new};
 use super::{CutoverProcedure, gate};
 use crate::config::Config;
-use crate::copies::copy_targets::list;
-use crate::extensions::jobs::{self, JobTable};
 use crate::operator::Operator;
 use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
-use crate::session::Session;
-use crate::write_gate::read_closure;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::extensions::jobs::{self, JobTable};
+use crate::servers::session::Session;
+use crate::servers::write_gate::read_closure;
 
 const OTHER_SCHEDULER: &str = "SELECT quote_ident(datname) AS database FROM pg_stat_activity
     WHERE starts_with(backend_type, 'pg_cron') AND datname <> current_database() LIMIT 1";

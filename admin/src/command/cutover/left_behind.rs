@@ -5,12 +5,12 @@ use walbraid_schemas::{Stop, quote};
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::relations::CutoverScope;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::publisher::relations::fate::RowFate;
-use crate::publisher::relations::{RelationList, StoredRelation};
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::publisher::relations::fate::RowFate;
+use crate::servers::publisher::relations::{RelationList, StoredRelation};
+use crate::servers::session::Session;
 
 /// Returns the gaps as obstacles, and notes the tables that the user has left out.
 pub(super) async fn find_obstacles(

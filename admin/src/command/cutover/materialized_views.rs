@@ -11,11 +11,11 @@ use walbraid_schemas::{Stop, quote};
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::published::ForeignSchemas;
-use crate::session::{OrStop, Session};
+use crate::servers::copies::copy_targets::list;
+use crate::servers::published::ForeignSchemas;
+use crate::servers::session::{OrStop, Session};
 
 /// The views that are in scope or read a table in scope; unless `$2`, only populated ones. A view
 /// reads more relations, directly or not, than any view that it reads, so their number gives the

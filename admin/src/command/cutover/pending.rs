@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork};
 use crate::schema::schema_diff::SchemaComparison;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 const SEQUENCES_AND_VIEWS: &str = "
 SELECT n.nspname::text, c.relname::text FROM pg_class c

@@ -12,13 +12,13 @@ use crate::config::Config;
 use crate::config::draft::reverse_name;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::publisher::capture::SLOTS_OF_DATABASE;
-use crate::session::{self, Session};
+use crate::servers::publisher::capture::SLOTS_OF_DATABASE;
+use crate::servers::session::{self, Session};
+use crate::servers::subscriber::fan_out;
+use crate::servers::write_gate::departure;
+use crate::servers::write_watch::slot::NAME_PREFIX;
 use crate::stream::export::roster_id;
-use crate::subscriber::fan_out;
 use crate::text::printable;
-use crate::write_gate::departure;
-use crate::write_watch::slot::NAME_PREFIX;
 
 /// The name of the obstacle for the stream's own export.
 const OWN_EXPORT: &str = "export";

@@ -6,10 +6,10 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::schema_map::SchemaMap;
 
 use crate::config::Config;
-use crate::published::ForeignSchemas;
-use crate::publisher::scope::PublishedScope;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
-use crate::session::Session;
+use crate::servers::published::ForeignSchemas;
+use crate::servers::publisher::scope::PublishedScope;
+use crate::servers::session::Session;
 
 /// Unlike a cast to `regclass`, this needs no privilege on the schemas. The names in `$1` have the
 /// schemas `$3` in place of `$2`.

@@ -22,9 +22,9 @@ use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::published::ForeignSchemas;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::session::Session;
+use crate::servers::published::ForeignSchemas;
+use crate::servers::session::Session;
 
 /// The session's role, its database, and whether every role may connect to that.
 const SESSION: &str = "

@@ -10,10 +10,10 @@ use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::schema_map::SchemaMap;
 
-use crate::published::ForeignSchemas;
-use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
-use crate::session::Session;
-use crate::write_gate::step::GATE_SCHEMA;
+use crate::servers::published::ForeignSchemas;
+use crate::servers::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
+use crate::servers::session::Session;
+use crate::servers::write_gate::step::GATE_SCHEMA;
 
 /// Sums hashes of catalog rows. A row's `xmin` stands for its contents, except in `pg_class`, whose
 /// rows also change with a table's files. Relations count in the schemas `$3`, or in all with `$2`.

@@ -18,8 +18,8 @@ use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit};
 
 use super::obstacle::CutoverObstacle;
 use crate::options::diagnosis::ObstacleKind;
-use crate::published::ForeignSchemas;
-use crate::session::{OrStop, Session};
+use crate::servers::published::ForeignSchemas;
+use crate::servers::session::{OrStop, Session};
 
 /// `serves_scope` is NULL if no table owns the sequence or names it in a default. In the schemas
 /// `$3`, only the sequences of the scope's tables are listed.

@@ -23,7 +23,7 @@ use super::sequence_writer::{
 };
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 /// A round of this duration is short enough for the pause.
 const SHORT_ROUND: Duration = Duration::from_millis(100);

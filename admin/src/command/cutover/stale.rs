@@ -15,7 +15,7 @@ use super::obstacle::CutoverObstacle;
 use super::unreplicated::has_rows;
 use crate::config::Config;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// The tables with storage other than those named in `$1` and `$2`, their partitions, and those
 /// with the OIDs in `$3`. An extension's table counts if it is declared to hold a user's data.

@@ -39,9 +39,9 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::SqlServer;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
+use crate::servers::write_gate::WriteGate;
 use crate::signals::Interrupts;
 use crate::stream::lifecycle::{StreamCommand, StreamPhase};
-use crate::write_gate::WriteGate;
 
 /// How long an update of the record is retried while no client waits for it.
 const RECORD_PATIENCE: Duration = Duration::from_secs(3);

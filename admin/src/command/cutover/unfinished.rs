@@ -10,8 +10,8 @@ use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::Session;
-use crate::subscriber::out_of_sync;
+use crate::servers::session::Session;
+use crate::servers::subscriber::out_of_sync;
 
 const INVALID_INDEXES: &str = "
 SELECT n.nspname, c.relname, c.relkind = 'I'

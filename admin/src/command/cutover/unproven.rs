@@ -18,11 +18,11 @@ use walbraid_subscriber::store::{clones, streams, table_sync};
 use super::obstacle::CutoverObstacle;
 use crate::command::wait;
 use crate::config::Config;
-use crate::copies::copy_targets;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::{OrStop, Session};
-use crate::subscriber::out_of_sync;
+use crate::servers::copies::copy_targets;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::subscriber::out_of_sync;
 
 /// Counting starts with the emptiest table, and ends when this many have turned out complete.
 const COMPLETE_TABLES_MAX: usize = 200;

@@ -19,10 +19,10 @@ use walbraid_subscriber::store::{queries, streams};
 use self::open::{OpenWriter, WriterWatch};
 use self::topic::TopicWatch;
 use crate::config::Config;
-use crate::published::read_published;
-use crate::session::{OrStop, Session};
+use crate::servers::published::read_published;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::stream_state::{BacklogFinding, SlotState, poll_within};
-use crate::subscriber::progress::request_heartbeat;
 
 const SLOT_POLL: Duration = Duration::from_millis(50);
 /// The longest time for which a slot is decoded.

@@ -7,9 +7,9 @@ use walbraid_subscriber::out_of_sync::published_tables;
 use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::ResourceHolder;
 use crate::config::Config;
-use crate::published::ForeignSchemas;
 use crate::schema::ddl::pending::{PENDING_HINT, PendingWork};
-use crate::session;
+use crate::servers::published::ForeignSchemas;
+use crate::servers::session;
 
 const INVALID_KIND: &str = "invalid_index";
 

@@ -11,8 +11,8 @@ use walbraid_wire::{ConnectOptions, ServerRole};
 use super::finding::{DoctorFinding, FindingLevel};
 use super::{holders, indexes, slots, vacuum, waits};
 use crate::options::diagnosis::DoctorArgs;
-use crate::session::{self, OrStop};
-use crate::write_gate;
+use crate::servers::session::{self, OrStop};
+use crate::servers::write_gate;
 
 /// Transactions and lock waits are listed only if they last this long.
 const OBSERVATION: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use walbraid_schemas::finding::{CheckId, Finding, Standing, Statement};
 use super::finding::{DoctorFinding, FindingLevel};
 use super::server::ServerReport;
 use crate::config::Config;
-use crate::session;
+use crate::servers::session;
 
 /// Adds nothing if the primary does not answer. Its own report says so.
 pub(super) async fn add_findings(

@@ -4,7 +4,7 @@ use walbraid_schemas::quote;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use crate::config::Config;
-use crate::session;
+use crate::servers::session;
 use crate::stream::lifecycle::{StreamPhase, read_stored_phase};
 
 /// Puts the switch first, and withdraws the advice to drop the slot that it has prepared.

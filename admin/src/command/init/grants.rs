@@ -28,9 +28,9 @@ use super::undo::ScriptScopes;
 use super::{publication, reverse, write_gate};
 use crate::config::Config;
 use crate::options::SqlServer;
-use crate::publisher::scope::REVERSE_SCHEMA;
-use crate::script::do_block;
-use crate::write_gate::step::GATE_SCHEMA;
+use crate::servers::publisher::scope::REVERSE_SCHEMA;
+use crate::servers::script::do_block;
+use crate::servers::write_gate::step::GATE_SCHEMA;
 
 const REQUIRE_WAL_LEVEL: &str = "IF current_setting('wal_level') <> 'logical'
     AND current_setting('server_version_num')::integer < 190000

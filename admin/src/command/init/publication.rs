@@ -5,12 +5,12 @@ use walbraid_schemas::quote::literal;
 
 use super::request::SqlRequest;
 use crate::config::{Config, KeylessTables};
-use crate::extensions::unsupported;
-use crate::publisher::capture;
-use crate::publisher::identity_changes::SCHEMA_CHANGES;
-use crate::publisher::keyless;
-use crate::publisher::whole_rows::{WholeRowRule, publish_generated_columns};
-use crate::script::{PIN_SEARCH_PATH, do_block, locks, mark_fixed_part, text_array};
+use crate::servers::extensions::unsupported;
+use crate::servers::publisher::capture;
+use crate::servers::publisher::identity_changes::SCHEMA_CHANGES;
+use crate::servers::publisher::keyless;
+use crate::servers::publisher::whole_rows::{WholeRowRule, publish_generated_columns};
+use crate::servers::script::{PIN_SEARCH_PATH, do_block, locks, mark_fixed_part, text_array};
 
 const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a table that is created \
     later without a key'\n        USING HINT = 'Give such a table REPLICA IDENTITY FULL. walbraid \

@@ -11,8 +11,8 @@ use walbraid_schemas::quote::{identifier, qualified};
 use super::request::SqlRequest;
 use super::{publication, write_gate};
 use crate::config::Config;
-use crate::publisher::scope::REVERSE_SCHEMA;
-use crate::script::dollar_quote;
+use crate::servers::publisher::scope::REVERSE_SCHEMA;
+use crate::servers::script::dollar_quote;
 
 /// The configuration of the reverse stream.
 pub(crate) fn configure(config: &Config) -> Result<Config, Stop> {

@@ -12,7 +12,7 @@ use walbraid_wire::ConnectOptions;
 use super::request::SqlRequest;
 use crate::config::Config;
 use crate::options::SqlServer;
-use crate::script::do_block;
+use crate::servers::script::do_block;
 
 pub(super) const FROM_15: &str = "pg_catalog.current_setting('server_version_num')::int >= 150000";
 

@@ -19,14 +19,14 @@ use super::reverse::name_function;
 use super::script::IS_NEON;
 use super::write_gate;
 use crate::config::Config;
-use crate::extensions::access;
 use crate::options::SqlServer;
-use crate::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
-use crate::publisher::script_records::{RECORD_PATTERN, select_scripts};
-use crate::publisher::whole_rows::WholeRowRule;
-use crate::publisher::{inheritance, keyless};
-use crate::script::locks::{self, TableLock};
-use crate::script::{PIN_SEARCH_PATH, attempt, do_block, mark_fixed_part, text_array};
+use crate::servers::extensions::access;
+use crate::servers::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::servers::publisher::script_records::{RECORD_PATTERN, select_scripts};
+use crate::servers::publisher::whole_rows::WholeRowRule;
+use crate::servers::publisher::{inheritance, keyless};
+use crate::servers::script::locks::{self, TableLock};
+use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block, mark_fixed_part, text_array};
 
 const HIDE_NOTICES: &str = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true);";
 

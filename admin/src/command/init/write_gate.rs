@@ -6,8 +6,8 @@
 
 use walbraid_schemas::quote::identifier;
 
-use crate::script::{PIN_SEARCH_PATH, do_block, dollar_quote, mark_fixed_part};
-use crate::write_gate::step::{GATE_FUNCTION, GATE_SCHEMA, GateStep, build_body};
+use crate::servers::script::{PIN_SEARCH_PATH, do_block, dollar_quote, mark_fixed_part};
+use crate::servers::write_gate::step::{GATE_FUNCTION, GATE_SCHEMA, GateStep, build_body};
 
 /// Keeps an installed capture from reporting the grants.
 const HIDE_GRANTS: &str = "PERFORM set_config('walbraid.installs', 'on', true);";

@@ -16,7 +16,7 @@ use walbraid_subscriber::store::promotions::AppliedHistory;
 use walbraid_subscriber::store::streams::Stream;
 
 use crate::config::Config;
-use crate::session::{self, OrStop, Session};
+use crate::servers::session::{self, OrStop, Session};
 use crate::stream::lifecycle::{self, StreamCommand};
 
 /// A stream, with a session on its subscriber.

@@ -16,7 +16,7 @@ use crate::command::cutover::unfinished::{describe_deferred, find_invalid_indexe
 use crate::command::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
-use crate::session::Session;
+use crate::servers::session::Session;
 use crate::text::count_of;
 
 /// Why the subscriber is not the publisher as it was at the wanted commit.

@@ -11,8 +11,8 @@ use walbraid_schemas::{Stop, StopKind};
 use super::APPLICATION;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::session;
-use crate::startup::refusal::PATIENCE;
+use crate::servers::session;
+use crate::servers::startup::refusal::PATIENCE;
 
 /// The topic must stand still for this long.
 const QUIET_PERIOD: Duration = Duration::from_millis(1_200);

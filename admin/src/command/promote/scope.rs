@@ -11,8 +11,8 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::out_of_sync::{known_members, published_tables};
 
 use super::history::SubscriberStream;
-use crate::extensions::jobs::JobTable;
-use crate::published::ForeignSchemas;
+use crate::servers::extensions::jobs::JobTable;
+use crate::servers::published::ForeignSchemas;
 
 /// The tables with the names in `$1` and `$2` or the OIDs in `$3`, or all if `$4`. Their partition
 /// roots and the materialized views of their schemas count too.

@@ -20,7 +20,7 @@ use crate::command::cutover::sequence_writer::{
     CatalogSequence, NEEDS_PRIVILEGES, SequenceState, SequenceWriter, read_targets,
 };
 use crate::operator::Operator;
-use crate::startup::refusal::PATIENCE;
+use crate::servers::startup::refusal::PATIENCE;
 
 /// The margin is the larger of this many values and this much time at the sequence's recent rate.
 const MARGIN_STEPS: i128 = 1_000;

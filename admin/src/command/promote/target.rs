@@ -17,10 +17,10 @@ use walbraid_subscriber::store::promotions::SealedPromotion;
 
 use super::history::SubscriberStream;
 use crate::config::Config;
-use crate::copies::copy_progress::CopyProgress;
-use crate::copies::copy_targets::list;
-use crate::session;
-use crate::startup::refusal::PATIENCE;
+use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session;
+use crate::servers::startup::refusal::PATIENCE;
 use crate::text::time::{count_micros, rfc3339};
 
 const APPLICATION: &str = "walbraid consume";

@@ -19,17 +19,17 @@ use super::backlog::StreamBacklog;
 use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
 use super::replicated::ReplicatedDdl;
 use crate::config::Config;
-use crate::copies::copy_targets::{self, count, list};
 use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
-use crate::published::locate_tables;
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
 };
 use crate::schema::writers;
+use crate::servers::copies::copy_targets::{self, count, list};
+use crate::servers::published::locate_tables;
+use crate::servers::subscriber::{delay, out_of_sync};
 use crate::stream::lifecycle::{self, StreamCommand};
-use crate::subscriber::{delay, out_of_sync};
 
 struct ApplyCommand<'a> {
     config: &'a Config,

@@ -20,7 +20,7 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::schema::ddl::pending::{BacklogSearch, open_tail, read_applied, search_backlog};
 use crate::schema::schema_diff::SchemaComparer;
-use crate::session::OrStop;
+use crate::servers::session::OrStop;
 use crate::stream::stream_state::{BacklogFinding, SlotState, StreamState};
 
 /// How long a running stream gets to show that it has no backlog.

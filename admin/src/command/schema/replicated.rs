@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::schema::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_last_change};
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
-use crate::session::Session;
+use crate::servers::session::Session;
 use crate::stream::stream_state::{StreamState, poll_within};
 
 const CONSUMER_POLL: Duration = Duration::from_millis(250);

@@ -24,13 +24,13 @@ use self::labels::LabelRename;
 use self::limits::{ReplicationLimits, WithheldObjects};
 use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
 use crate::config::Config;
-use crate::copies::copy_targets::{list, missing};
 use crate::operator::Operator;
 use crate::options::ResyncArgs;
 use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison};
-use crate::session::OrStop;
+use crate::servers::copies::copy_targets::{list, missing};
+use crate::servers::session::OrStop;
+use crate::servers::subscriber::fan_out;
 use crate::stream::recovery::RestoredSchema;
-use crate::subscriber::fan_out;
 use crate::text::{count_of, printable};
 
 const APPLICATION: &str = "walbraid resync";

@@ -14,16 +14,16 @@ use walbraid_subscriber::store::streams::{self, Stream};
 use super::{SetupRun, copy};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::publisher::relations::fate::GapCause;
-use crate::publisher::relations::gaps::RowGap;
 use crate::schema::schema_map::SchemaMapSurvey;
-use crate::session::Session;
-use crate::startup::same_database;
+use crate::servers::publisher::relations::fate::GapCause;
+use crate::servers::publisher::relations::gaps::RowGap;
+use crate::servers::session::Session;
+use crate::servers::startup::same_database;
+use crate::servers::stream_slot;
+use crate::servers::subscriber;
+use crate::servers::subscriber::fan_out::JoinableStream;
+use crate::servers::subscriber::{locale, unknown_stream};
 use crate::stream::recovery::emptying::advise_reuse;
-use crate::stream_slot;
-use crate::subscriber;
-use crate::subscriber::fan_out::JoinableStream;
-use crate::subscriber::{locale, unknown_stream};
 
 impl SetupRun<'_> {
     /// Fails if something of the stream could not be made. Returns the stream to join, if any.

@@ -11,7 +11,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams;
 
 use crate::config::Config;
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 /// Waits until the publisher's clock has reached the subscriber's present time.
 pub(super) async fn await_publisher_clock(

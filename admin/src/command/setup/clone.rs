@@ -27,10 +27,10 @@ use self::position::CloneLocator;
 use super::join::BEGIN;
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun, export};
-use crate::copies::copy_targets;
 use crate::operator::Operator;
+use crate::servers::copies::copy_targets;
+use crate::servers::subscriber::{self, conflicts, fan_out, out_of_sync};
 use crate::stream::pending_clone::{self, AwaitedClone};
-use crate::subscriber::{self, conflicts, fan_out, out_of_sync};
 
 /// The members that have been changed since the clone's recovery, which resets the counters.
 /// Aborted transactions count as writes, but not as changes since the last ANALYZE.

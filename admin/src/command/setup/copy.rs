@@ -22,13 +22,13 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams;
 
 use super::SetupRun;
-use crate::copies::copied;
 use crate::operator::Operator;
-use crate::published::list_tables;
-use crate::session;
+use crate::servers::copies::copied;
+use crate::servers::published::list_tables;
+use crate::servers::session;
+use crate::servers::stream_slot;
 use crate::shell::ShellProcess;
 use crate::signals::Interrupts;
-use crate::stream_slot;
 
 /// How long the publisher may take to drop the slot of a copy that failed.
 const DROP_TIMEOUT_MS: u64 = 15_000;

@@ -29,11 +29,11 @@ use walbraid_subscriber::store::table_sync::list_requested;
 use self::privileges::PrivilegeGuard;
 use self::whole::WholeSchemaPlan;
 use super::{SetupProgress, SetupRun};
-use crate::copies::copy_targets::{self, count, list};
-use crate::extensions::{access, grants};
 use crate::options::SchemaExtent;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::session::{self, Session};
+use crate::servers::copies::copy_targets::{self, count, list};
+use crate::servers::extensions::{access, grants};
+use crate::servers::session::{self, Session};
 
 /// The generated columns whose values are published. Before PostgreSQL 18 there are none, and
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON.

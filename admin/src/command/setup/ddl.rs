@@ -8,11 +8,11 @@ use walbraid_schemas::Stop;
 
 use super::{SetupProgress, SourceSetup};
 use crate::config::KeylessTables;
-use crate::publisher::capture::{self, CAPTURE_NAME};
-use crate::publisher::keyless;
-use crate::publisher::whole_rows::WholeRowRule;
-use crate::session::OrStop;
-use crate::stream_slot::is_on_standby;
+use crate::servers::publisher::capture::{self, CAPTURE_NAME};
+use crate::servers::publisher::keyless;
+use crate::servers::publisher::whole_rows::WholeRowRule;
+use crate::servers::session::OrStop;
+use crate::servers::stream_slot::is_on_standby;
 use crate::text::count_of;
 
 impl SourceSetup<'_> {

@@ -14,13 +14,13 @@ use super::founder::{ExistingStream, has_lost_roster};
 use super::relocation::record_move;
 use super::source::SourceSetup;
 use crate::config::Config;
-use crate::copies::copy_targets;
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::session::Session;
+use crate::servers::copies::copy_targets;
+use crate::servers::session::Session;
+use crate::servers::subscriber::fan_out;
 use crate::stream::export::{list_tables, roster_id};
 use crate::stream::recovery::{emptying, export_loss};
-use crate::subscriber::fan_out;
 
 /// Fails if the export could not start. Changes nothing.
 pub(super) async fn check_tables(

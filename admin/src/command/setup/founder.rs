@@ -15,9 +15,9 @@ use super::source::SourceSetup;
 use super::{SetupProgress, before, relocation};
 use crate::config::Config;
 use crate::options::init::derive_slot_name;
+use crate::servers::stream_slot;
+use crate::servers::subscriber::fan_out;
 use crate::stream::recovery::export_loss;
-use crate::stream_slot;
-use crate::subscriber::fan_out;
 
 /// A stream that existed before this run.
 pub(super) struct ExistingStream {

@@ -9,9 +9,9 @@ use walbraid_subscriber::inspect::conflicts::is_two_way;
 
 use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun};
-use crate::copies::copy_targets;
-use crate::published::locate_tables;
-use crate::session::OrStop;
+use crate::servers::copies::copy_targets;
+use crate::servers::published::locate_tables;
+use crate::servers::session::OrStop;
 
 impl SourceSetup<'_> {
     pub(super) async fn create_side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {

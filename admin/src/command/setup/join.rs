@@ -13,8 +13,8 @@ use walbraid_subscriber::store::streams::Stream;
 
 use super::create_schema::SchemaCreation;
 use super::{SetupProgress, SetupRun};
-use crate::subscriber::fan_out::{self, JoinableStream};
-use crate::subscriber::out_of_sync;
+use crate::servers::subscriber::fan_out::{self, JoinableStream};
+use crate::servers::subscriber::out_of_sync;
 
 pub(super) const BEGIN: &str = "BEGIN; SET LOCAL synchronous_commit = on";
 

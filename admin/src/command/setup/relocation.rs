@@ -25,11 +25,11 @@ use self::decision::{LaneProgress, SubscriberProgress};
 use super::join::BEGIN;
 use super::{SetupProgress, SetupRun};
 use crate::config::Config;
-use crate::copies::copy_targets;
 use crate::operator::Operator;
-use crate::session::OrStop;
+use crate::servers::copies::copy_targets;
+use crate::servers::session::OrStop;
+use crate::servers::subscriber::{fan_out, location};
 use crate::stream::recovery::export_loss;
-use crate::subscriber::{fan_out, location};
 use crate::text::append_sentence;
 
 impl SetupRun<'_> {

@@ -25,9 +25,9 @@ use super::{SetupProgress, SetupRun, set_up_stream};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::SetupArgs;
-use crate::session::{self, OrStop, Session};
-use crate::startup::resume;
-use crate::subscriber::out_of_sync;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::resume;
+use crate::servers::subscriber::out_of_sync;
 
 const APPLICATION: &str = "walbraid cutover";
 

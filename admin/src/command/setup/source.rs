@@ -10,8 +10,8 @@ use walbraid_wire::replication::SystemIdentity;
 
 use super::{SetupProgress, before};
 use crate::config::Config;
-use crate::session::Session;
-use crate::stream_slot;
+use crate::servers::session::Session;
+use crate::servers::stream_slot;
 
 /// How often a slot that another session holds is looked at.
 const SLOT_POLL_MS: u64 = 200;

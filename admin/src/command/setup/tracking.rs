@@ -10,9 +10,9 @@ use walbraid_subscriber::conflicts;
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
-use crate::published::read_published;
-use crate::script::locks::LockRetry;
-use crate::session::{self, Session};
+use crate::servers::published::read_published;
+use crate::servers::script::locks::LockRetry;
+use crate::servers::session::{self, Session};
 
 const LOCK_TIMEOUT_MS: u32 = 300;
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use walbraid_consumer::table_sync::{Deferred, Progress, State};
 
 use super::lane::count_millis;
-use crate::copies::copy_progress::CopyProgress;
+use crate::servers::copies::copy_progress::CopyProgress;
 use crate::text::time::rfc3339;
 
 pub(super) fn tables_json(progress: &CopyProgress) -> Value {

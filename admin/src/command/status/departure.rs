@@ -8,10 +8,10 @@ use walbraid_subscriber::database::fence::LOCK_CLASS;
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::config::draft::reverse_name;
-use crate::session::Session;
+use crate::servers::session::Session;
+use crate::servers::write_gate::departure::DepartureMark;
+use crate::servers::write_gate::read_closure;
 use crate::text::printable;
-use crate::write_gate::departure::DepartureMark;
-use crate::write_gate::read_closure;
 
 /// Whether a consumer holds a lane's lock, of class `$1`, in this database. If the streams here
 /// have origins, one of them must be stream `$2`.

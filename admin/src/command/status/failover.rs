@@ -7,8 +7,8 @@ use walbraid_producer::{FailoverProtection, FailoverState};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
 use crate::config::Config;
-use crate::startup::refusal::PATIENCE;
-use crate::stream_slot;
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::stream_slot;
 
 /// The protection of a stream against a failover. Empty if the publisher was not reached, or if the
 /// slot is on a standby.

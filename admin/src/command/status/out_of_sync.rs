@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use walbraid_subscriber::out_of_sync::Mark;
 
-use crate::copies::copy_progress::CopyProgress;
-use crate::copies::copy_targets::list;
+use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::copies::copy_targets::list;
 use crate::text::time::rfc3339;
 
 pub(super) fn json(marks: &[Mark]) -> Value {

@@ -12,7 +12,7 @@ use walbraid_schemas::Stop;
 use walbraid_subscriber::store::lanes::status::{PreparedStatus, PreparedTransaction};
 
 use super::lane::count_millis;
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 /// How many are told of in the form for people.
 const LINES_MAX: usize = 5;

@@ -20,10 +20,10 @@ use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::{Config, StreamServers};
 use crate::schema::ddl::reports;
 use crate::schema::ddl::running::RunningSchemaChange;
+use crate::servers::stream_slot;
 use crate::stream::lifecycle::{StreamEnding, StreamPhase, UnfinishedSwitch};
 use crate::stream::pending_clone::AwaitedClone;
 use crate::stream::stream_state::{StreamAnswer, StreamState};
-use crate::stream_slot;
 
 /// The answers of all servers. A server that is not configured or not reachable has no part.
 pub struct StreamReport<'a> {

@@ -17,8 +17,8 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use super::lane::count_millis;
 use super::report::StreamReport;
 use crate::config::Config;
-use crate::startup::refusal::PATIENCE;
-use crate::subscriber::fan_out;
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::subscriber::fan_out;
 
 /// The time for measuring all backlogs.
 const SEARCH_TIME: Duration = Duration::from_secs(1);

@@ -17,8 +17,8 @@ use walbraid_schemas::{Body, Lsn};
 
 use super::PublisherStatus;
 use crate::config::Config;
-use crate::startup::refusal::PATIENCE;
-use crate::subscriber::progress::wake_producer;
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::subscriber::progress::wake_producer;
 
 /// The watermark of a producer without a backlog can be this old.
 const WATERMARK_AGE_MAX: Duration = Duration::from_secs(6);

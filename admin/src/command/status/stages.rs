@@ -15,7 +15,7 @@ use walbraid_schemas::{Incarnation, Lsn};
 use super::lane::{LaneReport, count_millis, describe_time};
 use super::report::StreamReport;
 use super::silence::measure_age;
-use crate::startup::refusal::PATIENCE;
+use crate::servers::startup::refusal::PATIENCE;
 
 /// The default of `--max-lag`. The shipped alerts have the same limit.
 pub const DEFAULT_LAG_LIMIT: Duration = Duration::from_secs(60);

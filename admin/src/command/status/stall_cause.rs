@@ -4,7 +4,7 @@ use walbraid_producer::source::slot::AWAITED_SLOTS;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::lanes::reason::Reason;
 
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// Only a failover slot waits for `synchronized_standby_slots`; both are new in PostgreSQL 17. The
 /// wait event is null unless the role is the producer's, or has `pg_read_all_stats`.

@@ -10,8 +10,8 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 use walbraid_wire::STANDBY_SERVER;
 
 use crate::config::Config;
-use crate::session::{self, OrStop, Session};
-use crate::startup::refusal::PATIENCE;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::refusal::PATIENCE;
 
 /// Queries the standby for a few seconds at most.
 pub(super) async fn ask_promptly<T>(

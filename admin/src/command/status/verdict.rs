@@ -14,12 +14,12 @@ use super::export::ExportReport;
 use super::lane::{LaneReport, describe_time};
 use super::report::StreamReport;
 use crate::command::status::health::StreamHealth;
-use crate::copies::copy_targets::{count, list};
 use crate::schema::drift::DRIFT_HINT;
+use crate::servers::copies::copy_targets::{count, list};
+use crate::servers::subscriber::delay::describe_delay;
+use crate::servers::write_watch;
 use crate::stream::stream_state::StreamAnswer;
-use crate::subscriber::delay::describe_delay;
 use crate::text::count_of;
-use crate::write_watch;
 
 /// The length of a message in the verdict's line.
 const SUMMARY_CHARS_MAX: usize = 100;

@@ -5,10 +5,12 @@
 use walbraid_schemas::Stop;
 
 use super::report::TeardownReport;
-use crate::copies::copy_targets::list;
-use crate::publisher::capture::{CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_OF_DATABASE};
-use crate::script::run_script;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::publisher::capture::{
+    CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_OF_DATABASE,
+};
+use crate::servers::script::run_script;
+use crate::servers::session::Session;
 
 /// The stream's own slot must be gone. A switch prints no statements for an administrator.
 pub(super) async fn remove(

@@ -9,8 +9,8 @@ use super::report::TeardownReport;
 use super::{OnLoss, remove_shared, unapplied};
 use crate::config::Config;
 use crate::options::TeardownArgs;
+use crate::servers::subscriber::fan_out::AWAITED_CLONE;
 use crate::stream::pending_clone::AwaitedClone;
-use crate::subscriber::fan_out::AWAITED_CLONE;
 
 /// Removes the stream and its export. If others read the stream, it only ends the waiting.
 pub(super) async fn remove_unjoined(

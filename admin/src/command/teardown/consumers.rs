@@ -13,9 +13,9 @@ use walbraid_subscriber::store::streams::Stream;
 use super::{TopicOwnership, whose_log};
 use crate::config::Config;
 use crate::options::TeardownArgs;
-use crate::session::Session;
+use crate::servers::session::Session;
+use crate::servers::subscriber::fan_out;
 use crate::stream::stream_state::poll_within;
-use crate::subscriber::fan_out;
 
 /// The time that the brokers get to remove a member whose session has expired.
 const EXPIRY_MARGIN_MS: u64 = 3_000;

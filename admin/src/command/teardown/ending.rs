@@ -12,7 +12,7 @@ use super::triggers;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
 use crate::options::TeardownCause;
-use crate::session::{self, Session};
+use crate::servers::session::{self, Session};
 use crate::stream::lifecycle::{self, StreamPhase};
 
 /// Removes the stream from the subscriber, and then the schema if nothing else needs it.

@@ -15,11 +15,11 @@ use super::shared::StreamSharing;
 use super::{OnLoss, ending, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::config::Config;
 use crate::options::{TeardownArgs, TeardownCause};
-use crate::session::{self, Session};
-use crate::startup::refusal;
+use crate::servers::session::{self, Session};
+use crate::servers::startup::refusal;
+use crate::servers::subscriber::fan_out;
 use crate::stream::export::{read_seal, require_export, roster_id};
 use crate::stream::stream_state::SlotState;
-use crate::subscriber::fan_out;
 
 const UNLISTED_HINT: &str = "Check \"kafka.bootstrap.servers\". If the stream's former cluster is \
     gone, run \"walbraid setup\" and repeat the teardown.";

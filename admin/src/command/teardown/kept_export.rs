@@ -13,9 +13,9 @@ use super::open_subscriber;
 use crate::config::Config;
 use crate::config::file::replace_file;
 use crate::options::{TeardownArgs, TeardownCause};
+use crate::servers::subscriber::fan_out;
 use crate::stream::export::{read_status, roster_id};
 use crate::stream::lifecycle::read_stored_phase;
-use crate::subscriber::fan_out;
 
 /// The start of every configuration file that a cutover writes.
 const CUTOVER_HEADER: &str = "# Written by walbraid cutover";

@@ -3,7 +3,7 @@
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams;
 
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 const OWNERS: &str = "
 SELECT quote_ident(current_user) AS role, n.nspowner::regrole::text AS schema_owner,

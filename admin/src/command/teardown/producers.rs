@@ -7,7 +7,7 @@ use std::time::Duration;
 use walbraid_producer::source::slot;
 use walbraid_schemas::Stop;
 
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 use crate::stream::stream_state::poll_within;
 
 /// How long `walbraid run` gets to release the slot by itself.

@@ -7,12 +7,12 @@ use super::report::TeardownReport;
 use super::shared::name_member;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::copies::copy_targets::list;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::Session;
+use crate::servers::subscriber::fan_out;
+use crate::servers::write_watch::slot::NAME_PREFIX;
 use crate::stream::lifecycle::read_stored_phase;
-use crate::subscriber::fan_out;
 use crate::text::printable;
-use crate::write_watch::slot::NAME_PREFIX;
 
 const READING_SLOTS: &str = "
 SELECT slot_name::text FROM pg_catalog.pg_replication_slots

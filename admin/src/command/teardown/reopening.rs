@@ -11,9 +11,9 @@ use super::ending;
 use super::report::TeardownReport;
 use crate::config::Config;
 use crate::options::{SqlServer, TeardownArgs};
-use crate::session::{self, OrStop, Session};
-use crate::startup::refusal::PATIENCE;
-use crate::write_gate::{GateState, WriteGate};
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::write_gate::{GateState, WriteGate};
 
 const APPLICATION: &str = "walbraid teardown";
 

@@ -9,10 +9,10 @@ use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::copies::copy_targets::{list, side_topics};
-use crate::session::Session;
+use crate::servers::copies::copy_targets::{list, side_topics};
+use crate::servers::session::Session;
+use crate::servers::subscriber::fan_out::{self, FIRST};
 use crate::stream::export::roster_id;
-use crate::subscriber::fan_out::{self, FIRST};
 
 /// This subscriber's place among those of its stream.
 pub(super) struct StreamSharing {

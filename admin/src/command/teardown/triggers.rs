@@ -8,9 +8,9 @@
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::{schema, streams};
 
-use crate::script::do_block;
-use crate::script::locks::{LockRetry, TableLock, change_tables};
-use crate::session::Session;
+use crate::servers::script::do_block;
+use crate::servers::script::locks::{LockRetry, TableLock, change_tables};
+use crate::servers::session::Session;
 
 /// Each table's OID, name and DROP statements, if the condition `%c` holds.
 const TRACKED_TABLES: &str = "

@@ -10,8 +10,8 @@ use walbraid_subscriber::store::streams::Stream;
 
 use crate::command::teardown::OnLoss;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::Session;
 use crate::stream::stream_state::BacklogFinding;
 
 /// `None` for a place in which the teardown discards nothing.

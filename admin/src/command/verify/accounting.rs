@@ -9,8 +9,8 @@ use walbraid_subscriber::database::extensions;
 
 use super::align::ServerPair;
 use super::outcome::{VerifyOutcome, VerifyStatus};
-use crate::publisher::relations::gaps::RowGap;
-use crate::session::OrStop;
+use crate::servers::publisher::relations::gaps::RowGap;
+use crate::servers::session::OrStop;
 
 /// For each table that an extension has on both servers, each server's condition for the user's
 /// rows. `None` if the extension declares none.

@@ -19,11 +19,11 @@ use super::standby::{self, StandbyWait, StandbyWaiters};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::VerifyArgs;
-use crate::session::{self, OrStop, Session};
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::stream_slot;
+use crate::servers::subscriber::progress;
 use crate::stream::lifecycle::{self, StreamCommand};
 use crate::stream::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
-use crate::stream_slot;
-use crate::subscriber::progress;
 
 const POLL: Duration = Duration::from_millis(15);
 /// How long an attempt may go without any progress of the consumer.

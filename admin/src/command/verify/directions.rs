@@ -11,7 +11,7 @@ use walbraid_subscriber::store::lanes::peers;
 use walbraid_subscriber::store::tracking::feedback;
 
 use super::align::ServerPair;
-use crate::session::OrStop;
+use crate::servers::session::OrStop;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
 const POLL: Duration = Duration::from_millis(100);

@@ -20,9 +20,9 @@ use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::side::VerifySide;
 use crate::options::diagnosis::selects;
-use crate::published::{explain_publisher_name, read_applied};
 use crate::schema::schema_diff::read_translator;
-use crate::session::OrStop;
+use crate::servers::published::{explain_publisher_name, read_applied};
+use crate::servers::session::OrStop;
 
 /// One row for each column of a table. `b` is the type below all domains and arrays.
 const COLUMNS: &str = "

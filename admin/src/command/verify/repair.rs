@@ -15,8 +15,8 @@ use super::plan::{ComparedColumn, ComparisonPlan};
 use super::recheck::{self, BATCH_ROWS};
 use super::row_writer::{self, TextParameter};
 use crate::schema::writers;
-use crate::session::OrStop;
-use crate::write_watch;
+use crate::servers::session::OrStop;
+use crate::servers::write_watch;
 
 const PIPELINED_MAX: usize = 32;
 

@@ -17,7 +17,7 @@ use walbraid_schemas::{Stop, quote};
 use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE};
 
 use crate::operator::{Operator, ProgressDisplay};
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 const CHUNK_PAGES: u64 = 4096;
 const PAGES_PER_MB: u64 = 128;

@@ -11,7 +11,7 @@ use walbraid_wire::replication::{SlotOptions, Snapshot};
 use walbraid_wire::{ConnectOptions, Connection, Replication, Startup};
 
 use super::side::VerifySide;
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 /// The consumer's pause would expire during a longer wait.
 const LOCK_TIMEOUT_MS: u32 = 1_000;

@@ -7,7 +7,7 @@ use walbraid_schemas::Stop;
 
 use super::side::VerifySide;
 use super::snapshot;
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 pub(super) const NOTE: &str = "A transaction on the publisher may be waiting for a synchronous \
     standby, which makes its rows differ. Grant pg_read_all_stats to the publisher's role to rule \

@@ -17,11 +17,11 @@ use walbraid_subscriber::store::table_sync::count_requested;
 
 use super::OLD_STOP_MS;
 use crate::config::Config;
-use crate::copies::copy_progress::{CopyProgress, describe_state};
-use crate::copies::copy_targets::list;
-use crate::session::Session;
-use crate::startup::refusal;
-use crate::subscriber::out_of_sync;
+use crate::servers::copies::copy_progress::{CopyProgress, describe_state};
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::Session;
+use crate::servers::startup::refusal;
+use crate::servers::subscriber::out_of_sync;
 
 const POLL: Duration = Duration::from_millis(250);
 /// The last statements usually end soon after the last copy, so a few polls come sooner.

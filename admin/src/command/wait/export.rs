@@ -12,13 +12,13 @@ use walbraid_subscriber::store::lanes::reason::Reason;
 
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
-use crate::copies::copy_targets::{count, list};
-use crate::startup::refusal;
+use crate::servers::copies::copy_targets::{count, list};
+use crate::servers::startup::refusal;
+use crate::servers::subscriber::{out_of_sync, progress};
 use crate::stream::export::{
     describe_end, describe_marks, describe_stop, list_tables, require_state,
 };
 use crate::stream::stream_state::{find_notice, poll};
-use crate::subscriber::{out_of_sync, progress};
 
 const POLL: Duration = Duration::from_millis(20);
 const CREATION_POLL: Duration = Duration::from_millis(250);
@@ -227,6 +227,6 @@ impl<'a> ExportWait<'a> {
         }
         let message = format!("the export has not caught up with {} in time", self.lsn);
         let stop = Stop::new(StopKind::WaitTimedOut, message).detail(detail.join(" "));
-        crate::stream_slot::add_replay_lag(self.config, Some(self.lsn), stop).await
+        crate::servers::stream_slot::add_replay_lag(self.config, Some(self.lsn), stop).await
     }
 }

@@ -20,14 +20,14 @@ use walbraid_subscriber::store::streams::Stream;
 use super::copies::{self, CopyWait, PendingCopies};
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
-use crate::copies::copy_progress::CopyProgress;
 use crate::schema::ddl::running::RunningSchemaChange;
-use crate::session::{self, Session};
-use crate::startup::refusal::{self, PATIENCE};
+use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::session::{self, Session};
+use crate::servers::startup::refusal::{self, PATIENCE};
+use crate::servers::stream_slot;
+use crate::servers::subscriber::progress;
 use crate::stream::lifecycle::{self, StreamCommand};
 use crate::stream::stream_state::{SlotState, StreamAnswer, StreamState, WalTarget, find_notice};
-use crate::stream_slot;
-use crate::subscriber::progress;
 
 /// The pause between polls is a tenth of the time waited so far, within these bounds.
 const POLL_MIN: Duration = Duration::from_millis(4);

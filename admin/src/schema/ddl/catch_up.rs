@@ -14,9 +14,9 @@ use walbraid_subscriber::store::ddl_state;
 
 use crate::config::Config;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
+use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
-use crate::subscriber::progress::request_heartbeat;
 
 /// The first version of the subscriber's schema `walbraid` that can replicate DDL.
 pub(crate) const DDL_SCHEMA_VERSION: i32 = 5;

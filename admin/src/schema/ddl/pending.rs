@@ -23,12 +23,12 @@ use walbraid_subscriber::store::streams::{self, Stream};
 
 use super::catch_up::{catch_up, read_last_change};
 use crate::config::Config;
-use crate::copies::copy_progress::CopyProgress;
-use crate::copies::copy_targets::{count, list};
 use crate::schema::schema_diff::DifferenceWatcher;
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::copies::copy_targets::{count, list};
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::out_of_sync;
 use crate::stream::stream_state::{BacklogFinding, SlotState, poll_within};
-use crate::subscriber::out_of_sync;
 use crate::text::count_of;
 
 /// The advice that goes with pending work.

@@ -7,7 +7,7 @@ use walbraid_consumer::ddl::{DdlReport, read_reports};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::session::Session;
+use crate::servers::session::Session;
 use crate::text::time::rfc3339;
 
 /// The number of lines in the text form.

@@ -9,7 +9,7 @@ use walbraid_consumer::ddl::SESSION_PURPOSE;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::lanes::sessions::{self, IndexBuild, OpenTransaction};
 
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 /// An open transaction with schema changes.
 pub struct RunningSchemaChange(OpenTransaction);

@@ -15,13 +15,13 @@ use walbraid_schemas::{Stop, StopKind};
 use super::FINDINGS_MAX;
 use super::judgment::{DriftRules, ObjectDrift, ReportIndex};
 use crate::config::Config;
-use crate::copies::copy_progress::CopyProgress;
 use crate::schema::ddl::catch_up::read_last_change;
 use crate::schema::schema_diff::survey::SchemaSurvey;
 use crate::schema::schema_diff::{SchemaComparer, UncomparedObject};
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copy_progress::CopyProgress;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
-use crate::subscriber::progress::request_heartbeat;
 
 /// The `application_name` of the sessions.
 pub(super) const APPLICATION: &str = "walbraid drift";

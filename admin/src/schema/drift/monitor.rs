@@ -20,9 +20,9 @@ use super::comparison::{APPLICATION, DriftComparison, DriftSurvey, is_being_buil
 use super::{DRIFT_HINT, list_drifted};
 use crate::config::Config;
 use crate::schema::ddl::catch_up::read_last_change;
-use crate::session::{self, OrStop, Session};
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::stream_state::{StreamAnswer, StreamState, WalTarget};
-use crate::subscriber::progress::request_heartbeat;
 
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(150);
 const ROUND_TIME_MAX: Duration = Duration::from_secs(200);

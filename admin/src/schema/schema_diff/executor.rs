@@ -19,8 +19,8 @@ use super::translation::locate_object;
 use super::value_types::{has_reused_label, list_holders};
 use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
-use crate::session::OrStop;
-use crate::write_watch;
+use crate::servers::session::OrStop;
+use crate::servers::write_watch;
 
 /// Statements after which a transaction ends. Far more would overflow the server's lock table.
 const BATCH_STEPS: usize = 1000;
@@ -296,7 +296,7 @@ impl StepExecutor<'_> {
             .code()
             .map(|code| code.code().to_owned())
             .unwrap_or_default();
-        let mut stop = crate::session::stop("subscriber", &error.into());
+        let mut stop = crate::servers::session::stop("subscriber", &error.into());
         let hint = match code.as_str() {
             _ if is_value && step.on_empty_table.is_some() && !self.may_empty => {
                 "Add --allow-drop to empty the table and copy it again, or change the column \

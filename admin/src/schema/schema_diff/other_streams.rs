@@ -9,7 +9,7 @@ use walbraid_catalog::{CatalogSchema, ObjectKind};
 use walbraid_schemas::Stop;
 
 use super::SchemaComparer;
-use crate::publisher::script_records::RECORD_PATTERN;
+use crate::servers::publisher::script_records::RECORD_PATTERN;
 
 const IDENTITY_FACT: &str = "replica identity";
 

@@ -13,7 +13,7 @@ use walbraid_subscriber::store::streams;
 use super::sharing::SHARED_OWNER_REMEDY;
 use super::{SchemaComparer, SchemaComparison};
 use crate::config::Config;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// From PostgreSQL 16, only a membership with the SET option lets a role give objects away.
 const ROLES: &str = "

@@ -13,7 +13,7 @@ use walbraid_catalog::{
 };
 use walbraid_schemas::schema_map::OnPublisher;
 
-use crate::session::Session;
+use crate::servers::session::Session;
 
 const RELEASE_LOCKS: &str = "ROLLBACK TO SAVEPOINT printing";
 

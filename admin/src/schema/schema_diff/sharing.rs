@@ -14,7 +14,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::schema_maps;
 
 use crate::config::Config;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// The schemas in `$1` that hold more than extensions.
 const OCCUPIED_SCHEMAS: &str = "

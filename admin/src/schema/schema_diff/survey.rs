@@ -29,7 +29,7 @@ use super::sharing::SchemaHolder;
 use super::uncompared::ComparisonRemarks;
 use super::{ReductionRules, SchemaComparer, SchemaComparison, UncomparedObject};
 use crate::config::Config;
-use crate::session::OrStop;
+use crate::servers::session::OrStop;
 
 /// After this time, a survey follows each piece with a pause of a multiple of the piece's duration.
 /// That limits its share of both servers.

@@ -16,7 +16,7 @@ use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::{Stop, quote};
 
 use super::{SchemaComparer, SchemaComparison};
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// The fact that shows what an object in doubt depends on, if the servers disagree about that.
 const USED_OBJECTS: &str = "the list of used objects";

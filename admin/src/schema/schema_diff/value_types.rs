@@ -7,7 +7,7 @@ use walbraid_catalog::{CatalogSchema, ObjectId, ObjectKind};
 use walbraid_schemas::schema_map::SchemaMap;
 
 use super::translation::locate_object;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// The labels of enum `$1`, oldest first. Unlike a cast, this needs no privilege on the schema.
 const LABELS: &str = "

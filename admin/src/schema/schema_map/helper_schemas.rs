@@ -6,7 +6,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
 
 use super::warn;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 const OWNERS: &str = "SELECT nspname::text, pg_get_userbyid(nspowner)::text FROM pg_namespace";
 

@@ -20,11 +20,11 @@ use super::phase::{StoredStream, StreamEnding, StreamFact, StreamFacts, StreamPh
 use super::switch::UnfinishedSwitch;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::session::{self, OrStop, Session};
-use crate::startup::refusal::PATIENCE;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::subscriber::unknown_stream;
+use crate::servers::write_gate::read_closure;
 use crate::stream::pending_clone::{AwaitedClone, has_cloned_rows};
-use crate::subscriber::unknown_stream;
-use crate::write_gate::read_closure;
 
 const APPLICATION: &str = "walbraid";
 

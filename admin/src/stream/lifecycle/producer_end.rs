@@ -14,12 +14,12 @@ use super::facts::PhaseInquiry;
 use super::phase::StreamPhase;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::session::{self, Session};
-use crate::startup::refusal::PATIENCE;
+use crate::servers::session::{self, Session};
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::subscriber::fan_out;
+use crate::servers::write_gate::departure::DepartureMark;
+use crate::servers::write_gate::read_closure;
 use crate::stream::export::read_seal;
-use crate::subscriber::fan_out;
-use crate::write_gate::departure::DepartureMark;
-use crate::write_gate::read_closure;
 
 /// How long a cutover gets from dropping the slot to deleting the list of subscribers.
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(30);

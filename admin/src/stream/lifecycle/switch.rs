@@ -7,7 +7,7 @@ use walbraid_producer::source::slot;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::switches::{self, SwitchChoices, SwitchPhase};
 
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 use crate::text::shell_word;
 use crate::text::time::rfc3339;
 

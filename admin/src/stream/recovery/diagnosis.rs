@@ -20,9 +20,9 @@ use walbraid_subscriber::store::streams::Stream;
 
 use super::{APPLICATION, RecoveryAction, RestartPoint};
 use crate::config::Config;
-use crate::session::{self, OrStop, Session};
-use crate::startup::{resume, same_database};
-use crate::subscriber::fan_out;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::{resume, same_database};
+use crate::servers::subscriber::fan_out;
 
 /// How long a running producer may take to write a heartbeat, or to fail at it.
 const PRODUCER_PATIENCE: Duration = Duration::from_secs(60);

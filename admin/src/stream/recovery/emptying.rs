@@ -10,7 +10,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 
 use super::RecoveryAction;
 use crate::config::Config;
-use crate::copies::copy_targets;
+use crate::servers::copies::copy_targets;
 use crate::text::{append_sentence, shell_word};
 
 /// The hint for a topic that a new stream needs, and that holds another stream's records.

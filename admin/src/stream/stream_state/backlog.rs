@@ -17,11 +17,11 @@ use walbraid_subscriber::store::streams::Stream;
 use super::slot::POLL;
 use super::{SlotState, StreamAnswer, StreamState, poll_within};
 use crate::config::Config;
-use crate::session::{OrStop, Session};
-use crate::startup::refusal::PATIENCE;
-use crate::startup::resume;
-use crate::subscriber::fan_out;
-use crate::subscriber::progress::request_heartbeat;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::startup::resume;
+use crate::servers::subscriber::fan_out;
+use crate::servers::subscriber::progress::request_heartbeat;
 
 /// A place that holds, or may hold, unapplied transactions.
 #[derive(Clone, Debug)]

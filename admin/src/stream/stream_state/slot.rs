@@ -10,9 +10,9 @@ use walbraid_schemas::{Lsn, Stop};
 
 use super::{BacklogFinding, poll_within};
 use crate::config::Config;
-use crate::publisher::capture::slot_has_schema_changes;
-use crate::session::{OrStop, Session};
-use crate::startup::refusal::PATIENCE;
+use crate::servers::publisher::capture::slot_has_schema_changes;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::startup::refusal::PATIENCE;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
 

@@ -10,10 +10,10 @@ use std::future::Future;
 use std::time::Duration;
 
 use walbraid_admin::config::Config;
-use walbraid_admin::publisher::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
 use walbraid_admin::schema::ddl::pending::await_schema_changes;
-use walbraid_admin::session::{self, OrStop, Session};
-use walbraid_admin::subscriber::tables;
+use walbraid_admin::servers::publisher::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
+use walbraid_admin::servers::session::{self, OrStop, Session};
+use walbraid_admin::servers::subscriber::tables;
 use walbraid_producer::source::publication;
 use walbraid_producer::{PRODUCER_APPLICATION_NAME, capture_status};
 use walbraid_schemas::{Stop, StopKind};

@@ -43,9 +43,12 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "text < config shell signals < options < operator < session < published write_gate \
-         < copies script startup subscriber < extensions stream_slot write_watch < publisher \
-         < stream < schema < command",
+        "text < config shell signals < options < operator < servers < stream < schema < command",
+    ),
+    (
+        "admin/src/servers",
+        "session < published write_gate < copies script startup subscriber \
+         < extensions stream_slot write_watch < publisher",
     ),
     (
         "admin/src/stream",

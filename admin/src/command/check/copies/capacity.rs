@@ -10,9 +10,9 @@ use walbraid_schemas::finding::Finding;
 
 use super::APPLICATION;
 use crate::config::Config;
-use crate::copies::copy_targets;
-use crate::published::locate_tables;
-use crate::session;
+use crate::servers::copies::copy_targets;
+use crate::servers::published::locate_tables;
+use crate::servers::session;
 use crate::stream::export::list_tables;
 use crate::text::warnings::unchecked;
 

@@ -8,10 +8,10 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::quote::identifier;
 
 use crate::command::cutover::obstacle::CutoverObstacle;
-use crate::copies::copy_targets::list;
 use crate::options::diagnosis::ObstacleKind;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::session::{OrStop, Session};
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::{OrStop, Session};
 
 /// From this version, a generated column of a replica identity must be published.
 const STRICT_MAJOR: u32 = 18;

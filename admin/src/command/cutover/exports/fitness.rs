@@ -14,15 +14,15 @@ use crate::command::check::access::rehearse_kafka;
 use crate::command::cutover::reverse::publication::{ASK_ADMINISTRATOR, ReversePublication};
 use crate::command::cutover::{APPLICATION, CutoverProcedure};
 use crate::config::Config;
-use crate::copies::copy_targets::{list, require_readable};
-use crate::publisher::capture::{self, CaptureDefect};
-use crate::publisher::whole_rows::WholeRowRule;
-use crate::session::{self, OrStop, Session};
-use crate::startup::same_database;
+use crate::servers::copies::copy_targets::{list, require_readable};
+use crate::servers::publisher::capture::{self, CaptureDefect};
+use crate::servers::publisher::whole_rows::WholeRowRule;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::startup::same_database;
+use crate::servers::stream_slot;
+use crate::servers::subscriber::fan_out;
 use crate::stream::export::{describe_end, require_export, require_state, roster_id};
 use crate::stream::recovery::emptying::advise_reuse;
-use crate::stream_slot;
-use crate::subscriber::fan_out;
 use crate::text::append_sentence;
 
 /// The conversion to JSON lets this run on PostgreSQL 14, which has no filters.

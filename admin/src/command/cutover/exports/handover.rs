@@ -10,10 +10,10 @@ use crate::command::cutover::writes::LateWrites;
 use crate::command::wait::export::ExportWait;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::session::Session;
+use crate::servers::session::Session;
+use crate::servers::subscriber::out_of_sync;
+use crate::servers::subscriber::progress::request_heartbeat;
 use crate::stream::export::{read_seal, read_status, require_export, require_state};
-use crate::subscriber::out_of_sync;
-use crate::subscriber::progress::request_heartbeat;
 
 const LATE_WRITES: &str = "the old server may have taken writes after the switch, which were \
     exported although the new server lacks them";

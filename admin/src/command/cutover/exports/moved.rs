@@ -13,7 +13,7 @@ use crate::command::setup::reversal;
 use crate::command::teardown::report::TeardownReport;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
-use crate::session::{self, Session};
+use crate::servers::session::{self, Session};
 use crate::stream::export::read_seal;
 
 impl ExportMove {

@@ -5,10 +5,10 @@ use walbraid_schemas::quote::identifier;
 
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::write_gate::{DatabaseLogin, OtherSession, WriteGate};
+use crate::servers::copies::copy_targets::list;
+use crate::servers::write_gate::{DatabaseLogin, OtherSession, WriteGate};
 
 const ONLY_READ_ONLY: &str = "warning   the closed publisher will only be read-only by default. A \
     driver that sends BEGIN READ WRITE, such as Go's lib/pq, can still write there. To prevent \

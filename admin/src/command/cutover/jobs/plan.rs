@@ -3,8 +3,8 @@
 use walbraid_schemas::quote::identifier;
 
 use crate::command::cutover::obstacle::{CutoverObstacle, describe_refusal};
-use crate::extensions::jobs::{JobTable, ScheduledJob};
 use crate::options::diagnosis::ObstacleKind;
+use crate::servers::extensions::jobs::{JobTable, ScheduledJob};
 
 const GRANT_HINT: &str = "On both servers, give that role BYPASSRLS, USAGE on schema cron and \
     UPDATE (active) on cron.job. Or move the jobs yourself, and accept this.";
@@ -120,7 +120,7 @@ impl JobPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::extensions::jobs::JobDefinition;
+    use crate::servers::extensions::jobs::JobDefinition;
 
     /// Each job is "ROLE NAME COMMAND STATE".
     fn parse_jobs(text: &str) -> JobTable {

@@ -7,14 +7,14 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::command::init::request::SqlRequest;
 use crate::command::init::{publication, reverse};
 use crate::config::Config;
-use crate::copies::copy_targets::{self, list};
-use crate::extensions::access::CALLABLE_DEFINER;
-use crate::publisher::capture::CaptureDefect;
-use crate::publisher::identity_changes::SCHEMA_CHANGES;
-use crate::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
-use crate::publisher::{capture, keyless};
-use crate::script::locks;
-use crate::session::{OrStop, Session};
+use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::extensions::access::CALLABLE_DEFINER;
+use crate::servers::publisher::capture::CaptureDefect;
+use crate::servers::publisher::identity_changes::SCHEMA_CHANGES;
+use crate::servers::publisher::scope::{PublishedScope, REVERSE_SCHEMA};
+use crate::servers::publisher::{capture, keyless};
+use crate::servers::script::locks;
+use crate::servers::session::{OrStop, Session};
 
 pub(in crate::command::cutover) const ASK_ADMINISTRATOR: &str = "Have each server's administrator run the \
     output of `walbraid init --goal migration --print-sql SERVER`, for the publisher and the \

@@ -10,8 +10,8 @@ use crate::command::teardown::{self, OnLoss};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
+use crate::servers::subscriber::fan_out;
 use crate::stream::export::roster_id;
-use crate::subscriber::fan_out;
 
 /// How long the stream's consumers and exporters get to exit. Kafka lists a killed one for 10 s.
 const EXIT_PATIENCE: Duration = Duration::from_secs(20);

@@ -26,18 +26,18 @@ use crate::command::init::reverse;
 use crate::command::setup::reversal;
 use crate::command::teardown::report::TeardownReport;
 use crate::config::Config;
-use crate::copies::copy_targets::{self, list};
 use crate::operator::Operator;
 use crate::options::TeardownArgs;
 use crate::options::diagnosis::{CutoverArgs, ObstacleKind};
-use crate::publisher::scope::PublishedScope;
 use crate::schema::writers;
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copy_targets::{self, list};
+use crate::servers::publisher::scope::PublishedScope;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::tables;
+use crate::servers::subscriber::{self, SetUp};
+use crate::servers::{stream_slot, write_watch};
 use crate::stream::export::{read_seal, read_status};
 use crate::stream::recovery::emptying::advise_reuse;
-use crate::subscriber::tables;
-use crate::subscriber::{self, SetUp};
-use crate::{stream_slot, write_watch};
 
 const APPLICATION: &str = "walbraid cutover";
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use walbraid_schemas::Stop;
 
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// The roles in `$1` are walbraid's, like those that have the record of `init`. Some providers
 /// have a group for administrators that no attribute gives away.

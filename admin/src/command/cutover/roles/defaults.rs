@@ -9,7 +9,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::{RemedyStep, RoleDifference};
 use crate::config::Config;
-use crate::session;
+use crate::servers::session;
 
 /// It runs under the database's own search path.
 const DEFAULTS: &str = "

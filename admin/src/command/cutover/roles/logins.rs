@@ -7,8 +7,8 @@ use walbraid_schemas::Stop;
 use super::comparison::RoleComparison;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::{OrStop, Session};
-use crate::write_gate::{GateState, OTHER_SESSIONS};
+use crate::servers::session::{OrStop, Session};
+use crate::servers::write_gate::{GateState, OTHER_SESSIONS};
 
 /// Only a monitor or a read-only role needs the search for a table that it may change. A superuser
 /// may change all tables, so it must own one. Tables in the schemas `$1` do not count. Reopening

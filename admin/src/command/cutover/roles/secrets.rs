@@ -7,10 +7,10 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::quote::identifier;
 
 use crate::command::cutover::obstacle::CutoverObstacle;
-use crate::copies::copy_targets::list;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::{OrStop, Session};
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::{OrStop, Session};
 
 const DIGESTS: &str = "SELECT rolname::text, sha256(convert_to(rolpassword, 'UTF8')) AS digest
     FROM pg_authid WHERE rolname = ANY ($1::text[])";

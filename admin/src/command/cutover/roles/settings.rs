@@ -7,7 +7,7 @@ use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 
 use super::{RemedyStep, RoleDifference};
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// The settings of the database, which is called `$1` on the subscriber, and of the roles `$2`. An
 /// application's own setting can be a secret, so its value is not shown. A list such as

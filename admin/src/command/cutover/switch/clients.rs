@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 
-use crate::copies::copy_targets::list;
 use crate::operator::Operator;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::Session;
+use crate::servers::write_gate::OTHER_SESSIONS;
 use crate::text::{count_of, printable};
-use crate::write_gate::OTHER_SESSIONS;
 
 const SESSIONS: &str = "
 SELECT pid, pg_get_userbyid(a.usesysid)::text AS role, application_name,

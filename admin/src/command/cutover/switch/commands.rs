@@ -10,7 +10,7 @@ use super::progress::{ClientLocation, SwitchProgress};
 use crate::config::{ClientCommand, Config, TARGET_VARIABLES};
 use crate::operator::Operator;
 use crate::options::promotion::PromoteArgs;
-use crate::session::{self, Session};
+use crate::servers::session::{self, Session};
 use crate::shell::ShellProcess;
 
 /// How often a command is tried while the clients wait for it.

@@ -17,8 +17,8 @@ use crate::command::cutover::reverse::{self, ReverseStream};
 use crate::command::cutover::{APPLICATION, is_clear, readers, writes};
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
-use crate::write_gate::{self, WriteGate};
-use crate::{session, write_watch};
+use crate::servers::write_gate::{self, WriteGate};
+use crate::servers::{session, write_watch};
 
 impl SwitchProcedure<'_> {
     /// The attempt's reverse stream. This command's options do not count.

@@ -26,10 +26,10 @@ use crate::command::cutover::obstacle::{CutoverObstacle, add_new};
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::SqlServer;
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
+use crate::servers::write_gate::{OPENED_SUBSCRIBER, WriteGate};
 use crate::signals::Interrupts;
 use crate::text::append_sentence;
-use crate::write_gate::{OPENED_SUBSCRIBER, WriteGate};
 
 /// How long the clients wait for the subscriber to record that they go back.
 const ABANDON_LIMIT: Duration = Duration::from_millis(500);

@@ -22,11 +22,11 @@ use crate::command::cutover::{CutoverProcedure, PreparationMode, gate};
 use crate::operator::{Operator, ProgressDisplay};
 use crate::options::SqlServer;
 use crate::options::diagnosis::ObstacleKind;
-use crate::published::{ForeignSchemas, describe_search_path};
-use crate::publisher::scope::PublishedScope;
-use crate::session::{OrStop, Session};
+use crate::servers::published::{ForeignSchemas, describe_search_path};
+use crate::servers::publisher::scope::PublishedScope;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::write_gate::WriteGate;
 use crate::stream::lifecycle::{self, StreamCommand};
-use crate::write_gate::WriteGate;
 
 /// The first drains before the pause aim at this duration. Later ones may take half the limit.
 const DRAIN_TARGET: Duration = Duration::from_millis(250);
@@ -254,7 +254,7 @@ impl<'a> CutoverProcedure<'a> {
         );
         let hint = "Try again under less load, or raise the limit.";
         let stop = Stop::new(StopKind::WaitTimedOut, message).hint(hint);
-        Err(crate::stream_slot::add_replay_lag(self.config, None, stop).await)
+        Err(crate::servers::stream_slot::add_replay_lag(self.config, None, stop).await)
     }
 
     pub(super) fn sessions(&self) -> (&Session, &Session) {

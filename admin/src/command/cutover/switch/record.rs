@@ -15,7 +15,7 @@ use super::commands::SwitchTarget;
 use crate::command::cutover::APPLICATION;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::session::{self, Session};
+use crate::servers::session::{self, Session};
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 
 /// How long one try of a step may take.

@@ -6,9 +6,9 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_schemas::Stop;
 
-use crate::copies::copy_targets::list;
 use crate::operator::Operator;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::Session;
 
 /// The application's types, apart from arrays, tables' row types and the internal types of indexes.
 const TYPES: &str = "

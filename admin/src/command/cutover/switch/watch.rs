@@ -7,8 +7,8 @@ use walbraid_subscriber::store::write_watches;
 use crate::command::cutover::CutoverProcedure;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::options::diagnosis::ObstacleKind;
-use crate::session::OrStop;
-use crate::write_watch::slot;
+use crate::servers::session::OrStop;
+use crate::servers::write_watch::slot;
 
 const WAL_LIMIT: &str = "SELECT current_setting('max_slot_wal_keep_size') = '-1' AS is_unlimited";
 

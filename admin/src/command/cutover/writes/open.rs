@@ -12,7 +12,7 @@ use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_subscriber::inspect::Published;
 
 use crate::config::Config;
-use crate::session::Session;
+use crate::servers::session::Session;
 use crate::stream::stream_state::poll_within;
 
 const POLL: Duration = Duration::from_millis(10);

@@ -15,8 +15,8 @@ use walbraid_schemas::{LinkKind, Lsn, Stop, StopKind, quote};
 use walbraid_subscriber::database::extensions::list_scheduler_tables;
 
 use crate::config::Config;
-use crate::session::{OrStop, Session};
-use crate::startup::refusal::PATIENCE;
+use crate::servers::session::{OrStop, Session};
+use crate::servers::startup::refusal::PATIENCE;
 
 const POLL: Duration = Duration::from_millis(2);
 

@@ -8,9 +8,9 @@ use super::GrantScript;
 use super::roles::TEMP_FILE_LIMIT;
 use crate::command::init::undo::{select_publisher_scripts, undo_inherited_scripts};
 use crate::config::Config;
-use crate::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
-use crate::publisher::inheritance;
-use crate::script::{attempt, do_block};
+use crate::servers::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::servers::publisher::inheritance;
+use crate::servers::script::{attempt, do_block};
 
 /// The clone may still name the publisher's synchronous standbys, which `setup` reports.
 pub(super) const COMMIT_LOCALLY: &str = "SET synchronous_commit = local;\n";

@@ -3,9 +3,9 @@
 use walbraid_subscriber::store::streams;
 
 use super::GrantScript;
-use crate::extensions::access::ExtensionAccess;
 use crate::options::SqlServer;
-use crate::script::{PIN_SEARCH_PATH, attempt, do_block};
+use crate::servers::extensions::access::ExtensionAccess;
+use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block};
 
 impl GrantScript<'_> {
     pub(super) fn allow_extension_tables(&mut self, server: SqlServer) {

@@ -4,8 +4,8 @@ use walbraid_schemas::quote::{identifier, literal};
 
 use super::GrantScript;
 use crate::command::init::script::list;
-use crate::script::locks::{self, TableLock};
-use crate::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
+use crate::servers::script::locks::{self, TableLock};
+use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block, text_array};
 
 const GRANT_DIFFERS: &str = "cutover reports this as a difference, unless the publisher has the \
     same grant. If the role owns the database or schema there, make it the owner here too, and \

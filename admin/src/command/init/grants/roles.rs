@@ -6,7 +6,7 @@ use walbraid_schemas::quote::{identifier, literal};
 use super::GrantScript;
 use crate::command::init::script::FROM_15;
 use crate::command::init::undo::select_subscriber_roles;
-use crate::script::{attempt, do_block, text_array};
+use crate::servers::script::{attempt, do_block, text_array};
 
 /// The role that holds the privileges on the replication origin functions in a migration.
 const ORIGINS_ROLE: &str = "walbraid_origins";

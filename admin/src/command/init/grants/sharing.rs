@@ -9,7 +9,7 @@ use walbraid_subscriber::store::schema_maps::build_if_foreign_target;
 
 use super::GrantScript;
 use crate::command::init::undo::select_subscriber_roles;
-use crate::script::{PIN_SEARCH_PATH, attempt, do_block, locks, text_array};
+use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block, locks, text_array};
 
 /// The longest name that PostgreSQL keeps whole.
 const NAME_BYTES_MAX: usize = 63;

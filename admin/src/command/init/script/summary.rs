@@ -6,14 +6,14 @@
 use crate::command::init::grants::name_state_role;
 use crate::command::init::request::SqlRequest;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
-use crate::extensions::access::SETUP_SCHEMA;
 use crate::options::SqlServer;
-use crate::publisher::inheritance::CLONE_SCHEMA;
-use crate::publisher::keyless;
-use crate::publisher::scope::REVERSE_SCHEMA;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::extensions::access::SETUP_SCHEMA;
+use crate::servers::publisher::inheritance::CLONE_SCHEMA;
+use crate::servers::publisher::keyless;
+use crate::servers::publisher::scope::REVERSE_SCHEMA;
+use crate::servers::write_gate::step::GATE_SCHEMA;
 use crate::text::printable;
-use crate::write_gate::step::GATE_SCHEMA;
 
 /// The changes of one server's script, each as a noun phrase.
 pub(in crate::command::init) struct ScriptSummary {

@@ -7,8 +7,8 @@
 use crate::config::Config;
 use crate::config::draft::name_moved;
 use crate::options::SqlServer;
-use crate::publisher::capture::SLOTS_OF_DATABASE;
-use crate::script::text_array;
+use crate::servers::publisher::capture::SLOTS_OF_DATABASE;
+use crate::servers::script::text_array;
 
 /// The names under which a stream's export can outlive it on one server.
 pub(super) struct RemainingExport {

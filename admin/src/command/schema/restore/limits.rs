@@ -12,7 +12,7 @@ use walbraid_schemas::schema_map::OnPublisher;
 
 use crate::config::Config;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 const TRUSTED_ROLES: &str =
     "SELECT quote_ident(rolname), rolsuper OR rolname = ANY ($1::text[]) FROM pg_roles";

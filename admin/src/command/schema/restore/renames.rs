@@ -15,8 +15,8 @@ use walbraid_subscriber::store::streams::Stream;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::session;
-use crate::subscriber::out_of_sync;
+use crate::servers::session;
+use crate::servers::subscriber::out_of_sync;
 
 /// Every relation, with the root of its partition tree or else itself. For a table that is no
 /// inheritance child, also its columns.

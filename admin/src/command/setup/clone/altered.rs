@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::{Inventory, Member};
 
-use crate::session::Session;
+use crate::servers::session::Session;
 
 const STORAGE: &str = "
 SELECT oid, relfilenode, xmin::text::oid,

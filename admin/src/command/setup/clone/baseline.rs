@@ -7,7 +7,7 @@ use walbraid_schemas::inventory::{Inventory, Member};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;
-use crate::session::OrStop;
+use crate::servers::session::OrStop;
 
 /// Reads the baseline of a clone that ends at `lsn`. `present` is the publisher's inventory.
 pub(super) async fn read_baseline(

@@ -20,16 +20,16 @@ use self::collations::ChangedCollation;
 use self::leftovers::CloneLeftover;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
-use crate::publisher::inheritance::{
+use crate::servers::publisher::capture::{INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
+use crate::servers::publisher::inheritance::{
     CALLABLE_REMOVAL, OWN_SLOTS, REMOVAL_FUNCTION, drop_publications,
 };
-use crate::publisher::whole_rows::WholeRowRule;
-use crate::script::do_block;
-use crate::session::Session;
-use crate::startup::same_database;
+use crate::servers::publisher::whole_rows::WholeRowRule;
+use crate::servers::script::do_block;
+use crate::servers::session::Session;
+use crate::servers::startup::same_database;
+use crate::servers::subscriber::fan_out::COPY_HINT;
 use crate::stream::pending_clone::DatabaseIdentity;
-use crate::subscriber::fan_out::COPY_HINT;
 
 /// A role without `pg_read_all_stats` sees a standby's row, but not its state.
 const SERVER: &str = "

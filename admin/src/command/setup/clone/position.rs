@@ -20,8 +20,8 @@ use self::decision::{PositionFacts, TimelineHistory};
 use self::guard::{CommitMismatch, XidStatus};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::session::{self, Session};
-use crate::subscriber::progress;
+use crate::servers::session::{self, Session};
+use crate::servers::subscriber::progress;
 use crate::text::printable;
 
 const SLOT_POLL_MS: u64 = 100;

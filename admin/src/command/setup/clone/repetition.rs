@@ -9,7 +9,7 @@ use walbraid_subscriber::store::schema::{self, VERSION};
 
 use crate::command::setup::SetupRun;
 use crate::operator::Operator;
-use crate::subscriber::fan_out::{self, COPY_HINT};
+use crate::servers::subscriber::fan_out::{self, COPY_HINT};
 
 impl SetupRun<'_> {
     /// Checks `--from-clone` on a database whose stream is ready.

@@ -8,9 +8,9 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::clones;
 
 use crate::command::setup::{SetupProgress, SetupRun};
-use crate::copies::copy_targets;
+use crate::servers::copies::copy_targets;
+use crate::servers::subscriber::{fan_out, unknown_stream};
 use crate::stream::pending_clone;
-use crate::subscriber::{fan_out, unknown_stream};
 
 impl SetupRun<'_> {
     /// Fails if a clone would join a stream, or if its rows would be copied again. `is_announced`

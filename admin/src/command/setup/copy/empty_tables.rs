@@ -14,10 +14,10 @@ use walbraid_subscriber::out_of_sync::Mark;
 use walbraid_subscriber::store::marks;
 
 use crate::config::Config;
-use crate::copies::copied::count_rows;
-use crate::copies::copy_targets::{self, count, list};
-use crate::published::locate_table;
-use crate::session::{self, OrStop, Session};
+use crate::servers::copies::copied::count_rows;
+use crate::servers::copies::copy_targets::{self, count, list};
+use crate::servers::published::locate_table;
+use crate::servers::session::{self, OrStop, Session};
 
 const REASON: &str = "the --copy command left it empty, but the publisher had rows";
 

@@ -15,8 +15,8 @@ use walbraid_wire::ConnectOptions;
 
 use super::archive::{self, ArchiveEntry, ObjectAddress};
 use crate::config::Config;
-use crate::copies::copy_targets::list;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::Session;
 
 const ARGUMENTS: [&str; 12] = [
     "--schema-only",

@@ -10,7 +10,7 @@ use walbraid_schemas::schema_map::OnPublisher;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::schema::schema_diff::SchemaComparer;
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// Each statement that can restrict an object: a key that is the same on both servers, whether the
 /// publisher needs it, and whether it would have an effect. Only older versions quote `json`.

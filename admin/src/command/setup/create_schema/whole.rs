@@ -17,11 +17,11 @@ use walbraid_schemas::inventory::TableName;
 
 use super::archive::ObjectAddress;
 use crate::config::Config;
-use crate::copies::copy_targets::list;
 use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
     UntranslatedObject,
 };
+use crate::servers::copies::copy_targets::list;
 
 /// Plans after which the remaining differences are left to `schema apply`.
 const ROUNDS_MAX: usize = 4;

@@ -18,9 +18,9 @@ use walbraid_schemas::Lsn;
 use super::{ReaderBacklog, RetentionReport, TopicReader};
 use crate::command::status::report::StreamReport;
 use crate::command::status::silence::measure_age;
-use crate::startup::refusal::PATIENCE;
+use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::subscriber::fan_out;
 use crate::stream::export::ROSTER_ID_PREFIX;
-use crate::subscriber::fan_out;
 
 /// A reader that has passed so recent a commit counts as caught up, which saves the search.
 const RECENT_COMMIT_AGE: Duration = Duration::from_secs(5);

@@ -14,7 +14,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 
-use crate::session::{OrStop, Session};
+use crate::servers::session::{OrStop, Session};
 
 /// The catalogs may have no statistics, and only hash joins are then certain to take linear time.
 const BEGIN: &str = "BEGIN READ ONLY; SET LOCAL enable_nestloop = off; SET LOCAL work_mem = '16MB'";

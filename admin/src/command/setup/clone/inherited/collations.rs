@@ -7,8 +7,8 @@ use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::identifier;
 
-use crate::copies::copy_targets::list;
-use crate::session::Session;
+use crate::servers::copies::copy_targets::list;
+use crate::servers::session::Session;
 
 const CHANGED_COLLATIONS: &str = include_str!("collations.sql");
 

@@ -4,8 +4,8 @@ use walbraid_schemas::quote::{identifier, literal};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::collations::ChangedCollation;
-use crate::publisher::inheritance;
-use crate::script::do_block;
+use crate::servers::publisher::inheritance;
+use crate::servers::script::do_block;
 use crate::text::{count_of, printable};
 
 /// The error names this many leftovers. The script has all.

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use walbraid_producer::join::NearbyCommit;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// Each ID gets the epoch that puts it nearest to the clone's newest one. `pg_xact_status` fails
 /// for IDs in the future, and returns NULL for those that are too old.

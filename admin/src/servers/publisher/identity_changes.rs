@@ -1,0 +1,39 @@
+//! The SQL that finds the published tables, and that changes their replica identities.
+
+use crate::servers::script::locks::{self, TableLock};
+use crate::servers::script::{mark_fixed_part, text_array};
+
+/// The subject of a lock wait while a block creates a publication or installs the capture.
+pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
+
+/// Selects the tables whose updates or deletes these publications publish, as rows of `published`.
+pub(super) fn select_published(publications: &[String]) -> String {
+    format!(
+        "
+    SELECT leaf, nullif(c.oid, leaf), to_jsonb(p) || jsonb_build_object('columns', (
+        SELECT to_jsonb(r) -> 'prattrs' FROM pg_publication_rel r
+        WHERE (prrelid, prpubid) = (c.oid, p.oid)))
+    FROM pg_publication p JOIN pg_publication_tables USING (pubname), LATERAL (
+        SELECT oid FROM pg_class WHERE relname = tablename
+            AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = schemaname)
+        OFFSET 0) c, LATERAL (
+        SELECT c.oid UNION SELECT relid FROM pg_partition_tree(c.oid) WHERE isleaf) tree (leaf)
+    WHERE pubname = ANY ({}) AND (pubupdate OR pubdelete)",
+        text_array(publications)
+    )
+}
+
+/// Selects the tables that may have a record of their former identity, as rows of `published`.
+pub(super) const COMMENTED_TABLES: &str = "SELECT typrelid, NULL::oid, NULL::jsonb FROM pg_type t
+    JOIN pg_description ON (classoid, objoid) = (t.tableoid, t.oid) WHERE typrelid <> 0";
+
+/// A block that changes the tables in the variable `pending`. Each of its elements has a table's
+/// OID, its name, the statements, and a notice.
+pub(super) fn change_pending() -> String {
+    mark_fixed_part(&locks::change_tables(
+        "SELECT (one ->> 0)::oid, one ->> 1, one FROM jsonb_array_elements(pending) one",
+        TableLock::Exclusive,
+        "EXECUTE next_table.change ->> 2;
+        RAISE NOTICE '%', next_table.change ->> 3;",
+    ))
+}
