@@ -12,10 +12,7 @@
 pub mod command;
 pub mod config;
 pub mod operator;
-pub mod options;
 pub mod schema;
 pub mod servers;
-mod shell;
-pub mod signals;
 pub mod stream;
 pub mod text;

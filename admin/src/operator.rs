@@ -3,6 +3,10 @@
 //! A procedure that changes a server reports each step as it ends, so that an interrupted run has
 //! said what it did. Final results are return values.
 
+pub mod options;
+pub(crate) mod shell;
+pub mod signals;
+
 use futures_util::future::BoxFuture;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -15,9 +15,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use walbraid_admin::options::init::InitArgs;
-use walbraid_admin::options::promotion::{PromoteArgs, parse_target};
-use walbraid_admin::options::{
+use walbraid_admin::operator::options::init::InitArgs;
+use walbraid_admin::operator::options::promotion::{PromoteArgs, parse_target};
+use walbraid_admin::operator::options::{
     ResyncArgs, SetupArgs, TeardownArgs, at_most, diagnosis, number, seconds,
 };
 use walbraid_reader::log::release::ApplyLimit;

@@ -39,9 +39,9 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use walbraid_admin::command::{teardown, wait};
 use walbraid_admin::config::{self, Config};
-use walbraid_admin::options::SetupArgs;
+use walbraid_admin::operator::options::SetupArgs;
+use walbraid_admin::operator::signals::Interrupts;
 use walbraid_admin::servers::session::{self, OrStop};
-use walbraid_admin::signals::Interrupts;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::{DemoArgs, DemoPart};

@@ -94,10 +94,12 @@ TABLE: dict[str, tuple[str, ...]] = {
     **_map_modules("admin/src", {
         "config": "first_steps refused_input fault:settings",
         "operator": "advice commands",
+        "text": "reports tutorials/terminal",
+    }),
+    **_map_modules("admin/src/operator", {
         "options": "first_steps refused_input compatibility:interface.rs",
         "shell": "copy switch_commands",
         "signals": "copy switch_commands",
-        "text": "reports tutorials/terminal",
     }),
     **_map_modules("admin/src/servers", {
         "copies": "copy_commands copy shared_tables table_sync/refusals",

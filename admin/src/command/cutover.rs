@@ -50,7 +50,7 @@ use crate::command::verify::{self, UnequalTable};
 use crate::command::wait;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
+use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::schema::ddl::pending::PendingProbe;
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::SchemaComparer;

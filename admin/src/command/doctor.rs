@@ -22,7 +22,7 @@ use walbraid_wire::{ConnectOptions, Environment, STANDBY_SERVER};
 
 use self::server::ServerReport;
 use crate::config::Config;
-use crate::options::diagnosis::DoctorArgs;
+use crate::operator::options::diagnosis::DoctorArgs;
 use crate::servers::stream_slot;
 
 /// How long one server may take, so that a monitoring check always ends.

@@ -34,7 +34,7 @@ use crate::command::cutover::materialized_views::{self, ViewList};
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::promotion::PromoteArgs;
+use crate::operator::options::promotion::PromoteArgs;
 use crate::servers::published::describe_search_path;
 use crate::servers::startup::refusal::PATIENCE;
 use crate::servers::subscriber::statistics;

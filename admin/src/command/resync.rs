@@ -13,8 +13,8 @@ use walbraid_subscriber::store::streams::{Stream, StreamEnd};
 
 use crate::command::schema::restore::{self, SchemaRestorer};
 use crate::config::Config;
+use crate::operator::options::ResyncArgs;
 use crate::operator::{Operator, confirm};
-use crate::options::ResyncArgs;
 use crate::schema::writers::{self, SharedTable};
 use crate::servers::copies::copy_targets::{self, count, list};
 use crate::servers::published::{explain_publisher_name, locate_tables};

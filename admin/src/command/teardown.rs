@@ -42,7 +42,7 @@ use self::report::{NO_DELETION, TeardownReport};
 use self::shared::StreamSharing;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::{TeardownArgs, TeardownCause};
+use crate::operator::options::{TeardownArgs, TeardownCause};
 use crate::servers::extensions::jobs;
 use crate::servers::published;
 use crate::servers::session::{self, OrStop, Session};

@@ -30,8 +30,8 @@ use self::outcome::{VerifyOutcome, VerifyStatus};
 use self::plan::ComparisonPlan;
 use crate::command::verify::outcome::VerifyReport;
 use crate::config::Config;
+use crate::operator::options::diagnosis::VerifyArgs;
 use crate::operator::{Operator, confirm};
-use crate::options::diagnosis::VerifyArgs;
 use crate::servers::subscriber::delay;
 use crate::stream::lifecycle::{self, StreamCommand};
 

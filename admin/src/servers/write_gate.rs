@@ -25,8 +25,8 @@ pub(crate) use self::logins::{DatabaseLogin, LoginChange};
 pub(crate) use self::sessions::{OTHER_SESSIONS, OtherSession};
 use self::step::{GATE_FUNCTION, GATE_SCHEMA, GateStep, LOCK};
 use crate::config::Config;
-use crate::options::SqlServer;
-use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
+use crate::operator::options::SqlServer;
+use crate::operator::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::servers::session::{self, OrStop, Session};
 use crate::text::printable;
 

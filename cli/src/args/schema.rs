@@ -1,7 +1,7 @@
 //! Options of `schema`.
 
 use clap::{Args, Subcommand};
-use walbraid_admin::options::SchemaApplyArgs;
+use walbraid_admin::operator::options::SchemaApplyArgs;
 
 /// The subcommands of `schema`.
 #[derive(Debug, Subcommand)]

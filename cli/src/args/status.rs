@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
-use walbraid_admin::options::seconds;
+use walbraid_admin::operator::options::seconds;
 
 /// Options of `status`.
 #[derive(Debug, Args)]

@@ -1,8 +1,8 @@
 //! Options of `tail`.
 
 use clap::{Args, ValueEnum};
-use walbraid_admin::options::number;
-use walbraid_admin::options::promotion::parse_target;
+use walbraid_admin::operator::options::number;
+use walbraid_admin::operator::options::promotion::parse_target;
 use walbraid_admin::text::time::parse_time_us;
 use walbraid_reader::config::Pattern;
 use walbraid_reader::log::release::ApplyLimit;

@@ -7,7 +7,7 @@ use walbraid_admin::command::cutover::switch::progress::{ClientLocation, SwitchP
 use walbraid_admin::command::cutover::switch::switch_clients;
 use walbraid_admin::command::verify::outcome::VerifyReport;
 use walbraid_admin::config::{Config, StreamServers};
-use walbraid_admin::options::diagnosis::{CutoverArgs, VerifyArgs};
+use walbraid_admin::operator::options::diagnosis::{CutoverArgs, VerifyArgs};
 use walbraid_schemas::Stop;
 
 use crate::command::verify;

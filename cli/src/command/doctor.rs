@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use walbraid_admin::command::doctor::finding::FindingLevel;
 use walbraid_admin::command::doctor::{self, DoctorReports};
 use walbraid_admin::config::Config;
-use walbraid_admin::options::diagnosis::DoctorArgs;
+use walbraid_admin::operator::options::diagnosis::DoctorArgs;
 use walbraid_schemas::Stop;
 
 use crate::report::hint::qualify_commands;

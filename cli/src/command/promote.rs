@@ -8,7 +8,7 @@ use walbraid_admin::command::cutover::switch::progress::{ClientLocation, SwitchP
 use walbraid_admin::command::cutover::switch::{redirect_promoted, require_switch_command};
 use walbraid_admin::command::promote::{PromotionReport, find_first_lost, promote};
 use walbraid_admin::config::{Config, StreamServers};
-use walbraid_admin::options::promotion::PromoteArgs;
+use walbraid_admin::operator::options::promotion::PromoteArgs;
 use walbraid_admin::text::time::rfc3339;
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::promotions::AppliedHistory;

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use walbraid_admin::command::resync;
 use walbraid_admin::config::Config;
-use walbraid_admin::options::ResyncArgs;
+use walbraid_admin::operator::options::ResyncArgs;
 use walbraid_schemas::Stop;
 
 use crate::report::hint::advice;

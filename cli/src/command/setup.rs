@@ -2,7 +2,7 @@
 
 use walbraid_admin::command::setup;
 use walbraid_admin::config::Config;
-use walbraid_admin::options::SetupArgs;
+use walbraid_admin::operator::options::SetupArgs;
 use walbraid_admin::servers::publisher::capture;
 use walbraid_admin::servers::session;
 use walbraid_schemas::Stop;

@@ -7,8 +7,8 @@ mod printer;
 use std::io::{self, ErrorKind, Write};
 
 use walbraid_admin::config::Config;
+use walbraid_admin::operator::signals::Interrupts;
 use walbraid_admin::servers::publisher::partitions::find_descendants;
-use walbraid_admin::signals::Interrupts;
 use walbraid_admin::text::printable_lines;
 use walbraid_reader::log::transactions::survey::TopicSurvey;
 use walbraid_reader::log::transactions::{Start, TransactionReader};

@@ -7,7 +7,7 @@ use std::path::Path;
 use walbraid_admin::command::teardown::report::TeardownReport;
 use walbraid_admin::command::teardown::{self, OnLoss};
 use walbraid_admin::config::Config;
-use walbraid_admin::options::TeardownArgs;
+use walbraid_admin::operator::options::TeardownArgs;
 use walbraid_admin::schema::schema_map::adopt_stored;
 use walbraid_schemas::Stop;
 

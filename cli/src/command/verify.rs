@@ -8,7 +8,7 @@ use walbraid_admin::command::verify::compare::TableComparison;
 use walbraid_admin::command::verify::outcome::{VerifyOutcome, VerifyReport, VerifyStatus};
 use walbraid_admin::command::verify::verdict::VerifyTotals;
 use walbraid_admin::config::Config;
-use walbraid_admin::options::diagnosis::VerifyArgs;
+use walbraid_admin::operator::options::diagnosis::VerifyArgs;
 use walbraid_admin::servers::copies::copy_targets;
 use walbraid_admin::text::printable;
 use walbraid_schemas::Stop;

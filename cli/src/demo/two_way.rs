@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_admin::config::Config;
-use walbraid_admin::options::SetupArgs;
+use walbraid_admin::operator::options::SetupArgs;
+use walbraid_admin::operator::signals::Interrupts;
 use walbraid_admin::servers::session::{self, OrStop, Session};
-use walbraid_admin::signals::Interrupts;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::kill::KillState;

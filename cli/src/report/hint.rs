@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::CommandFactory;
-use walbraid_admin::options::SqlServer;
+use walbraid_admin::operator::options::SqlServer;
 use walbraid_admin::text;
 use walbraid_schemas::stop_text::{HintContext, name_init_script, render_hint};
 

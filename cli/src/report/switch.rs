@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use walbraid_admin::command::cutover::is_clear;
 use walbraid_admin::command::cutover::obstacle::CutoverObstacle;
 use walbraid_admin::config::StreamServers;
+use walbraid_admin::operator::options::diagnosis::ObstacleWaiver;
 use walbraid_admin::operator::{Operator, ProgressDisplay};
-use walbraid_admin::options::diagnosis::ObstacleWaiver;
 use walbraid_schemas::Stop;
 
 use super::hint::{advice, qualify_commands};

@@ -10,7 +10,7 @@ use super::relations::CutoverScope;
 use super::{gate, roles};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::schema_diff::SchemaComparer;
 use crate::servers::extensions::grants;
 use crate::servers::subscriber::locale::LocaleComparison;

@@ -20,7 +20,7 @@ use super::writes::open::{OpenWriter, WriterWatch};
 use super::writes::topic::TopicWatch;
 use crate::command::wait;
 use crate::config::Config;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
 use crate::servers::copies::copy_progress::CopyProgress;
 use crate::servers::session::Session;

@@ -10,7 +10,7 @@ use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table, quote};
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use crate::config::Config;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::session::Session;
 use crate::stream::export::list_tables;
 

@@ -14,7 +14,7 @@ use super::obstacle::{CutoverObstacle, add_new};
 use super::{CutoverProcedure, gate};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
+use crate::operator::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::servers::copies::copy_targets::list;
 use crate::servers::extensions::jobs::{self, JobTable};
 use crate::servers::session::Session;

@@ -6,7 +6,7 @@ use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::copies::copy_targets::list;
 use crate::servers::publisher::relations::fate::RowFate;
 use crate::servers::publisher::relations::{RelationList, StoredRelation};

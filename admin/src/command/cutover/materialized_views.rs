@@ -12,7 +12,7 @@ use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::copies::copy_targets::list;
 use crate::servers::published::ForeignSchemas;
 use crate::servers::session::{OrStop, Session};

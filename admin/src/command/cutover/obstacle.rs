@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use walbraid_schemas::Stop;
 
-use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
+use crate::operator::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::text::shell_word;
 
 /// One reason not to switch.

@@ -9,7 +9,7 @@ use walbraid_schemas::{Stop, quote};
 
 use super::obstacle::CutoverObstacle;
 use crate::config::Config;
-use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
+use crate::operator::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::schema::ddl::pending::{PENDING_HINT, PendingProbe, PendingWork};
 use crate::schema::schema_diff::SchemaComparison;
 use crate::servers::session::Session;

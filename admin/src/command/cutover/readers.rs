@@ -11,7 +11,7 @@ use super::{APPLICATION, gate};
 use crate::config::Config;
 use crate::config::draft::reverse_name;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::publisher::capture::SLOTS_OF_DATABASE;
 use crate::servers::session::{self, Session};
 use crate::servers::subscriber::fan_out;

@@ -28,8 +28,8 @@ use super::unreplicated::UnreplicatedData;
 use super::{CutoverProcedure, is_clear, writes};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::TeardownArgs;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::TeardownArgs;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::text::append_sentence;
 
 /// Removes the stream after a switch, and leaves its publisher closed. Returns whether it is gone.

@@ -21,7 +21,7 @@ use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::schema_diff::SchemaComparer;
 use crate::servers::published::ForeignSchemas;
 use crate::servers::session::Session;

@@ -8,7 +8,7 @@ use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::{SchemaComparer, SchemaComparison};
 

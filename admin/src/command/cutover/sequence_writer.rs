@@ -17,7 +17,7 @@ use walbraid_subscriber::sequences::definition::SequenceDefinition;
 use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit};
 
 use super::obstacle::CutoverObstacle;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::published::ForeignSchemas;
 use crate::servers::session::{OrStop, Session};
 

@@ -14,7 +14,7 @@ use walbraid_subscriber::store::{clones, streams};
 use super::obstacle::CutoverObstacle;
 use super::unreplicated::has_rows;
 use crate::config::Config;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::session::Session;
 
 /// The tables with storage other than those named in `$1` and `$2`, their partitions, and those

@@ -37,10 +37,10 @@ use super::reverse::ReverseStream;
 use super::{CutoverProcedure, ShowRows, is_clear};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::SqlServer;
-use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
+use crate::operator::options::SqlServer;
+use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
+use crate::operator::signals::Interrupts;
 use crate::servers::write_gate::WriteGate;
-use crate::signals::Interrupts;
 use crate::stream::lifecycle::{StreamCommand, StreamPhase};
 
 /// How long an update of the record is retried while no client waits for it.

@@ -9,7 +9,7 @@ use walbraid_schemas::{Stop, quote};
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::config::Config;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::session::Session;
 use crate::servers::subscriber::out_of_sync;
 

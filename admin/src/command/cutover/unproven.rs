@@ -19,7 +19,7 @@ use super::obstacle::CutoverObstacle;
 use crate::command::wait;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::copies::copy_targets;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::subscriber::out_of_sync;

@@ -7,7 +7,7 @@ use walbraid_schemas::{Stop, quote};
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
-use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
+use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
 use crate::servers::session::{OrStop, Session};
 
 /// The number of large objects, and whether a table has a column of type `oid`, or of a domain or

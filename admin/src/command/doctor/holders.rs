@@ -11,7 +11,7 @@ use walbraid_schemas::quote;
 use walbraid_wire::Sql;
 
 use super::finding::{DoctorFinding, FindingLevel};
-use crate::options::diagnosis::DoctorArgs;
+use crate::operator::options::diagnosis::DoctorArgs;
 
 /// A holder this many transactions old is a warning, however young it is in seconds.
 pub(super) const OLD_TRANSACTIONS: i32 = 5_000_000;

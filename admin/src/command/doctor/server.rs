@@ -10,7 +10,7 @@ use walbraid_wire::{ConnectOptions, ServerRole};
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::{holders, indexes, slots, vacuum, waits};
-use crate::options::diagnosis::DoctorArgs;
+use crate::operator::options::diagnosis::DoctorArgs;
 use crate::servers::session::{self, OrStop};
 use crate::servers::write_gate;
 

@@ -6,7 +6,7 @@ use walbraid_schemas::quote;
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::holders::{FEEDBACK_HINT, OLD_TRANSACTIONS, ResourceHolder};
-use crate::options::diagnosis::DoctorArgs;
+use crate::operator::options::diagnosis::DoctorArgs;
 use crate::servers::write_watch::slot::NAME_PREFIX as WATCH_PREFIX;
 
 /// Columns that only newer versions have are read through JSON. A slot that is synchronized from

@@ -7,7 +7,7 @@ use super::request::{SCHEMA_MAP_KEY, SqlRequest};
 use super::retention::{RETENTION_KEY, choose_retention_ms};
 use crate::config::Config;
 use crate::config::draft::ConfigDraft;
-use crate::options::init::{EXAMPLE_REGISTRY, EXAMPLE_SUBSCRIBER, InitArgs, StreamGoal};
+use crate::operator::options::init::{EXAMPLE_REGISTRY, EXAMPLE_SUBSCRIBER, InitArgs, StreamGoal};
 
 const PASSWORD_CHARS: usize = 32;
 const SUBJECT: &str = "the configuration";

@@ -27,7 +27,7 @@ use super::script::summary::ScriptSummary;
 use super::undo::ScriptScopes;
 use super::{publication, reverse, write_gate};
 use crate::config::Config;
-use crate::options::SqlServer;
+use crate::operator::options::SqlServer;
 use crate::servers::publisher::scope::REVERSE_SCHEMA;
 use crate::servers::script::do_block;
 use crate::servers::write_gate::step::GATE_SCHEMA;

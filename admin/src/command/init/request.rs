@@ -11,8 +11,8 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::draft::ConfigDraft;
 use crate::config::init_comment::PREFIX;
-use crate::options::SqlServer;
-use crate::options::init::{InitArgs, StreamGoal};
+use crate::operator::options::SqlServer;
+use crate::operator::options::init::{InitArgs, StreamGoal};
 
 const DEFAULT_SCHEMA: &str = "public";
 

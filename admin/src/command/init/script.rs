@@ -11,7 +11,7 @@ use walbraid_wire::ConnectOptions;
 
 use super::request::SqlRequest;
 use crate::config::Config;
-use crate::options::SqlServer;
+use crate::operator::options::SqlServer;
 use crate::servers::script::do_block;
 
 pub(super) const FROM_15: &str = "pg_catalog.current_setting('server_version_num')::int >= 150000";

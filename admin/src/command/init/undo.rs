@@ -19,7 +19,7 @@ use super::reverse::name_function;
 use super::script::IS_NEON;
 use super::write_gate;
 use crate::config::Config;
-use crate::options::SqlServer;
+use crate::operator::options::SqlServer;
 use crate::servers::extensions::access;
 use crate::servers::publisher::capture::{self, INSTALLED_CAPTURE, SLOTS_OF_DATABASE};
 use crate::servers::publisher::script_records::{RECORD_PATTERN, select_scripts};

@@ -14,7 +14,7 @@ use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::command::cutover::stale;
 use crate::command::cutover::unfinished::{describe_deferred, find_invalid_indexes};
 use crate::command::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
 use crate::servers::session::Session;
 use crate::text::count_of;

@@ -12,8 +12,8 @@ use walbraid_subscriber::prepared::pending::{PendingTransaction, list_pending};
 use super::history::SubscriberStream;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
-use crate::options::promotion::PromoteArgs;
+use crate::operator::options::diagnosis::ObstacleKind;
+use crate::operator::options::promotion::PromoteArgs;
 use crate::text::shell_word;
 use crate::text::time::{count_micros, rfc3339};
 

@@ -19,8 +19,8 @@ use super::backlog::StreamBacklog;
 use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
 use super::replicated::ReplicatedDdl;
 use crate::config::Config;
+use crate::operator::options::SchemaApplyArgs;
 use crate::operator::{Operator, confirm};
-use crate::options::SchemaApplyArgs;
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,

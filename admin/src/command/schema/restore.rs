@@ -25,7 +25,7 @@ use self::limits::{ReplicationLimits, WithheldObjects};
 use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::ResyncArgs;
+use crate::operator::options::ResyncArgs;
 use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison};
 use crate::servers::copies::copy_targets::{list, missing};
 use crate::servers::session::OrStop;

@@ -23,12 +23,12 @@ use walbraid_subscriber::store::streams;
 
 use super::SetupRun;
 use crate::operator::Operator;
+use crate::operator::shell::ShellProcess;
+use crate::operator::signals::Interrupts;
 use crate::servers::copies::copied;
 use crate::servers::published::list_tables;
 use crate::servers::session;
 use crate::servers::stream_slot;
-use crate::shell::ShellProcess;
-use crate::signals::Interrupts;
 
 /// How long the publisher may take to drop the slot of a copy that failed.
 const DROP_TIMEOUT_MS: u64 = 15_000;

@@ -29,7 +29,7 @@ use walbraid_subscriber::store::table_sync::list_requested;
 use self::privileges::PrivilegeGuard;
 use self::whole::WholeSchemaPlan;
 use super::{SetupProgress, SetupRun};
-use crate::options::SchemaExtent;
+use crate::operator::options::SchemaExtent;
 use crate::schema::schema_diff::SchemaComparer;
 use crate::servers::copies::copy_targets::{self, count, list};
 use crate::servers::extensions::{access, grants};

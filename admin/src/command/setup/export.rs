@@ -15,7 +15,7 @@ use super::relocation::record_move;
 use super::source::SourceSetup;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::SetupArgs;
+use crate::operator::options::SetupArgs;
 use crate::servers::copies::copy_targets;
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out;

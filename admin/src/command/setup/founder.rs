@@ -14,7 +14,7 @@ use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use super::source::SourceSetup;
 use super::{SetupProgress, before, relocation};
 use crate::config::Config;
-use crate::options::init::derive_slot_name;
+use crate::operator::options::init::derive_slot_name;
 use crate::servers::stream_slot;
 use crate::servers::subscriber::fan_out;
 use crate::stream::recovery::export_loss;

@@ -24,7 +24,7 @@ use super::source::SourceSetup;
 use super::{SetupProgress, SetupRun, set_up_stream};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::SetupArgs;
+use crate::operator::options::SetupArgs;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::resume;
 use crate::servers::subscriber::out_of_sync;

@@ -8,7 +8,7 @@ use super::kept_export::ExportFate;
 use super::report::TeardownReport;
 use super::{OnLoss, remove_shared, unapplied};
 use crate::config::Config;
-use crate::options::TeardownArgs;
+use crate::operator::options::TeardownArgs;
 use crate::servers::subscriber::fan_out::AWAITED_CLONE;
 use crate::stream::pending_clone::AwaitedClone;
 

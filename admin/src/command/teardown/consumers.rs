@@ -12,7 +12,7 @@ use walbraid_subscriber::store::streams::Stream;
 
 use super::{TopicOwnership, whose_log};
 use crate::config::Config;
-use crate::options::TeardownArgs;
+use crate::operator::options::TeardownArgs;
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out;
 use crate::stream::stream_state::poll_within;

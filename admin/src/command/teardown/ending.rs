@@ -11,7 +11,7 @@ use super::report::TeardownReport;
 use super::triggers;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
-use crate::options::TeardownCause;
+use crate::operator::options::TeardownCause;
 use crate::servers::session::{self, Session};
 use crate::stream::lifecycle::{self, StreamPhase};
 

@@ -14,7 +14,7 @@ use super::report::TeardownReport;
 use super::shared::StreamSharing;
 use super::{OnLoss, ending, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::config::Config;
-use crate::options::{TeardownArgs, TeardownCause};
+use crate::operator::options::{TeardownArgs, TeardownCause};
 use crate::servers::session::{self, Session};
 use crate::servers::startup::refusal;
 use crate::servers::subscriber::fan_out;

@@ -12,7 +12,7 @@ use walbraid_subscriber::store::streams;
 use super::open_subscriber;
 use crate::config::Config;
 use crate::config::file::replace_file;
-use crate::options::{TeardownArgs, TeardownCause};
+use crate::operator::options::{TeardownArgs, TeardownCause};
 use crate::servers::subscriber::fan_out;
 use crate::stream::export::{read_status, roster_id};
 use crate::stream::lifecycle::read_stored_phase;

@@ -10,7 +10,7 @@ use walbraid_subscriber::store::streams;
 use super::ending;
 use super::report::TeardownReport;
 use crate::config::Config;
-use crate::options::{SqlServer, TeardownArgs};
+use crate::operator::options::{SqlServer, TeardownArgs};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::refusal::PATIENCE;
 use crate::servers::write_gate::{GateState, WriteGate};

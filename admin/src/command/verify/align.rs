@@ -18,7 +18,7 @@ use super::snapshot;
 use super::standby::{self, StandbyWait, StandbyWaiters};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::VerifyArgs;
+use crate::operator::options::diagnosis::VerifyArgs;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::stream_slot;
 use crate::servers::subscriber::progress;

@@ -19,7 +19,7 @@ use super::align::ServerPair;
 use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::side::VerifySide;
-use crate::options::diagnosis::selects;
+use crate::operator::options::diagnosis::selects;
 use crate::schema::schema_diff::read_translator;
 use crate::servers::published::{explain_publisher_name, read_applied};
 use crate::servers::session::OrStop;

@@ -11,7 +11,7 @@ use super::WriteGate;
 use super::step::GateStep;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::SqlServer;
+use crate::operator::options::SqlServer;
 use crate::servers::session::Session;
 
 /// An SQL expression for the origin's name without the stream's, which follows it.

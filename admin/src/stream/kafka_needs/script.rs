@@ -7,7 +7,7 @@ use walbraid_schemas::inventory::TableName;
 
 use super::{AclResource, KafkaNeeds, NeededAcl, NeededTopics, TopicRole, list_with_successors};
 use crate::config::Config;
-use crate::options::init::KafkaListFormat;
+use crate::operator::options::init::KafkaListFormat;
 use crate::stream::export::list_tables;
 use crate::text::{printable, shell_word};
 

@@ -8,7 +8,7 @@ use super::script::{name_resource, write_list};
 use super::*;
 use crate::config::init_comment::PREFIX;
 use crate::config::{self, ServerSides};
-use crate::options::init::KafkaListFormat;
+use crate::operator::options::init::KafkaListFormat;
 
 const SMALLEST: &str = r#"
 stream = "shop"

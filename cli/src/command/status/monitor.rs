@@ -8,7 +8,7 @@ use walbraid_admin::command::status::health::StreamHealth;
 use walbraid_admin::command::status::lane::LaneReport;
 use walbraid_admin::command::status::report::StreamReport;
 use walbraid_admin::command::status::verdict::StreamVerdict;
-use walbraid_admin::signals::Interrupts;
+use walbraid_admin::operator::signals::Interrupts;
 use walbraid_admin::text::time;
 use walbraid_schemas::{Stop, StopKind};
 

@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::command::status::read_report;
 use walbraid_admin::config::Config;
+use walbraid_admin::operator::signals::Interrupts;
 use walbraid_admin::schema::ddl::pending::watch_differences;
 use walbraid_admin::schema::drift::DriftFallback;
 use walbraid_admin::schema::schema_diff::DifferenceWatcher;
-use walbraid_admin::signals::Interrupts;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::metrics::StreamMetrics;

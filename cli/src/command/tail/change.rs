@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write};
 
 use serde_json::json;
-use walbraid_admin::options::diagnosis::selects;
+use walbraid_admin::operator::options::diagnosis::selects;
 use walbraid_admin::text::printable;
 use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::ddl::SchemaChange;

@@ -43,8 +43,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src",
-        "text < config shell signals < options < operator < servers < stream < schema < command",
+        "text < config < operator < servers < stream < schema < command",
     ),
+    ("admin/src/operator", "shell signals < options"),
     (
         "admin/src/servers",
         "session < published write_gate < copies script startup subscriber \

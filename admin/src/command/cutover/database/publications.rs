@@ -8,7 +8,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::quote::identifier;
 
 use crate::command::cutover::obstacle::CutoverObstacle;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::schema_diff::SchemaComparer;
 use crate::servers::copies::copy_targets::list;
 use crate::servers::session::{OrStop, Session};

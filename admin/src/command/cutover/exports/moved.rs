@@ -12,7 +12,7 @@ use crate::command::cutover::{APPLICATION, CutoverProcedure};
 use crate::command::setup::reversal;
 use crate::command::teardown::report::TeardownReport;
 use crate::operator::Operator;
-use crate::options::TeardownArgs;
+use crate::operator::options::TeardownArgs;
 use crate::servers::session::{self, Session};
 use crate::stream::export::read_seal;
 

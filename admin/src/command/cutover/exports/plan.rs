@@ -10,7 +10,7 @@ use crate::command::cutover::obstacle::{CutoverObstacle, describe_whole};
 use crate::command::cutover::successor_file::{SuccessorFile, locate_config, spell_absolute};
 use crate::command::init::request::SqlRequest;
 use crate::config::{self, Config};
-use crate::options::diagnosis::{CutoverArgs, ObstacleKind};
+use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind};
 use crate::text::shell_word;
 
 /// An export of the old server, and the stream without a subscriber in which it continues.

@@ -6,7 +6,7 @@ use walbraid_schemas::quote::identifier;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::copies::copy_targets::list;
 use crate::servers::write_gate::{DatabaseLogin, OtherSession, WriteGate};
 

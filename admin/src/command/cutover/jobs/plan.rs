@@ -3,7 +3,7 @@
 use walbraid_schemas::quote::identifier;
 
 use crate::command::cutover::obstacle::{CutoverObstacle, describe_refusal};
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::extensions::jobs::{JobTable, ScheduledJob};
 
 const GRANT_HINT: &str = "On both servers, give that role BYPASSRLS, USAGE on schema cron and \

@@ -9,7 +9,7 @@ use crate::command::teardown::report::TeardownReport;
 use crate::command::teardown::{self, OnLoss};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::TeardownArgs;
+use crate::operator::options::TeardownArgs;
 use crate::servers::subscriber::fan_out;
 use crate::stream::export::roster_id;
 

@@ -6,7 +6,7 @@ use walbraid_schemas::Stop;
 
 use super::comparison::RoleComparison;
 use crate::command::cutover::obstacle::CutoverObstacle;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::write_gate::{GateState, OTHER_SESSIONS};
 

@@ -9,9 +9,9 @@ use walbraid_schemas::{Stop, StopKind};
 use super::progress::{ClientLocation, SwitchProgress};
 use crate::config::{ClientCommand, Config, TARGET_VARIABLES};
 use crate::operator::Operator;
-use crate::options::promotion::PromoteArgs;
+use crate::operator::options::promotion::PromoteArgs;
+use crate::operator::shell::ShellProcess;
 use crate::servers::session::{self, Session};
-use crate::shell::ShellProcess;
 
 /// How often a command is tried while the clients wait for it.
 const TRIES_MAX: u32 = 3;

@@ -15,8 +15,8 @@ use crate::command::cutover::jobs::JobMover;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::command::cutover::reverse::{self, ReverseStream};
 use crate::command::cutover::{APPLICATION, is_clear, readers, writes};
-use crate::options::SqlServer;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::SqlServer;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::write_gate::{self, WriteGate};
 use crate::servers::{session, write_watch};
 

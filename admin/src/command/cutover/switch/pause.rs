@@ -25,10 +25,10 @@ use crate::command::cutover::CutoverProcedure;
 use crate::command::cutover::obstacle::{CutoverObstacle, add_new};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::SqlServer;
+use crate::operator::options::SqlServer;
+use crate::operator::signals::Interrupts;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::write_gate::{OPENED_SUBSCRIBER, WriteGate};
-use crate::signals::Interrupts;
 use crate::text::append_sentence;
 
 /// How long the clients wait for the subscriber to record that they go back.

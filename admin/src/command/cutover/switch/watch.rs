@@ -6,7 +6,7 @@ use walbraid_subscriber::store::write_watches;
 
 use crate::command::cutover::CutoverProcedure;
 use crate::command::cutover::obstacle::CutoverObstacle;
-use crate::options::diagnosis::ObstacleKind;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::session::OrStop;
 use crate::servers::write_watch::slot;
 

@@ -3,7 +3,7 @@
 use walbraid_subscriber::store::streams;
 
 use super::GrantScript;
-use crate::options::SqlServer;
+use crate::operator::options::SqlServer;
 use crate::servers::extensions::access::ExtensionAccess;
 use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block};
 

@@ -6,8 +6,8 @@ use sha2::{Digest, Sha256};
 use super::with_prompts;
 use crate::command::init::request::{SqlRequest, read_schema_map};
 use crate::command::init::{goal, grants};
-use crate::options::SqlServer;
-use crate::options::init::InitArgs;
+use crate::operator::options::SqlServer;
+use crate::operator::options::init::InitArgs;
 
 const BEGIN: &str = "-- BEGIN CAPTURE";
 const END: &str = "-- END CAPTURE\n";

@@ -6,7 +6,7 @@
 
 use crate::config::Config;
 use crate::config::draft::name_moved;
-use crate::options::SqlServer;
+use crate::operator::options::SqlServer;
 use crate::servers::publisher::capture::SLOTS_OF_DATABASE;
 use crate::servers::script::text_array;
 
