@@ -1,4 +1,5 @@
-//! What the engine tells the shell to do.
+//! The actions that the engine sends to its workers and its caller, which must execute them in
+//! order. A *run number* tells a worker's current orders from those sent before its last failure.
 
 use std::sync::Arc;
 
@@ -13,124 +14,127 @@ use crate::schedule::scheduler::WorkerId;
 use crate::transaction::prepared::Wanted;
 use crate::transaction::unit::{Extension, Unit, UnitId};
 
-/// Something to do.
+/// An instruction from the engine. The caller forwards the first four variants to a worker.
 #[derive(Debug)]
 pub enum Action {
-    /// Apply a unit, behind what the worker already has. The worker answers with `Committed`,
-    /// `Counted`, or `Failed`.
+    /// The engine orders a worker to apply a unit after its earlier units. The worker must answer
+    /// with `Event::Committed`, `Event::Counted` or `Event::Failed`.
     Run {
-        /// Which worker.
+        /// The worker that receives the order.
         worker: WorkerId,
-        /// Number of the run: once a run of number n failed, a worker drops those up to n.
+        /// The run number. After a failure in run n, the worker must drop all orders of runs <= n.
         run: u64,
         /// The unit.
         unit: Arc<Unit>,
-        /// When its COMMIT is sent.
+        /// When the worker sends the unit's COMMIT.
         commit: Commit,
-        /// With a statement for each change: one for many rows did not go through.
+        /// Use one statement for each change, because a multi-row statement failed.
         singly: bool,
     },
-    /// The next piece of an open unit that the worker has.
+    /// The engine orders a worker to apply the next piece of a transaction that is still arriving.
     Extend {
-        /// Which worker.
+        /// The worker that receives the order.
         worker: WorkerId,
-        /// The run's number.
+        /// The worker's current run number.
         run: u64,
         /// The unit.
         unit: UnitId,
-        /// What comes; the worker says `Consumed` when it holds it no longer.
+        /// The piece. The worker must send `Event::Consumed` when it has released the piece.
         extension: Extension,
     },
-    /// Commit a unit whose counts were reported.
+    /// The engine orders a worker to commit the unit for which it sent `Event::Counted`. The worker
+    /// must answer with `Event::Committed` or `Event::Failed`.
     Commit {
-        /// Which worker.
+        /// The worker that receives the order.
         worker: WorkerId,
-        /// The run's number.
+        /// The worker's current run number.
         run: u64,
         /// The unit.
         unit: UnitId,
     },
-    /// Roll a unit back, the last that the worker has, whatever it waits for; the worker answers
-    /// with `Abandoned`, or had already said `Failed`.
+    /// The engine orders a worker to roll back its newest unit, even if that unit waits for a lock.
+    /// The worker must answer with `Event::Abandoned`, unless it has already sent `Event::Failed`.
     Abandon {
-        /// Which worker.
+        /// The worker that receives the order.
         worker: WorkerId,
-        /// The run's number.
+        /// The worker's current run number.
         run: u64,
         /// The unit.
         unit: UnitId,
     },
-    /// Ask the subscriber which of the workers wait for locks of others, and answer with `Blocked`,
-    /// though none does: the head takes long, and a later unit may be why.
+    /// The engine suspects that a later unit blocks the oldest one. The caller must query the
+    /// workers' lock waits, and answer with `Event::Blocked` even if there are none.
     AskBlocked,
-    /// Open the session of the first worker that has none, and answer with `Joined` or `Refused`.
+    /// The engine needs another worker. The caller must open a session for the first worker without
+    /// one, and answer with `Event::Joined` or `Event::Refused`.
     Connect,
-    /// End the session of the last worker, which has nothing, and drop its replication origin. That
-    /// is no lost session; the next one that joins has its number.
+    /// The engine releases its last worker, which is idle. The caller must end that session and
+    /// release its replication origin, without sending `Event::SessionLost`.
     Disconnect {
-        /// Which worker.
+        /// The worker to release. The next worker that joins gets the same number.
         worker: WorkerId,
     },
-    /// Read rows of a table of the subscriber with `old_values::query`, in a snapshot that
-    /// sees every COMMIT that was reported; answer with `OldValues`.
+    /// The engine needs old row values. The caller must run `old_values::query` on the subscriber,
+    /// in a snapshot that sees every reported COMMIT, and answer with `Event::OldValues`.
     ReadOldValues {
-        /// Number of the read.
+        /// Identifies the request. The answer must repeat it.
         read: ReadId,
-        /// The table.
+        /// The table to read.
         table: Arc<Mapped>,
-        /// The keys: for each column of the lookup the texts of all rows.
+        /// The rows' keys as text: one vector for each lookup column, with one value for each row.
         keys: Vec<Vec<String>>,
     },
-    /// Read a prepared transaction from the subscriber's store, and answer with `Stored` until the
-    /// last of its records, or that it is not there.
+    /// The engine needs a prepared transaction from the subscriber's store. The caller must send
+    /// one `Event::Stored` for each of its records, or one that reports why it cannot be read.
     ReadPrepared(Wanted),
-    /// This offset may be committed: records before it need never be read again. It only moves on,
-    /// but for take-overs, which may move it back.
+    /// The engine will never need the records before this offset again, so the caller may commit
+    /// the offset to Kafka. Offsets only increase, except after a takeover.
     CommitOffset {
-        /// The record that a restarted reader should begin with.
+        /// The offset at which a restarted reader should begin.
         offset: i64,
     },
-    /// The reader started too far on: say `ReadFrom`, and read from further back.
+    /// The engine found that reading began too late in the topic. The caller must discard its
+    /// fetched records, seek to an earlier offset, and send `Event::ReadFrom`.
     SeekBack,
-    /// Fetch no more for a moment.
+    /// The engine holds too many bytes. The caller must stop fetching until `ResumeFetch`.
     PauseFetch,
-    /// Fetch again.
+    /// The engine has room again after `PauseFetch`. The caller must resume fetching.
     ResumeFetch,
-    /// Step with `Tick` at that time, unless something else happens before.
+    /// The engine sets or moves its only timer. The caller must send `Event::Tick` at that time.
     WakeAt {
-        /// On the clock of `now_ms`.
+        /// When to send the event, on the same clock as `now_ms`.
         at_ms: u64,
     },
-    /// End all sessions of the lane, own it anew, read the progress, and call
-    /// [`crate::engine::Engine::resume`].
+    /// The engine cannot continue. The caller must end the lane's sessions, take the lane over
+    /// again, read the subscriber's progress, and call [`crate::engine::Engine::resume`].
     TakeOver {
-        /// Why.
+        /// Why the takeover is needed.
         reason: TakeOver,
     },
-    /// Something to be said, once.
+    /// The engine has a message that the caller should log. Each is sent once.
     Report(Report),
-    /// The lane stops: a person must act.
+    /// The engine met a permanent error. The caller must stop the lane and report the error.
     Stop(Box<Stop>),
 }
 
-/// Why a lane is taken over anew.
+/// Why the engine requests a takeover, which restarts the lane from its durable progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeOver {
-    /// A session was lost.
+    /// A session on the subscriber was lost.
     SessionLost,
-    /// A COMMIT was answered with ROLLBACK, or a session was not in the state it should be in.
+    /// The subscriber answered a COMMIT with ROLLBACK, or a session was in an unexpected state.
     OutcomeUnknown,
-    /// The catalogue may be older than the subscriber's tables: read it again.
+    /// The subscriber's table definitions may have changed, so its catalog must be read again.
     ShapeChanged,
-    /// A transaction larger than the memory limit must be read from the log again.
+    /// A transaction over the memory limit was not kept, and must be read from the topic again.
     ReadAgain,
-    /// The store does not know a prepared transaction that it should: what it was asked on may be
-    /// older than a loss of its newest commits.
+    /// A prepared transaction is missing from the store, or incomplete. The subscriber may just
+    /// have lost its newest commits in a crash.
     StoreInDoubt,
 }
 
 impl TakeOver {
-    /// In words, for the log.
+    /// Returns the reason as text for a log message.
     pub fn reason(self) -> &'static str {
         match self {
             Self::SessionLost => "a connection to the subscriber was lost",
@@ -142,48 +146,48 @@ impl TakeOver {
     }
 }
 
-/// What is worth a line in the log.
+/// A message from the engine that the caller should log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// A unit is repeated; said at the first attempt that failed, not at each.
+    /// The oldest unit met a temporary error and will be retried. Sent only for its first failure.
     Retrying {
-        /// Why.
+        /// The cause of the failure.
         cause: Cause,
-        /// The oldest transaction of the unit.
+        /// The publisher's id of the unit's oldest transaction.
         xid: u32,
-        /// Its commit LSN.
+        /// The commit LSN of the unit's oldest transaction.
         commit_lsn: Lsn,
-        /// What the subscriber said.
+        /// The error message.
         message: String,
         /// The pause before the next attempt.
         pause_ms: u64,
     },
-    /// A unit is repeated with a statement for each change.
+    /// A multi-row statement failed, so its unit is retried with one statement for each change.
     Singly {
-        /// The oldest transaction of the unit.
+        /// The publisher's id of the unit's oldest transaction.
         xid: u32,
-        /// Its commit LSN.
+        /// The commit LSN of the unit's oldest transaction.
         commit_lsn: Lsn,
-        /// What the subscriber said.
+        /// The error message.
         message: String,
     },
-    /// A COMMIT PREPARED is taken for one of a transaction without changes: neither the log nor the
-    /// store has its PREPARE.
+    /// The engine treats a COMMIT PREPARED as an empty transaction, because neither the topic nor
+    /// the store of prepared transactions has its PREPARE.
     NothingPrepared {
-        /// The global id.
+        /// The prepared transaction's global identifier.
         gid: String,
         /// The publisher's transaction id.
         xid: u32,
-        /// LSN of the COMMIT PREPARED.
+        /// The LSN of the COMMIT PREPARED.
         commit_lsn: Lsn,
     },
-    /// A unit that had been repeated is committed.
+    /// The transaction that was reported by `Retrying` has committed.
     Recovered {
-        /// Why it was repeated last.
+        /// The cause of the last retry.
         cause: Cause,
-        /// How often.
+        /// The number of attempts that failed with a temporary error.
         attempts: u32,
-        /// How long it took.
+        /// The time from the first failure to the commit.
         for_ms: u64,
     },
 }

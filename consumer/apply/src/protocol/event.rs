@@ -1,4 +1,4 @@
-//! What the shell tells the engine.
+//! The events that the engine receives from its workers and its caller.
 
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::lsn::Lsn;
@@ -10,140 +10,141 @@ use crate::schedule::scheduler::WorkerId;
 use crate::transaction::record::Record;
 use crate::transaction::unit::UnitId;
 
-/// What the store has of a prepared transaction that was asked for.
+/// The caller's answer to `Action::ReadPrepared`, from the store of prepared transactions.
 #[derive(Debug)]
 pub enum Stored {
-    /// The next of its records, in their order.
+    /// The next record of the prepared transaction, in the original order.
     Record {
         /// The record.
         record: Box<Record>,
-        /// No further one follows.
+        /// Whether this is the transaction's last record.
         last: bool,
     },
-    /// It is not there; what is under its gid, in a sentence.
+    /// The transaction is not in the store. The text describes what is stored under its gid.
     Unknown(String),
-    /// Some of its records are not there, in a sentence.
+    /// Some of the transaction's records are missing from the store. The text gives the details.
     Torn(String),
-    /// It cannot be used, for good.
+    /// The stored transaction is permanently unusable, so the lane must stop with this error.
     Unusable(Stop),
 }
 
-/// What a COMMIT was answered with.
+/// The command tag with which the subscriber answered a COMMIT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitTag {
     /// `COMMIT`.
     Commit,
-    /// `ROLLBACK`: nothing was committed, without an error.
+    /// `ROLLBACK`: nothing was committed, although the server raised no error.
     RollBack,
 }
 
-/// Something happened.
+/// An input to the engine, from one of its workers or from its caller.
 #[derive(Debug)]
 pub enum Event {
-    /// The next record of the lane.
+    /// The caller delivers the lane's next record. The engine buffers it until it can be applied.
     Record(Box<Record>),
-    /// The records that follow are read from another place than those before: from some offset, or
-    /// from the log's first record. To be said before the first record after a seek; an engine
-    /// that was made or resumed is at [`Start::Offset`].
+    /// The caller must send this after a seek, before the first record. The engine discards any
+    /// incomplete transaction. A new or resumed engine assumes [`Start::Offset`].
     ReadFrom(Start),
-    /// The next record cannot be used, for good. What stands before it is still committed; then the
-    /// lane stops with this.
+    /// The caller reports that the next record is permanently unusable. The engine commits all
+    /// complete transactions before that record, and then stops the lane with this error.
     LogStop(Stop),
-    /// Tables of the subscriber are not what the records before this were mapped to; those that
-    /// follow are mapped to the tables as they are. It may also be said before its turn, and then
-    /// in its turn again.
+    /// The caller reports that earlier records were mapped to outdated table definitions, and later
+    /// ones to the current definitions. The engine requests a takeover to reread those it has not
+    /// sent. The caller may send this event early, but must then repeat it between those records.
     TablesChanged,
-    /// The COMMIT of a unit returned.
+    /// A worker reports that a unit's COMMIT returned. The engine advances its progress, or
+    /// requests a takeover if the tag is `ROLLBACK`.
     Committed {
-        /// Which worker.
+        /// The worker that sends the event.
         worker: WorkerId,
-        /// The run's number.
+        /// The run number of the order that this event answers.
         run: u64,
         /// The unit.
         unit: UnitId,
-        /// What came back.
+        /// The subscriber's answer to the COMMIT.
         tag: CommitTag,
-        /// How long the connection was busy with the unit's statements, microseconds.
+        /// How long the connection was busy with the unit's statements, in microseconds.
         busy_us: u64,
     },
-    /// All statements of a unit run as [`crate::schedule::commit_order::Commit::WhenCounted`] are
-    /// through, and the counts are right or what was missing may be skipped, if it is a fact.
+    /// A worker has executed a unit that was sent with `Commit::WhenCounted`. The engine orders the
+    /// COMMIT in its turn, or a rollback if rows were missing and that result is not final.
     Counted {
-        /// Which worker.
+        /// The worker that sends the event.
         worker: WorkerId,
-        /// The run's number.
+        /// The run number of the order that this event answers.
         run: u64,
         /// The unit.
         unit: UnitId,
-        /// Rows were not found.
+        /// Whether the worker skipped changes because their rows were not found.
         missing: bool,
     },
-    /// A unit did not go through; nothing that was sent behind it on that worker did either.
+    /// A worker reports that a unit failed, which also undoes the later units sent to that worker.
+    /// The engine retries them, requests a takeover, or stops the lane.
     Failed {
-        /// Which worker.
+        /// The worker that sends the event.
         worker: WorkerId,
-        /// The run's number.
+        /// The run number of the order that this event answers.
         run: u64,
         /// The unit.
         unit: UnitId,
-        /// Why.
+        /// Why the unit failed.
         failure: Box<Failure>,
     },
-    /// A unit that was called back is gone.
+    /// A worker has completed `Action::Abandon`. The engine may send that worker units again.
     Abandoned {
-        /// Which worker.
+        /// The worker that sends the event.
         worker: WorkerId,
-        /// The run's number.
+        /// The run number of the order that this event answers.
         run: u64,
         /// The unit.
         unit: UnitId,
     },
-    /// A worker holds an extension of an open unit no longer.
+    /// A worker has released a piece from `Action::Extend`. The engine stops counting its bytes.
     Consumed {
         /// The unit.
         unit: UnitId,
-        /// Size of the extension's piece.
+        /// The size of the piece.
         size_bytes: usize,
     },
-    /// A worker's session ended: the outcome of what it had is unknown, and commits before it may
-    /// be gone with it.
+    /// The caller reports a lost session. The engine requests a takeover, because the outcome of
+    /// the session's units is unknown, and the subscriber may also have lost earlier commits.
     SessionLost {
-        /// Which worker.
+        /// The worker whose session was lost. The engine ignores this field.
         worker: WorkerId,
     },
-    /// What [`crate::protocol::action::Action::AskBlocked`] asked: who waits for whose locks.
+    /// The caller answers `Action::AskBlocked`. The engine rolls back units that block older ones.
     Blocked {
-        /// Pairs of one that waits and one that it waits for.
+        /// Pairs of a waiting worker and the lock's holder, which may be `engine::OTHER_SESSION`.
         waits: Vec<(WorkerId, WorkerId)>,
     },
-    /// What [`crate::protocol::action::Action::ReadOldValues`] asked.
+    /// The caller answers `Action::ReadOldValues`. The engine uses the rows to find dependencies.
     OldValues {
-        /// Number of the read.
+        /// The request that this event answers.
         read: ReadId,
-        /// The rows that were found; none if the read failed.
+        /// The rows that were found, or `None` if the read failed.
         rows: Option<Vec<OldRow>>,
-        /// How long it took, microseconds.
+        /// How long the read took, in microseconds.
         took_us: u64,
     },
-    /// What [`crate::protocol::action::Action::ReadPrepared`] asked, record by record.
+    /// The caller answers `Action::ReadPrepared`. The engine buffers each record for applying.
     Stored {
-        /// Number of the question.
+        /// The request that this event answers.
         read: u64,
-        /// What is there.
+        /// The next record, or the reason why there is none.
         stored: Stored,
     },
-    /// The session of a worker was opened, as [`crate::protocol::action::Action::Connect`] asked.
+    /// The caller opened the session that `Action::Connect` requested. The engine may now use it.
     Joined {
-        /// Which worker.
+        /// The worker that uses the new session.
         worker: WorkerId,
     },
-    /// No further session could be opened.
+    /// The caller could not execute `Action::Connect`. The engine waits before it asks again.
     Refused,
-    /// The subscriber has flushed its commits up to this one (a publisher's LSN).
+    /// The caller reports which commits count as durable. The engine may then advance the offset.
     Flushed {
-        /// The position.
+        /// The publisher's LSN up to which the subscriber's commits count as durable.
         lsn: Lsn,
     },
-    /// Nothing but time.
+    /// The caller reports that time has passed. The engine does any work that is now due.
     Tick,
 }

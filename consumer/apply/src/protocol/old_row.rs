@@ -1,13 +1,13 @@
 //! Old row values that the engine requests from the subscriber.
 
-/// Number of a read.
+/// Pairs an `Action::ReadOldValues` with the `Event::OldValues` that answers it.
 pub type ReadId = u64;
 
-/// A row that was read.
+/// A row that the caller read from the subscriber for `Action::ReadOldValues`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OldRow {
-    /// Place of its key in the read.
+    /// The position of the row's key among the requested keys, from 0.
     pub place: usize,
-    /// What it holds ([`crate::dependency::footprint::old_row`]).
+    /// The hashes of the row's index keys, from [`crate::dependency::footprint::old_row`].
     pub hashes: Option<Box<[Option<u64>]>>,
 }

@@ -1,9 +1,8 @@
 //! Estimates the CPU time that a unit needs beyond that of narrow rows in a few tables.
 //!
 //! Large rows, many tables and first plans make a unit slow although it waits for nothing. The
-//! estimate affects only the size of units, and when further workers are tried.
-//!
-//! Some lookups are slow only until units are large enough to fold, which more workers prevent.
+//! estimate affects only the size of units and the moment at which more workers are tried.
+//! Some lookups are slow only in units too small to fold, and more workers would keep units small.
 
 use std::collections::HashMap;
 
@@ -12,52 +11,47 @@ use walbraid_schemas::envelope::Change;
 use crate::mapping::{Mapped, table_of};
 use crate::transaction::unit::Unit;
 
-/// Parsing, compressing and writing a row.
+/// The cost of parsing, compressing and writing a row, for each byte and for each column.
 const BYTE_US: f64 = 0.1;
 const COLUMN_US: f64 = 0.5;
-/// The part of that cost that `pace::cheap_us` includes.
+/// The part of a row's cost that `pace::cheap_us` already includes.
 const NARROW_ROW_US: f64 = 20.0;
-/// The statements of one table in a unit, beyond the first few tables.
-const TABLE_US: f64 = 100.0;
+const EXTRA_TABLE_US: f64 = 100.0;
 const FEW_TABLES: usize = 8;
-/// Planning a table's statements, in each of its first units.
+/// The cost of planning a table's statements, in each of its first `PLANNED_UNITS` units.
 const PLAN_US: f64 = 1_000.0;
 const PLANNED_UNITS: u64 = 4;
-/// The additional planning of statements that check their plans.
+/// The additional planning cost for a table whose statements check their plans.
 const PLAN_CHECK_US: f64 = 10_000.0;
-/// Finding one row outside a fold: by an ordered scan of its key's index, and without any index.
+/// The cost of finding one row without folding: by an ordered index scan, and without any index.
 const KEY_SCAN_US: f64 = 100.0;
 const TABLE_SCAN_US: f64 = 2_000.0;
-/// Planning for a row of a table with many partitions, whose plans are not kept.
+/// The planning cost for each row of a table with many partitions, whose plans are not cached.
 const CUSTOM_PLAN_US: f64 = 150.0;
-/// Above this number, all tables are forgotten.
-const TABLES_MAX: usize = 16_384;
+const REMEMBERED_TABLES_MAX: usize = 16_384;
 
-/// The units that changed a table.
 #[derive(Debug, Default)]
 struct TableUse {
-    units: u64,
+    unit_count: u64,
     last_unit: u64,
 }
 
-/// Estimates the units of one lane.
 #[derive(Debug, Default)]
 pub(crate) struct CpuEstimator {
-    /// By the relation's OID.
-    tables: HashMap<u32, TableUse>,
-    units: u64,
-    /// The tables of the last estimated unit, beyond the first few.
+    tables_by_oid: HashMap<u32, TableUse>,
+    unit_count: u64,
+    /// The number of tables in the last estimated unit beyond the first `FEW_TABLES`.
     pub(crate) extra_tables: usize,
 }
 
 impl CpuEstimator {
-    /// The extra time of a unit. `changes` includes those that followed while it was open.
-    /// `is_small` says that it has too few of them to fold.
+    /// Estimates a unit's extra CPU time. `changes` includes the changes that arrived after the
+    /// unit was sent. `is_small` means that the unit has too few changes to fold.
     pub(crate) fn estimate_extra_us(&mut self, unit: &Unit, changes: usize, is_small: bool) -> f64 {
-        if self.tables.len() > TABLES_MAX {
-            self.tables.clear();
+        if self.tables_by_oid.len() > REMEMBERED_TABLES_MAX {
+            self.tables_by_oid.clear();
         }
-        self.units += 1;
+        self.unit_count += 1;
         let mut rows_us = 0.0_f64;
         let mut plans_us = 0.0_f64;
         let mut tables = 0_usize;
@@ -81,14 +75,14 @@ impl CpuEstimator {
                 }
             }
             for mapped in piece.targets().iter().flatten() {
-                let table = self.tables.entry(mapped.relation().oid).or_default();
-                if table.last_unit == self.units {
+                let table = self.tables_by_oid.entry(mapped.relation().oid).or_default();
+                if table.last_unit == self.unit_count {
                     continue;
                 }
-                table.last_unit = self.units;
-                table.units += 1;
+                table.last_unit = self.unit_count;
+                table.unit_count += 1;
                 tables += 1;
-                if table.units <= PLANNED_UNITS {
+                if table.unit_count <= PLANNED_UNITS {
                     plans_us += PLAN_US;
                     if mapped.column_map().checks_plans() {
                         plans_us += PLAN_CHECK_US;
@@ -98,16 +92,15 @@ impl CpuEstimator {
         }
         let scale = changes as f64 / unit.change_count().max(1) as f64;
         self.extra_tables = tables.saturating_sub(FEW_TABLES);
-        rows_us * scale + plans_us + TABLE_US * self.extra_tables as f64
+        rows_us * scale + plans_us + EXTRA_TABLE_US * self.extra_tables as f64
     }
 
-    /// The time that another session needs to plan the statements of all tables.
     pub(crate) fn estimate_planning_us(&self) -> f64 {
-        PLAN_US * self.tables.len() as f64
+        PLAN_US * self.tables_by_oid.len() as f64
     }
 }
 
-/// The time that a fold would save in finding the change's row.
+/// Estimates the time that folding would save in finding the change's row.
 fn estimate_lookup_us(change: &Change, mapped: &Mapped) -> f64 {
     let allowed = mapped.batch().allowed;
     if !allowed.fold || matches!(change, Change::Insert { .. }) {

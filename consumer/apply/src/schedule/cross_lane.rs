@@ -1,13 +1,13 @@
-//! Waits between lanes in dependency order.
+//! Holds back each link (a transaction, or another event from the WAL) until other lanes are ready.
 //!
 //! The *peers* of an engine are the lanes that other engines apply. A link is *released* when the
-//! peers have applied what it depends on, and *settled* when they have applied everything before
-//! it. Links are released in order. Only released links become units, so no unit spans an unmet
-//! wait. Only a settled attempt can treat an error or a missing row as final.
+//! peers have applied its dependencies, and *settled* when they have applied everything before it.
+//! Links are released in order. Only released links become units, so no unit spans an unmet wait.
+//! An error or a missing row is final only if the link was settled when its attempt began.
 //!
-//! Waits cannot form a cycle. Each names an LSN at or below its link's commit LSN, and each lane
-//! reports the commit LSN of its oldest unapplied link, also while it waits. The oldest unapplied
-//! link of the stream is therefore always released.
+//! Waits cannot form a cycle. Each wait is for an LSN at or below its link's commit LSN, and each
+//! lane reports the commit LSN of its oldest unapplied link, even while that link waits. The oldest
+//! unapplied link of the stream is therefore always released.
 
 mod coverage;
 mod waits;
@@ -26,15 +26,15 @@ use crate::transaction::buffer::Buffer;
 use crate::transaction::record::Record;
 use crate::transaction::unit::Piece;
 
-/// How long a failed link waits for its peers before it runs again anyway. Its error may have been
-/// fixed meanwhile, while an unrelated lane stays stopped.
+/// How long a failed link waits for its peers before it is retried anyway. The cause of its error
+/// may have been fixed meanwhile, while an unrelated lane stays stopped.
 const RETRY_UNSETTLED_MS: u64 = 5_000;
 
 /// The progress that a lane reports to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Watermark {
-    /// The end of the lane's newest applied link.
+    /// The end LSN of the lane's newest applied link.
     pub applied: Lsn,
     /// The lane has applied every link whose commit LSN is below this.
     pub reached: Lsn,
@@ -44,7 +44,7 @@ pub struct Watermark {
 }
 
 impl Watermark {
-    /// A watermark with these fields.
+    /// Creates a watermark from its fields.
     pub fn new(applied: Lsn, reached: Lsn, timeline: u32) -> Self {
         Self {
             applied,
@@ -65,7 +65,6 @@ impl Watermark {
     }
 }
 
-/// A link that was read, at least in part, and is not committed.
 #[derive(Debug)]
 struct UncommittedLink {
     commit_lsn: Lsn,
@@ -77,45 +76,43 @@ struct UncommittedLink {
     settled_at: Lsn,
     floor: Lsn,
     after: Vec<Dependency>,
-    /// Why the link is not released until it is settled.
+    /// If set, the link is not released until it is settled, for this reason.
     waits_for_all: Option<WaitReason>,
-    /// A failed attempt is known to be the only cause of `waits_for_all`.
+    /// `waits_for_all` is set only because an attempt failed, so that wait may time out.
     may_retry: bool,
-    is_whole: bool,
+    is_complete: bool,
 }
 
-/// A part that is about to be offered to the chain reader.
+/// The state saved before a part (one record of a link) is offered to the transaction buffer.
 pub(crate) struct OfferedPart {
     link: UncommittedLink,
     info: LaneInfo,
     offset: i64,
-    /// The reader's position before the part.
-    position: Lsn,
+    end_lsn_before: Lsn,
 }
 
 /// One engine's view of the other lanes. Without peers it holds nothing back.
 #[derive(Debug, Default)]
 pub(crate) struct CrossLane {
-    /// One bit for each lane of this engine. Zero if there are no peers.
+    /// One bit for each lane that this engine applies. It is zero if there are no peers.
     own: u64,
     watermarks: Vec<Watermark>,
-    /// Lane information of records that the engine has not taken in yet, by offset.
+    /// The offset and lane information of each record that the engine has not processed yet.
     announced: VecDeque<(i64, LaneInfo)>,
     links: VecDeque<UncommittedLink>,
-    /// How many of the first links are released.
+    /// The number of released links at the front of `links`.
     released: usize,
-    /// The end and the `settled_at` of the newest whole link.
+    /// The end LSN and the `settled_at` of the newest link that was read completely.
     previous: Option<(Lsn, Lsn)>,
     pub(crate) timeline: u32,
-    /// A link that waits for all peers if it is read again. Kept across take-overs.
+    /// The commit LSN of a link that waits for all peers if it is reread. Kept across takeovers.
     deferred: Option<(Lsn, WaitReason)>,
-    /// The commit LSN of a link that the shell holds back.
+    /// The commit LSN of a link that the engine's caller has read but is holding back.
     pub(crate) withheld: Lsn,
-    /// The shell waits for the peers.
+    /// Whether the engine's caller is waiting for the peers to reach an LSN.
     pub(crate) is_awaited: bool,
     coverage: KeyCoverage,
-    /// The first table of the link that is being announced.
-    routed_by: Option<Arc<str>>,
+    first_table: Option<Arc<str>>,
     pub(crate) waits: CrossLaneWaits,
 }
 
@@ -129,9 +126,9 @@ impl CrossLane {
         self.own != 0
     }
 
-    /// Forgets what was read and the peers' progress, which a crashed subscriber may have lost.
+    /// Forgets all links, and also the peers' progress, which a crashed subscriber may have lost.
     pub(crate) fn restart(&mut self) {
-        self.waits.end();
+        self.waits.end_wait();
         *self = Self {
             own: self.own,
             deferred: self.deferred.take(),
@@ -140,13 +137,12 @@ impl CrossLane {
         };
     }
 
-    /// Forgets the records that a seek discards.
     pub(crate) fn seek(&mut self) {
         self.announced.clear();
-        self.drop_unfinished();
+        self.drop_incomplete();
     }
 
-    /// Counts a record's lane and dependencies, and keeps them until the engine takes it in.
+    /// Counts a record in the statistics, and keeps its lane information for `before_record`.
     pub(crate) fn announce(&mut self, record: &Record, info: LaneInfo) {
         let Body::Part(part) = &record.envelope.body else {
             return;
@@ -154,13 +150,13 @@ impl CrossLane {
         self.coverage.register(&part.tables, &record.targets);
         if part.number == 0 {
             let table = part.tables.first().filter(|_| part.gid.is_none());
-            self.routed_by = table.and_then(|table| self.coverage.name(table.fingerprint));
+            self.first_table = table.and_then(|table| self.coverage.name(table.fingerprint));
         }
         if part.last && part.commit_lsn > self.waits.counted_lsn {
             self.waits.counted_lsn = part.commit_lsn;
             let reasons = info.after.iter().map(|one| self.reason(one)).collect();
-            self.waits.depends(reasons);
-            if let Some(table) = self.routed_by.take() {
+            self.waits.count_link(reasons);
+            if let Some(table) = self.first_table.take() {
                 *self.waits.routed.entry((info.lane, table)).or_default() += 1;
             }
         }
@@ -169,7 +165,6 @@ impl CrossLane {
         }
     }
 
-    /// Takes in the watermarks of the lanes, indexed by lane.
     pub(crate) fn learn(&mut self, watermarks: &[Watermark]) {
         let lanes = watermarks.len().max(self.watermarks.len());
         self.watermarks.resize(lanes, Watermark::default());
@@ -178,14 +173,14 @@ impl CrossLane {
         }
     }
 
-    /// Notes the tables of a record from the store of prepared transactions.
+    /// Registers the tables of a record that comes from the store of prepared transactions.
     pub(crate) fn register(&mut self, record: &Record) {
         if let (true, Body::Part(part)) = (self.has_peers(), &record.envelope.body) {
             self.coverage.register(&part.tables, &record.targets);
         }
     }
 
-    /// Looks at a record before `buffer` takes it. Pass the result to [`Self::after_record`].
+    /// Call this before `buffer` receives a record, and pass the result to [`Self::after_record`].
     pub(crate) fn before_record(
         &mut self,
         record: &Record,
@@ -228,63 +223,62 @@ impl CrossLane {
             after,
             waits_for_all: deferred.map(|(_, reason)| reason.clone()).or(barrier),
             may_retry: false,
-            is_whole: part.last,
+            is_complete: part.last,
         };
         Some(OfferedPart {
             link,
             info,
             offset: *offset,
-            position: buffer.position().end_lsn,
+            end_lsn_before: buffer.position().end_lsn,
         })
     }
 
-    /// Keeps the waits of a part that `buffer` accepted, and drops a link that it voided.
+    /// Keeps the waits of a part that `buffer` accepted, and drops a link that `buffer` discarded.
     pub(crate) fn after_record(&mut self, offered: Option<OfferedPart>, buffer: &Buffer) {
         if let Some(offered) = offered {
             self.accept(offered, buffer);
         }
         if buffer.first_offset().is_none() {
-            self.drop_unfinished();
+            self.drop_incomplete();
         }
     }
 
     fn accept(&mut self, offered: OfferedPart, buffer: &Buffer) {
         let mut link = offered.link;
         let end_lsn = buffer.position().end_lsn;
-        let ends = end_lsn != offered.position;
-        let begins = buffer.first_offset() == Some(offered.offset);
-        let continues = self.links.back().is_some_and(|last| {
-            !last.is_whole && (last.commit_lsn, last.claim) == (link.commit_lsn, link.claim)
+        let is_end = end_lsn != offered.end_lsn_before;
+        let is_start = buffer.first_offset() == Some(offered.offset);
+        let is_continued = self.links.back().is_some_and(|last| {
+            !last.is_complete && (last.commit_lsn, last.claim) == (link.commit_lsn, link.claim)
         });
-        if !(begins || continues || ends) {
+        if !(is_start || is_continued || is_end) {
             return;
         }
-        let earlier = self.drop_unfinished().filter(|_| continues);
+        let earlier = self.drop_incomplete().filter(|_| is_continued);
         self.coverage.track(offered.info, earlier.is_some());
         if let Some(earlier) = earlier {
             link.waits_for_all = earlier.waits_for_all.or(link.waits_for_all);
         }
-        if ends {
+        if is_end {
             self.previous = Some((end_lsn, link.settled_at));
         }
         self.links.push_back(link);
     }
 
-    fn drop_unfinished(&mut self) -> Option<UncommittedLink> {
-        let link = self.links.pop_back_if(|link| !link.is_whole)?;
+    fn drop_incomplete(&mut self) -> Option<UncommittedLink> {
+        let link = self.links.pop_back_if(|link| !link.is_complete)?;
         self.released = self.released.min(self.links.len());
         Some(link)
     }
 
-    /// Makes the newest link wait for all peers if the subscriber needs more ordering for this
-    /// piece of it than the producer tracked.
+    /// Makes the newest link wait for all peers if the producer tracked too few keys for `piece`.
     pub(crate) fn inspect(&mut self, piece: &Piece) {
         let Some(link) = self.links.back_mut() else {
             return;
         };
         link.may_retry = false;
         if link.peers != 0 && link.waits_for_all.is_none() {
-            link.waits_for_all = self.coverage.untracked(piece);
+            link.waits_for_all = self.coverage.find_untracked(piece);
             self.released = self.released.min(self.links.len() - 1);
         }
     }
@@ -294,23 +288,23 @@ impl CrossLane {
         if let Some(link) = self.links.front_mut() {
             let reason = WaitReason::new(table, RETRY);
             self.deferred = Some((link.commit_lsn, reason.clone()));
-            link.may_retry = link.is_whole && link.waits_for_all.is_none();
+            link.may_retry = link.is_complete && link.waits_for_all.is_none();
             link.waits_for_all = Some(reason);
             self.released = 0;
         }
     }
 
-    /// Whether the newest link has an unmet wait. If so, it waits for all peers when it is read
-    /// again, so that none of its later parts can interrupt it a second time.
+    /// Returns whether the newest link has an unmet wait. If so, the link will wait for all peers
+    /// when it is reread, so that none of its later parts can interrupt it a second time.
     pub(crate) fn defer_newest_if_held(&mut self) -> bool {
-        let Some(wait) = self.links.back().and_then(|link| self.unmet(link)) else {
+        let Some(wait) = self.links.back().and_then(|link| self.unmet_wait(link)) else {
             return false;
         };
         self.deferred = Some((wait.commit_lsn, wait.reason));
         true
     }
 
-    /// When the oldest link runs again after a failure, even if it is not settled.
+    /// The time at which the oldest link is retried after a failure, even if it is not settled.
     pub(crate) fn retry_at_ms(&self) -> Option<u64> {
         let wait = self.waits.current.as_ref()?;
         self.links
@@ -319,7 +313,6 @@ impl CrossLane {
             .then_some(wait.since_ms + RETRY_UNSETTLED_MS)
     }
 
-    /// Releases the links whose waits are met.
     pub(crate) fn release(&mut self, now_ms: u64) {
         if self.retry_at_ms().is_some_and(|at_ms| at_ms <= now_ms)
             && let Some(link) = self.links.front_mut()
@@ -328,14 +321,14 @@ impl CrossLane {
         }
         let mut unmet = None;
         while let Some(link) = self.links.get(self.released) {
-            unmet = self.unmet(link);
+            unmet = self.unmet_wait(link);
             if unmet.is_some() {
                 break;
             }
             self.released += 1;
         }
         self.waits
-            .note(now_ms, unmet.filter(|_| self.released == 0));
+            .update(now_ms, unmet.filter(|_| self.released == 0));
     }
 
     /// The commit LSN of the oldest link that is not released.
@@ -343,18 +336,16 @@ impl CrossLane {
         self.links.get(self.released).map(|link| link.commit_lsn)
     }
 
-    /// Whether the link with this commit LSN is not released.
     pub(crate) fn holds(&self, commit_lsn: Lsn) -> bool {
         self.held_from().is_some_and(|from| from <= commit_lsn)
     }
 
-    /// Whether the peers have applied everything before the link with this commit LSN.
     pub(crate) fn is_settled(&self, commit_lsn: Lsn) -> bool {
-        self.link(commit_lsn)
-            .is_none_or(|link| self.peer_behind(link, link.settled_at).is_none())
+        self.find_link(commit_lsn)
+            .is_none_or(|link| self.lagging_peer(link, link.settled_at).is_none())
     }
 
-    /// Whether each peer among the first `lanes` has reached `lsn`.
+    /// Whether each peer with a lane number below `lanes` has reached `lsn`.
     pub(crate) fn have_reached(&self, lanes: u32, lsn: Lsn, timeline: u32) -> bool {
         let mut peers = (0..lanes).filter(|lane| self.has_peers() && self.own & bit(*lane) == 0);
         peers.all(|lane| {
@@ -373,11 +364,10 @@ impl CrossLane {
         self.links.is_empty()
     }
 
-    /// Forgets the links that are committed.
     pub(crate) fn committed(&mut self, end_lsn: Lsn) {
         while let Some(link) = self.links.pop_front_if(|link| link.commit_lsn < end_lsn) {
             self.released = self.released.saturating_sub(1);
-            self.waits.depends(Vec::from_iter(link.waits_for_all));
+            self.waits.count_link(Vec::from_iter(link.waits_for_all));
         }
     }
 
@@ -387,9 +377,9 @@ impl CrossLane {
         Watermark::new(applied, reached, self.timeline)
     }
 
-    /// Describes what the link with this commit LSN depends on in other lanes.
+    /// Describes the dependencies on other lanes of the link with this commit LSN.
     pub(crate) fn edges(&self, commit_lsn: Lsn) -> Vec<String> {
-        let Some(link) = self.link(commit_lsn) else {
+        let Some(link) = self.find_link(commit_lsn) else {
             return Vec::new();
         };
         let after = link.after.iter().map(|one| {
@@ -401,14 +391,14 @@ impl CrossLane {
         after.chain(all).collect()
     }
 
-    fn link(&self, commit_lsn: Lsn) -> Option<&UncommittedLink> {
+    fn find_link(&self, commit_lsn: Lsn) -> Option<&UncommittedLink> {
         let place = self
             .links
             .binary_search_by_key(&commit_lsn, |link| link.commit_lsn);
         self.links.get(place.ok()?)
     }
 
-    fn unmet(&self, link: &UncommittedLink) -> Option<LaneWait> {
+    fn unmet_wait(&self, link: &UncommittedLink) -> Option<LaneWait> {
         let wait = |lane, lsn, reason| LaneWait {
             commit_lsn: link.commit_lsn,
             lane,
@@ -424,7 +414,7 @@ impl CrossLane {
             Some(_) => link.settled_at,
             None => link.floor,
         };
-        let lane = self.peer_behind(link, lsn)?;
+        let lane = self.lagging_peer(link, lsn)?;
         let reason = link.waits_for_all.clone();
         Some(wait(
             lane,
@@ -433,7 +423,7 @@ impl CrossLane {
         ))
     }
 
-    fn peer_behind(&self, link: &UncommittedLink, lsn: Lsn) -> Option<u32> {
+    fn lagging_peer(&self, link: &UncommittedLink, lsn: Lsn) -> Option<u32> {
         let mut lanes = 0..LANES_MAX - link.peers.leading_zeros();
         lanes.find(|lane| link.peers & bit(*lane) != 0 && !self.has_reached(*lane, lsn, link))
     }
@@ -451,7 +441,7 @@ impl CrossLane {
     }
 }
 
-/// The bit of a lane in a set of lanes; zero from [`LANES_MAX`] on.
+/// Returns a lane's bit in a set of lanes, or zero if `lane` is [`LANES_MAX`] or above.
 fn bit(lane: u32) -> u64 {
     1_u64.checked_shl(lane).unwrap_or(0)
 }

@@ -1,51 +1,50 @@
-//! Rule 0: what is a fact, and what only a bad moment.
+//! Decides whether a failure is *final* or calls for a retry.
 //!
-//! What goes wrong in a unit that is not the head may be due to something that is still to come
-//! from a unit before it. So it is a fact only at the head, and only if the attempt began with its
-//! predecessor's effects visible: its BEGIN was sent after the predecessor's COMMIT had returned,
-//! or the predecessor's COMMIT ran before it on the same connection.
+//! An error or a missing row may be due to an earlier unit that has not committed yet. So such a
+//! result is final only at the *head*, the oldest uncommitted unit, and only if the attempt began
+//! with its predecessor's effects visible. That holds if its BEGIN was sent after the predecessor's
+//! COMMIT had returned, or if that COMMIT ran before it on the same connection.
 //!
-//! Some errors say nothing about the unit, wherever they happen: the server was shutting down, out
-//! of something, or chose this session as the victim of a deadlock. They are never facts; the unit
-//! runs again after a pause that grows up to a bound. Each is counted by its [`Cause`].
+//! Temporary errors, such as a shutdown, a lack of resources or a deadlock, are never final. The
+//! unit runs again after a pause that grows up to a limit. Retries are counted by [`Cause`].
 
 pub use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::notice::StopKind;
 
-/// Why an attempt is repeated.
+/// Why a unit is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Cause {
-    /// 40P01.
+    /// A deadlock (SQLSTATE 40P01).
     Deadlock,
-    /// 55P03.
+    /// A lock timeout (SQLSTATE 55P03).
     LockTimeout,
-    /// 40001 and the rest of class 40.
+    /// A serialization failure (SQLSTATE 40001), or another error of class 40 except a deadlock.
     Serialization,
-    /// 57014.
+    /// A cancelled statement (SQLSTATE 57014).
     Cancelled,
-    /// 57P01, 57P02, 57P03, and the time-outs that end a session.
+    /// A shutdown or a timeout that ends the session: class 57 except 57014, or 25P03 or 25P04.
     Shutdown,
-    /// Class 08, and sessions lost without a word.
+    /// A connection error (SQLSTATE class 08), or a session that was lost without an error message.
     Connection,
-    /// 53100.
+    /// A full disk (SQLSTATE 53100).
     DiskFull,
-    /// The rest of class 53.
+    /// A lack of resources other than disk space (the rest of SQLSTATE class 53).
     Resources,
-    /// 25006.
+    /// The transaction is read-only (SQLSTATE 25006).
     ReadOnly,
-    /// Class 58: the operating system below the server.
+    /// An error from the server's operating system (SQLSTATE class 58).
     System,
-    /// An error in a unit that was not the head.
+    /// An error was not final, because an earlier transaction may not have been visible yet.
     NotHead,
-    /// A row not found by a unit that was not the head.
+    /// A missing row was not final, because an earlier transaction may not have been visible yet.
     NotFound,
-    /// An earlier unit waited for a lock of this one.
+    /// The unit was rolled back because it held a lock for which an earlier unit waited.
     Blocked,
-    /// The head found no worker free, or waited for a lock of which nobody says whose it is.
+    /// The unit was rolled back to free its worker or its locks, which an earlier one may need.
     MadeWay,
-    /// The subscriber's tables may be other than they were when they were read.
+    /// The subscriber's table definitions may have changed since the catalog was read.
     Shape,
-    /// A statement for many rows did not go through.
+    /// A multi-row statement failed, or a guarded group met a change from another stream.
     Batch,
 }
 
@@ -70,7 +69,7 @@ impl Cause {
         Self::Batch,
     ];
 
-    /// The name, for metrics and messages.
+    /// Returns the cause's name in metrics and messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Deadlock => "deadlock",
@@ -93,21 +92,21 @@ impl Cause {
     }
 }
 
-/// What an SQLSTATE says about the unit that met it.
+/// How the engine treats a unit that failed with a given SQLSTATE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Never a fact: run it again.
+    /// The error is temporary and never final, so the unit is retried.
     Transient(Cause),
-    /// The session's state is not what it should be: take the lane over anew. If that is said
-    /// again, it is the unit's own, as a trigger may raise anything: at the head it is a stop.
+    /// The session is in an unexpected state, so the lane is taken over. A trigger can raise any
+    /// SQLSTATE, so a repetition counts as the unit's own error, and stops the lane once final.
     Desynchronized,
-    /// May be due to a changed table: read the catalogue again first; then it is a stop.
+    /// A table definition may have changed. The lane stops if rereading the catalog does not help.
     Shape,
-    /// At the head it is a stop of this kind.
+    /// Once the error is final, it stops the lane with a stop of this kind.
     Definite(StopKind),
 }
 
-/// What that SQLSTATE says.
+/// Classifies an error by its SQLSTATE.
 pub fn verdict(sqlstate: &str) -> Verdict {
     use Verdict::{Definite, Desynchronized, Shape, Transient};
     match sqlstate {
@@ -120,7 +119,7 @@ pub fn verdict(sqlstate: &str) -> Verdict {
         "25001" | "25P01" | "25P02" | "26000" | "34000" | "42P05" => return Desynchronized,
         "42501" => return Definite(StopKind::MissingRight),
         "WB010" => return Definite(StopKind::Conflict),
-        // The store of prepared transactions.
+        // The store of prepared transactions raises these codes.
         "WB001" | "WB002" | "WB003" => return Definite(StopKind::Prepared),
         _ => {}
     }
@@ -165,7 +164,7 @@ mod tests {
             ("22P02", Definite(StopKind::RowRefused)),
             ("P0001", Definite(StopKind::RowRefused)),
             ("55000", Definite(StopKind::SubscriberError)),
-            // Of what is in use the unit's own session is the user.
+            // "Object in use": the unit's own session is using the object, so a retry cannot help.
             ("55006", Definite(StopKind::SubscriberError)),
             ("0A000", Definite(StopKind::SubscriberError)),
             ("", Definite(StopKind::SubscriberError)),

@@ -1,62 +1,57 @@
 //! Keeps extra workers only while they raise throughput.
 //!
-//! Slow transactions may be waiting, which more workers overlap, or short of CPU, which more
-//! workers make worse. The two look alike from one connection, so both rates are measured.
+//! Slow transactions may be waiting, and then more workers help. Or they may lack CPU, and then
+//! more workers hurt. One connection cannot tell which, so a *trial* measures both throughputs.
 //!
-//! A trial costs sessions, plans and the batches of large units. If the work's own CPU cost
-//! explains its time, the trial therefore waits until the backlog has lasted for a while.
+//! A trial needs new sessions and plans, and gives up the batching of large units. So if CPU cost
+//! explains the slowness, the trial starts only after the backlog has lasted for a while.
 
 use crate::schedule::pace::{cheap_us, is_slow};
 
-/// Busy time of one worker that makes a baseline. A session's first statements are slow.
+/// A baseline needs this much busy time of one worker, as a session's first statements are slow.
 const BASELINE_US: f64 = 150_000.0;
-/// The length of one measurement with several workers.
-const SAMPLE_MS: u64 = 700;
-/// Samples after which the baseline is measured again, as the workload may have changed.
+const SAMPLE_DURATION_MS: u64 = 700;
+/// After this many samples the baseline is measured again, because the workload may have changed.
 const SAMPLES_MAX: u32 = 40;
-/// The speedup that several workers must reach.
-const GAIN_MIN: f64 = 1.1;
-/// The pause after the first failed trial. It grows fourfold with each further one.
-const PAUSE_MS: u64 = 1_000;
+const SPEEDUP_MIN: f64 = 1.1;
+/// The pause after the first failed trial. It grows fourfold with each further failure.
+const FIRST_PAUSE_MS: u64 = 1_000;
 const PAUSE_MAX_MS: u64 = 60_000;
-/// On a busy host, small units look slow. A cheap unit of this size outweighs them for a while.
-const LARGE_UNIT: usize = 256;
-const CHEAP_MS: u64 = 3_000;
-/// For how long large guarded groups must have been slow. The first ones also build their plans.
+/// On a busy host, small units look slow. So a cheap unit of this size blocks trials for a while.
+const LARGE_UNIT_TRANSACTIONS: usize = 256;
+const CHEAP_PAUSE_MS: u64 = 3_000;
+/// How long large guarded groups must be slow before a trial. The first groups also build plans.
 const SLOW_GROUPS_US: u64 = 400_000;
-/// For how long one worker must have been behind with CPU-heavy work before others are tried. A
-/// multiple of a session's planning time is added.
+/// How long one worker must lag with CPU-heavy work before a trial. `PLANNING_FACTOR` times a new
+/// session's planning time is added.
 const HEAVY_BACKLOG_US: f64 = 5_000_000.0;
 const PLANNING_FACTOR: f64 = 10.0;
 
-/// A committed unit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnitWork {
     pub(crate) transactions: usize,
     pub(crate) changes: usize,
     pub(crate) busy_us: u64,
-    /// The CPU time for large rows and many tables, which does not count as waiting.
+    /// The estimated CPU time for large rows, many tables and plans. It does not count as waiting.
     pub(crate) extra_us: f64,
 }
 
 impl UnitWork {
-    /// Its size, on one scale for transactions and changes.
+    /// Combines the unit's transactions and changes into one measure of its size.
     fn size(self) -> f64 {
         cheap_us(self.transactions as f64, self.changes as f64)
     }
 
-    /// The most that it takes without waiting. Its transactions share one commit.
+    /// The most time that the unit takes without waiting. Its transactions share one commit.
     fn cheap_us(self) -> f64 {
         cheap_us(1.0, self.changes as f64) + self.extra_us
     }
 
-    /// Whether it may have waited.
     pub(crate) fn is_slow(self) -> bool {
         is_slow(self.busy_us as f64, self.cheap_us())
     }
 }
 
-/// The work of several workers since some time.
 #[derive(Debug, Default)]
 struct ParallelSample {
     since_ms: u64,
@@ -66,7 +61,7 @@ struct ParallelSample {
 }
 
 impl ParallelSample {
-    fn starting(since_ms: u64) -> Self {
+    fn starting_at(since_ms: u64) -> Self {
         Self {
             since_ms,
             ..Self::default()
@@ -77,7 +72,7 @@ impl ParallelSample {
 /// Compares the throughput of several workers with that of one.
 #[derive(Debug, Default)]
 pub(crate) struct ScalingProbe {
-    /// Recent work of a single worker, and how long it took.
+    /// The *baseline* is a single worker's recent work: its size, its cheap cost and its busy time.
     baseline_size: f64,
     baseline_cheap_us: f64,
     baseline_us: f64,
@@ -86,16 +81,15 @@ pub(crate) struct ScalingProbe {
     pause_ms: u64,
     paused_until_ms: u64,
     cheap_until_ms: u64,
-    /// Busy time of the large guarded groups since the last cheap one.
+    /// The busy time of the large guarded groups since the last one that was not slow.
     slow_groups_us: u64,
-    /// Busy time with slow work and a backlog, less the busy time without.
+    /// The busy time of slow units during a backlog, minus the busy time of all other units.
     backlog_us: f64,
-    /// The backlog has lasted long enough to try several workers on CPU-heavy work.
     is_backlog_long: bool,
 }
 
 impl ScalingProbe {
-    /// Follows the backlog of a single worker. `planning_us` is what each further one costs.
+    /// Tracks a single worker's backlog. `planning_us` is the planning time of one more session.
     pub(crate) fn track_backlog(&mut self, work: UnitWork, is_behind: bool, planning_us: f64) {
         let limit_us = HEAVY_BACKLOG_US + PLANNING_FACTOR * planning_us;
         let busy_us = work.busy_us as f64;
@@ -112,12 +106,12 @@ impl ScalingProbe {
         self.is_backlog_long
     }
 
-    /// Whether several workers were recently found not to help.
+    /// Whether trials are suspended, after a failed trial or after recent cheap work.
     pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
         now_ms < self.paused_until_ms.max(self.cheap_until_ms)
     }
 
-    /// Whether several workers may run.
+    /// Whether several workers may run: trials are not suspended, and a full baseline is slow.
     pub(crate) fn is_open(&self, now_ms: u64) -> bool {
         !self.is_paused(now_ms)
             && self.baseline_us >= BASELINE_US
@@ -126,19 +120,19 @@ impl ScalingProbe {
 
     /// Records the commit of a unit that was formed for a single worker.
     pub(crate) fn serial(&mut self, now_ms: u64, work: UnitWork) {
-        if work.transactions >= LARGE_UNIT {
+        if work.transactions >= LARGE_UNIT_TRANSACTIONS {
             let is_cheap = !work.is_slow();
-            self.cheap_until_ms = if is_cheap { now_ms + CHEAP_MS } else { 0 };
+            self.cheap_until_ms = if is_cheap { now_ms + CHEAP_PAUSE_MS } else { 0 };
         }
-        let kept = BASELINE_US / self.baseline_us.max(BASELINE_US);
-        self.baseline_size = self.baseline_size * kept + work.size();
-        self.baseline_cheap_us = self.baseline_cheap_us * kept + work.cheap_us();
+        let old_weight = BASELINE_US / self.baseline_us.max(BASELINE_US);
+        self.baseline_size = self.baseline_size * old_weight + work.size();
+        self.baseline_cheap_us = self.baseline_cheap_us * old_weight + work.cheap_us();
         self.baseline_us = self.baseline_us.min(BASELINE_US) + work.busy_us as f64;
         self.sample = None;
     }
 
-    /// Follows [`Self::serial`] for a guarded group. A small one checks each change for conflicts,
-    /// so it is slow without waiting. Several workers would keep the groups too small to fold.
+    /// Records a guarded group; call it after [`Self::serial`]. Small groups check each change for
+    /// conflicts, so they are slow without waiting. More workers would keep them too small to fold.
     pub(crate) fn guarded_group(&mut self, now_ms: u64, work: UnitWork, can_fold: bool) {
         let busy_us = work.busy_us as f64;
         if can_fold || busy_us >= BASELINE_US {
@@ -148,29 +142,29 @@ impl ScalingProbe {
             };
         }
         let is_cheap = self.slow_groups_us < SLOW_GROUPS_US;
-        self.cheap_until_ms = if is_cheap { now_ms + CHEAP_MS } else { 0 };
+        self.cheap_until_ms = if is_cheap { now_ms + CHEAP_PAUSE_MS } else { 0 };
     }
 
-    /// Records a commit of one of several workers. Throughput means nothing without a backlog.
+    /// Records a commit with several workers. Throughput is measured only while there is a backlog.
     pub(crate) fn parallel(&mut self, now_ms: u64, work: UnitWork, has_backlog: bool) {
         let (Some(sample), true) = (&mut self.sample, has_backlog) else {
-            self.sample = has_backlog.then(|| ParallelSample::starting(now_ms));
+            self.sample = has_backlog.then(|| ParallelSample::starting_at(now_ms));
             return;
         };
         sample.size += work.size();
         sample.cheap_us += work.cheap_us();
         sample.busy_us += work.busy_us as f64;
         let elapsed_ms = now_ms.saturating_sub(sample.since_ms);
-        if elapsed_ms < SAMPLE_MS {
+        if elapsed_ms < SAMPLE_DURATION_MS {
             return;
         }
-        // The baseline may come from a slow moment, such as the start. One worker would not need
-        // longer than all of them together were busy, and work that does not wait gains nothing.
+        // The baseline may come from a slow moment, such as startup, so one worker's time is capped
+        // at the workers' total busy time. Work that does not wait gains nothing from more workers.
         let by_baseline_us = sample.size * self.baseline_us / self.baseline_size.max(1.0);
         let serial_us = by_baseline_us.min(sample.busy_us);
         let is_cheap = sample.busy_us < sample.cheap_us;
-        if is_cheap || serial_us < GAIN_MIN * 1_000.0 * elapsed_ms as f64 {
-            let pause_ms = (self.pause_ms * 4).clamp(PAUSE_MS, PAUSE_MAX_MS);
+        if is_cheap || serial_us < SPEEDUP_MIN * 1_000.0 * elapsed_ms as f64 {
+            let pause_ms = (self.pause_ms * 4).clamp(FIRST_PAUSE_MS, PAUSE_MAX_MS);
             *self = Self {
                 pause_ms,
                 paused_until_ms: now_ms + pause_ms,
@@ -184,7 +178,7 @@ impl ScalingProbe {
             };
         } else {
             self.samples += 1;
-            self.sample = Some(ParallelSample::starting(now_ms));
+            self.sample = Some(ParallelSample::starting_at(now_ms));
         }
     }
 }
@@ -200,7 +194,7 @@ mod tests {
         extra_us: 0.0,
     };
 
-    /// The share of five minutes that is spent on several workers, which commit at this interval.
+    /// The fraction of five minutes spent with several workers, if they commit at this interval.
     fn parallel_share(interval_ms: u64) -> f64 {
         let (mut trial, mut now_ms, mut parallel_ms) = (ScalingProbe::default(), 0, 0);
         while now_ms < 300_000 {
@@ -262,8 +256,8 @@ mod tests {
             let mut trial = ScalingProbe::default();
             (0..50).for_each(|_| trial.serial(0, SLOW));
             assert!(trial.is_open(0));
-            (0..=SAMPLE_MS).for_each(|now_ms| trial.parallel(now_ms, work, true));
-            assert!(!trial.is_open(SAMPLE_MS), "{work:?}");
+            (0..=SAMPLE_DURATION_MS).for_each(|now_ms| trial.parallel(now_ms, work, true));
+            assert!(!trial.is_open(SAMPLE_DURATION_MS), "{work:?}");
         }
     }
 
@@ -273,14 +267,14 @@ mod tests {
         trial.serial(
             0,
             UnitWork {
-                transactions: LARGE_UNIT,
-                changes: LARGE_UNIT,
+                transactions: LARGE_UNIT_TRANSACTIONS,
+                changes: LARGE_UNIT_TRANSACTIONS,
                 ..SLOW
             },
         );
         (0..200).for_each(|_| trial.serial(1, SLOW));
         assert!(!trial.is_open(1));
-        assert!(trial.is_open(CHEAP_MS));
+        assert!(trial.is_open(CHEAP_PAUSE_MS));
     }
 
     #[test]

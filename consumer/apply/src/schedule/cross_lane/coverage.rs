@@ -1,8 +1,8 @@
 //! Decides whether the keys that the producer tracked are enough for the subscriber's tables.
 //!
-//! The producer sees only the publisher's catalog. A change needs more if the subscriber runs code
-//! for it, enforces a foreign key on it, numbers its row, or has a unique index that no tracked key
-//! implies.
+//! The producer sees only the publisher's catalog. A change needs more ordering if the subscriber
+//! runs code for it, enforces a foreign key on it, assigns a sequence value to its row, or has a
+//! unique index that no tracked key implies.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::keyplan::reason::SerialReason;
 use crate::mapping::{Mapped, Target};
 use crate::transaction::unit::Piece;
 
-/// How many mappings are remembered. A change to a forgotten one counts as untracked.
+/// The number of remembered mappings. A change whose mapping was forgotten counts as untracked.
 const MAPPINGS_MAX: usize = 50_000;
 
 const SUBSCRIBER_CODE: &str = "subscriber_trigger";
@@ -27,42 +27,37 @@ const SUBSCRIBER_FOREIGN_KEY: &str = "subscriber_foreign_key";
 const SUBSCRIBER_INDEX: &str = "subscriber_index";
 const SUBSCRIBER_SEQUENCE: &str = "subscriber_sequence";
 
-/// The keys that the producer must track for one mapped table.
 #[derive(Debug)]
 struct RequiredKeys {
     fingerprint: i64,
     keys: Vec<(KeyKind, Vec<usize>)>,
 }
 
-/// The subscriber's requirements, and the keys that were tracked for the newest link.
 #[derive(Debug, Default)]
 pub(super) struct KeyCoverage {
-    /// By [`Mapped::id`].
-    required: BTreeMap<u64, RequiredKeys>,
+    by_mapping: BTreeMap<u64, RequiredKeys>,
     /// Table names by schema fingerprint.
     names: HashMap<i64, Arc<str>>,
     newest: LaneInfo,
 }
 
 impl KeyCoverage {
-    /// Notes the tables of a part and their mappings.
     pub(super) fn register(&mut self, tables: &[TableRef], targets: &[Target]) {
-        if self.required.len() >= MAPPINGS_MAX {
-            self.required.clear();
+        if self.by_mapping.len() >= MAPPINGS_MAX {
+            self.by_mapping.clear();
             self.names.clear();
         }
         for (table, target) in tables.iter().zip(targets) {
             let Ok(mapped) = target else { continue };
-            self.required.entry(mapped.id()).or_insert_with(|| {
-                self.names.insert(table.fingerprint, name(mapped));
+            self.by_mapping.entry(mapped.id()).or_insert_with(|| {
+                self.names.insert(table.fingerprint, table_name(mapped));
                 RequiredKeys::of(mapped, table.fingerprint)
             });
         }
     }
 
-    /// Takes the tracked keys of a part, which starts a link or `continues` the newest one.
-    pub(super) fn track(&mut self, mut info: LaneInfo, continues: bool) {
-        if continues {
+    pub(super) fn track(&mut self, mut info: LaneInfo, continues_link: bool) {
+        if continues_link {
             info.tracked
                 .retain(|key| !self.newest.tracked.contains(key));
             self.newest.tracked.append(&mut info.tracked);
@@ -75,8 +70,8 @@ impl KeyCoverage {
         self.names.get(&fingerprint).cloned()
     }
 
-    /// Why the tracked keys are not enough for a piece of the newest link, if they are not.
-    pub(super) fn untracked(&self, piece: &Piece) -> Option<WaitReason> {
+    /// Returns a reason to wait if the tracked keys are not enough for a piece of the newest link.
+    pub(super) fn find_untracked(&self, piece: &Piece) -> Option<WaitReason> {
         let mut previous = None;
         let mut operations = piece.changes().iter().filter_map(FiringOperation::of);
         operations.find_map(|(operation, table)| {
@@ -85,12 +80,12 @@ impl KeyCoverage {
                 return None;
             }
             let mapped = piece.targets().get(table as usize)?.as_ref().ok()?;
-            let cause = self.cause(mapped, operation)?;
-            Some(WaitReason::new(Some(name(mapped)), cause))
+            let cause = self.find_cause(mapped, operation)?;
+            Some(WaitReason::new(Some(table_name(mapped)), cause))
         })
     }
 
-    fn cause(&self, mapped: &Mapped, operation: FiringOperation) -> Option<&'static str> {
+    fn find_cause(&self, mapped: &Mapped, operation: FiringOperation) -> Option<&'static str> {
         let (plan, keys) = (mapped.conflict(), &mapped.relation().keys);
         let alone = plan.find_alone_reason(operation);
         if alone.is_some_and(|reason| *reason != SerialReason::NoIdentity) {
@@ -102,7 +97,7 @@ impl KeyCoverage {
         if plan.numbers.is_some() && matches!(operation, FiringOperation::Insert) {
             return Some(SUBSCRIBER_SEQUENCE);
         }
-        let is_tracked = self.required.get(&mapped.id()).is_some_and(|required| {
+        let is_tracked = self.by_mapping.get(&mapped.id()).is_some_and(|required| {
             let mut keys = required.keys.iter();
             keys.all(|(kind, columns)| self.newest.tracks(required.fingerprint, *kind, columns))
         });
@@ -119,10 +114,10 @@ impl RequiredKeys {
                 false => KeyKind::UniqueWithNulls,
             };
             let slots = index.slots.iter().map(|slot| &plan.slots[*slot]);
-            let alike = slots.filter(|slot| compares_alike(mapped, slot));
-            (kind, alike.map(|slot| slot.source).collect())
+            let safe_slots = slots.filter(|slot| implies_publisher_equality(mapped, slot));
+            (kind, safe_slots.map(|slot| slot.source).collect())
         };
-        // The remaining entry stands for a lookup by the replica identity, which is always tracked.
+        // The omitted entry is the lookup by replica identity, which the producer always tracks.
         let indexes = plan.indexes.iter().filter(|one| one.space != plan.table());
         Self {
             fingerprint,
@@ -132,7 +127,7 @@ impl RequiredKeys {
 }
 
 /// Whether values that are equal in the subscriber's index are also equal on the publisher.
-fn compares_alike(mapped: &Mapped, slot: &KeySlot) -> bool {
+fn implies_publisher_equality(mapped: &Mapped, slot: &KeySlot) -> bool {
     let published = &mapped.table().columns[slot.source];
     let is_integer = matches!(
         published.carrier,
@@ -153,7 +148,7 @@ fn compares_alike(mapped: &Mapped, slot: &KeySlot) -> bool {
     }
 }
 
-fn name(mapped: &Mapped) -> Arc<str> {
+fn table_name(mapped: &Mapped) -> Arc<str> {
     let plan = mapped.conflict();
     plan.name(plan.table()).cloned().unwrap_or_default()
 }

@@ -17,7 +17,7 @@ pub(super) const RETRY: &str = "retry";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct WaitReason {
-    /// `schema.table`, if one table causes it.
+    /// The table that causes the dependency, as `schema.table`, if a single table does.
     pub table: Option<Arc<str>>,
     /// The cause's name in metrics and reports.
     pub cause: &'static str,
@@ -44,11 +44,11 @@ impl fmt::Display for WaitReason {
 pub struct LaneWait {
     /// The commit LSN of the transaction that waits.
     pub commit_lsn: Lsn,
-    /// The lane that it waits for.
+    /// The lane for which the transaction waits.
     pub lane: u32,
-    /// The LSN which that lane must reach.
+    /// The LSN that the other lane must reach.
     pub lsn: Lsn,
-    /// Why it waits.
+    /// Why the transaction waits.
     pub reason: WaitReason,
     /// When the wait began, on the engine's clock.
     pub since_ms: u64,
@@ -58,20 +58,19 @@ pub struct LaneWait {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitCount {
-    /// Transactions with this dependency, whether or not they had to wait.
+    /// The number of transactions with this dependency, whether or not they had to wait.
     pub transactions: u64,
-    /// How often it left the engine with nothing to apply.
+    /// How often this dependency left the engine with nothing to apply.
     pub waits: u64,
-    /// The total length of those waits.
+    /// The total time for which this dependency left the engine with nothing to apply.
     pub waited_ms: u64,
 }
 
-/// The current wait and the totals.
 #[derive(Debug, Default)]
 pub(crate) struct CrossLaneWaits {
     pub(crate) current: Option<LaneWait>,
     pub(crate) totals: BTreeMap<WaitReason, WaitCount>,
-    /// Transactions by lane and by the table of their first change.
+    /// The number of transactions, by lane and by the table of their first change.
     pub(crate) routed: BTreeMap<(u32, Arc<str>), u64>,
     /// The commit LSN of the newest counted link, so that rereading counts nothing twice.
     pub(super) counted_lsn: Lsn,
@@ -79,8 +78,8 @@ pub(crate) struct CrossLaneWaits {
 }
 
 impl CrossLaneWaits {
-    /// Notes what the engine waits for from now on.
-    pub(super) fn note(&mut self, now_ms: u64, wait: Option<LaneWait>) {
+    /// Adds the elapsed time to the previous wait's total, and makes `wait` the current wait.
+    pub(super) fn update(&mut self, now_ms: u64, wait: Option<LaneWait>) {
         let elapsed_ms = now_ms.saturating_sub(self.counted_until_ms);
         self.counted_until_ms = now_ms;
         let before = self.current.take();
@@ -100,12 +99,12 @@ impl CrossLaneWaits {
         self.current = Some(LaneWait { since_ms, ..wait });
     }
 
-    pub(super) fn end(&mut self) {
+    pub(super) fn end_wait(&mut self) {
         self.current = None;
     }
 
     /// Counts a transaction once for each distinct reason.
-    pub(super) fn depends(&mut self, mut reasons: Vec<WaitReason>) {
+    pub(super) fn count_link(&mut self, mut reasons: Vec<WaitReason>) {
         reasons.sort_unstable();
         reasons.dedup();
         for reason in reasons {
