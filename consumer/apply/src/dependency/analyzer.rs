@@ -1,25 +1,20 @@
-//! The conflict hash and the dependency analyzer.
+//! The dependency analyzer: finds the earlier uncommitted units that a unit must wait for.
 //!
-//! A conflict key is what two units may not touch at the same time
-//! ([`crate::dependency::footprint`] finds a transaction's). The hash knows, of each key, the last
-//! unfinished unit that wrote it and those that share it since; a unit that touches the key depends
-//! on those that its way of touching does not go together with. Entries go when their unit commits,
-//! so the hash holds no more than what is unfinished, and the dependency frontier is the same hash
-//! carried on and on.
+//! [`crate::dependency::footprint`] finds a unit's conflict keys. For each key, the conflict hash
+//! holds the last writer, and the units that have read or freed the key since. A unit's entries are
+//! removed when it commits, so one hash serves the lane indefinitely.
 //!
-//! | touches | waits for | is waited for by |
+//! | Access | Waits for | Delays a later |
 //! |---|---|---|
-//! | Write | the writer, the readers, the freers | everybody behind |
-//! | Read | the writer | the next Write |
-//! | Free | nobody | Take and Write behind |
-//! | Take | the writer, the freers | nobody |
+//! | Write | the writer, the readers, the freers | Write, Read or Take |
+//! | Read | the writer | Write |
+//! | Free | no unit | Write or Take |
+//! | Take | the writer, the freers | (nothing) |
 //!
-//! One key stands for the whole lane: every unit reads it, and what must run alone writes it: a
-//! barrier, a unit of which nothing is known, and whatever a limit cuts off. So there is one
-//! mechanism for everything that waits.
+//! One key, [`LANE`], represents the whole lane. A unit that must run alone writes it: a barrier, a
+//! unit whose keys are unknown, or a unit that exceeds the limit on keys. All other units read it.
 //!
-//! Units are analysed in the order of the log, so edges run along commit order only: no unit waits
-//! for a later one, and none for itself, whatever the width of the hash.
+//! Units are analyzed in lane order, so a unit waits only for earlier ones, even if hashes collide.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -27,31 +22,31 @@ use std::hash::{BuildHasherDefault, Hasher};
 use crate::dependency::footprint::{Access, Scope, SpaceId, Touch};
 use crate::transaction::unit::UnitId;
 
-/// Room that is kept for the keys of the next unit; what a larger one needed is given back.
+/// The largest capacity of a committed unit's key list that is kept for reuse.
 const SPARE_KEYS_MAX: usize = 4_096;
 
-/// The key that stands for the whole lane.
+/// A write to the key that represents the whole lane. It conflicts with every other unit.
 pub const LANE: Touch = Touch {
     key: 0,
     access: Access::Write,
     space: SpaceId(0),
 };
 
-/// What the analyzer says of a unit.
+/// How a unit depends on the uncommitted units that precede it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dependence {
-    /// It depends on nothing unfinished.
+    /// The unit depends on no uncommitted unit.
     NoConflict,
-    /// It depends on unfinished units.
+    /// The unit depends on at least one uncommitted unit.
     Conflict,
-    /// Nothing can be said: it must run as the head.
+    /// The unit's keys are unknown or too many, so it must run alone.
     Unknown,
-    /// It depends on everything before it, and everything behind depends on it.
+    /// The unit depends on all earlier units, and all later units depend on it.
     Barrier,
 }
 
 impl Dependence {
-    /// All of them, in the order of their counters.
+    /// All variants, in the order of their counters.
     pub const ALL: [Self; 4] = [
         Self::NoConflict,
         Self::Conflict,
@@ -59,7 +54,7 @@ impl Dependence {
         Self::Barrier,
     ];
 
-    /// The name, as it is shown.
+    /// The variant's display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::NoConflict => "NO_CONFLICT",
@@ -70,25 +65,24 @@ impl Dependence {
     }
 }
 
-/// An unfinished unit that another one waits for, and the first key found that they share.
+/// A dependency on an earlier, uncommitted unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edge {
     /// The earlier unit.
     pub unit: UnitId,
-    /// Which key of which table.
+    /// The table or index of the first key on which the two units were found to conflict.
     pub space: SpaceId,
 }
 
-/// A unit's dependence and the unfinished units it depends on, each once.
+/// The result of analyzing one unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Analysis {
     /// The kind of dependence.
     pub dependence: Dependence,
-    /// What it waits for.
+    /// The uncommitted units that the unit waits for, each listed once.
     pub predecessors: Vec<Edge>,
 }
 
-/// Who touches a key and is not finished.
 #[derive(Debug, Default)]
 struct KeyEntry {
     writer: Option<UnitId>,
@@ -96,17 +90,17 @@ struct KeyEntry {
     freers: Vec<UnitId>,
 }
 
-/// The unfinished units that touch each key.
+/// Maps each conflict key to the uncommitted units that touch it.
 #[derive(Debug)]
 pub struct ConflictHash {
     entries: HashMap<u64, KeyEntry, BuildHasherDefault<AsItIs>>,
     touched: HashMap<UnitId, Vec<u64>>,
     touches: usize,
     touches_max: usize,
-    spare: Vec<Vec<u64>>,
+    spare_lists: Vec<Vec<u64>>,
 }
 
-/// Keys are hashes already.
+/// A hasher that returns a `u64` key unchanged, because conflict keys are already hashes.
 #[derive(Debug, Default)]
 pub(crate) struct AsItIs(u64);
 
@@ -127,18 +121,18 @@ impl Hasher for AsItIs {
 }
 
 impl ConflictHash {
-    /// A hash that holds at most that many touches; a unit that would pass it runs alone.
+    /// Creates a hash for up to `touches_max` touches. A unit that does not fit runs alone.
     pub fn new(touches_max: usize) -> Self {
         Self {
             entries: HashMap::default(),
             touched: HashMap::new(),
             touches: 0,
             touches_max,
-            spare: Vec::new(),
+            spare_lists: Vec::new(),
         }
     }
 
-    /// Finds what the unit depends on and enters its keys.
+    /// Finds the unit's predecessors and records its keys. Units must be passed in lane order.
     pub fn analyze(&mut self, unit: UnitId, scope: &Scope, touches: &[Touch]) -> Analysis {
         let fits = self.touches + touches.len() < self.touches_max;
         let mut predecessors = Vec::new();
@@ -147,7 +141,7 @@ impl ConflictHash {
             Scope::Keys | Scope::Lane(_) => Some(Dependence::Unknown),
             Scope::Barrier => Some(Dependence::Barrier),
         };
-        let mut touched = self.spare.pop().unwrap_or_default();
+        let mut touched = self.spare_lists.pop().unwrap_or_default();
         let lane = match alone {
             Some(_) => LANE,
             None => Touch {
@@ -155,10 +149,10 @@ impl ConflictHash {
                 ..LANE
             },
         };
-        self.enter(unit, lane, &mut touched, &mut predecessors);
+        self.record_touch(unit, lane, &mut touched, &mut predecessors);
         if alone.is_none() {
             for touch in touches {
-                self.enter(unit, *touch, &mut touched, &mut predecessors);
+                self.record_touch(unit, *touch, &mut touched, &mut predecessors);
             }
         }
         self.touches += touched.len();
@@ -174,7 +168,7 @@ impl ConflictHash {
         }
     }
 
-    fn enter(
+    fn record_touch(
         &mut self,
         unit: UnitId,
         touch: Touch,
@@ -184,8 +178,8 @@ impl ConflictHash {
         let Touch { key, access, space } = touch;
         if access == Access::Take {
             if let Some(entry) = self.entries.get(&key) {
-                entry.add(entry.writer, unit, space, predecessors);
-                entry.add(entry.freers.iter().copied(), unit, space, predecessors);
+                entry.add_edges(entry.writer, unit, space, predecessors);
+                entry.add_edges(entry.freers.iter().copied(), unit, space, predecessors);
             }
             return;
         }
@@ -195,9 +189,9 @@ impl ConflictHash {
                 if entry.writer == Some(unit) {
                     return;
                 }
-                entry.add(entry.writer, unit, space, predecessors);
-                entry.add(entry.readers.iter().copied(), unit, space, predecessors);
-                entry.add(entry.freers.iter().copied(), unit, space, predecessors);
+                entry.add_edges(entry.writer, unit, space, predecessors);
+                entry.add_edges(entry.readers.iter().copied(), unit, space, predecessors);
+                entry.add_edges(entry.freers.iter().copied(), unit, space, predecessors);
                 entry.writer = Some(unit);
                 entry.readers.clear();
                 entry.freers.clear();
@@ -206,7 +200,7 @@ impl ConflictHash {
                 if entry.writer == Some(unit) || entry.readers.last() == Some(&unit) {
                     return;
                 }
-                entry.add(entry.writer, unit, space, predecessors);
+                entry.add_edges(entry.writer, unit, space, predecessors);
                 entry.readers.push(unit);
             }
             Access::Free => {
@@ -220,7 +214,7 @@ impl ConflictHash {
         touched.push(key);
     }
 
-    /// The unit committed: nothing depends on it any more.
+    /// Removes the keys of a committed unit, so that no later unit depends on it.
     pub fn committed(&mut self, unit: UnitId) {
         let Some(mut touched) = self.touched.remove(&unit) else {
             return;
@@ -230,34 +224,34 @@ impl ConflictHash {
             if let std::collections::hash_map::Entry::Occupied(mut at) = self.entries.entry(key) {
                 let entry = at.get_mut();
                 entry.writer.take_if(|writer| *writer == unit);
-                forget(&mut entry.readers, unit);
-                forget(&mut entry.freers, unit);
-                if entry.is_free() {
+                remove_unit(&mut entry.readers, unit);
+                remove_unit(&mut entry.freers, unit);
+                if entry.is_unused() {
                     at.remove();
                 }
             }
         }
         if touched.capacity() <= SPARE_KEYS_MAX {
-            self.spare.push(touched);
+            self.spare_lists.push(touched);
         }
     }
 
-    /// Touches of unfinished units.
+    /// The number of touches that are recorded for uncommitted units.
     pub fn touches(&self) -> usize {
         self.touches
     }
 
-    /// Keys that unfinished units touch.
+    /// The number of distinct keys in the hash.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// True if no unfinished unit touches any key.
+    /// True if the hash has no keys.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Forgets everything.
+    /// Removes all units and keys.
     pub fn clear(&mut self) {
         self.entries.clear();
         self.touched.clear();
@@ -266,11 +260,11 @@ impl ConflictHash {
 }
 
 impl KeyEntry {
-    fn is_free(&self) -> bool {
+    fn is_unused(&self) -> bool {
         self.writer.is_none() && self.readers.is_empty() && self.freers.is_empty()
     }
 
-    fn add(
+    fn add_edges(
         &self,
         before: impl IntoIterator<Item = UnitId>,
         unit: UnitId,
@@ -287,8 +281,8 @@ impl KeyEntry {
     }
 }
 
-/// Units commit in order, so the one that goes is mostly the first.
-fn forget(units: &mut Vec<UnitId>, unit: UnitId) {
+/// Units commit in order, so the search usually ends at the first element.
+fn remove_unit(units: &mut Vec<UnitId>, unit: UnitId) {
     if let Some(place) = units.iter().position(|one| *one == unit) {
         units.remove(place);
     }
@@ -305,7 +299,7 @@ mod tests {
 
     type Touches<'a> = &'a [(u64, Access)];
 
-    /// Analyses units, numbered from 1, that touch what is given; whom the last one waits for.
+    /// Analyzes `units`, numbered from 1, and returns the predecessors of the last one.
     fn waits_for(units: &[Touches<'_>]) -> Vec<u64> {
         let mut hash = ConflictHash::new(1_000);
         let mut last = Vec::new();
@@ -341,7 +335,7 @@ mod tests {
             (&[&[(7, Take)], &[(7, Free)]], &[]),
             (&[&[(7, Take)], &[(7, Take)]], &[]),
             (&[&[(7, Free)], &[(7, Write)], &[(7, Take)]], &[2]),
-            // One edge a pair, whatever they share; none to itself.
+            // A pair of units has at most one edge, and no unit has an edge to itself.
             (
                 &[&[(7, Write), (8, Write)], &[(8, Write), (7, Write)]],
                 &[1],

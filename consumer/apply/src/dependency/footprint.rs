@@ -1,15 +1,12 @@
-//! What a transaction touches: its conflict keys, and how it uses each.
+//! Finds a transaction's footprint: the conflict keys that it touches, and how it uses each.
 //!
-//! A key is a number of 64 bits; equal keys may be the same thing, different keys are not. Keys are
-//! made from the subscriber's catalogue ([`crate::table::keys`]) and the values of a change, in a
-//! form in which values that are equal to the database are alike.
+//! A key is a 64-bit hash of a change's values and of objects in the subscriber's catalog
+//! ([`crate::table::keys`]). Values that the database considers equal always have the same key.
+//! Different values may share a key too. [`crate::dependency::analyzer`] turns keys into
+//! dependencies, and [`OldValues`] supplies the old values that a change does not include.
 //!
-//! Owned here: which keys there are and how they are used. Not owned: who waits for whom because
-//! of it ([`crate::dependency::analyzer`]), and the old values that the wire does not carry
-//! ([`OldValues`]).
-//!
-//! It is always right to hash more values alike, to say that a whole table is touched, or that
-//! nothing can be said ([`Scope::Lane`]): each of them only makes units wait.
+//! It is always safe to give more values the same key, to touch a whole table, or to report that
+//! the keys are unknown ([`Scope::Lane`]). Each of these only makes more units wait.
 
 pub(crate) mod ask;
 mod trace;
@@ -29,34 +26,32 @@ use crate::keyplan::plan::SignatureSubject;
 use crate::transaction::prepared;
 use crate::transaction::unit::{Piece, Transaction};
 
-/// What a unit touches. Made once and used again for every unit of a lane, in the order of the log:
-/// it remembers the shapes of the tables, so that the first change under another shape of a table
-/// waits for those under the shape before.
+/// The conflict keys of one unit. Reuse one value for all units of a lane, in order: it remembers
+/// table definitions, so that the first change under a new definition waits for earlier changes.
 #[derive(Debug, Default)]
 pub struct Footprint {
-    /// The keys; the same key may be there several times.
+    /// The keys that the unit touches, possibly with duplicates.
     pub touches: Vec<Touch>,
-    /// How much they say.
+    /// Whether `touches` is complete, or the unit must run alone.
     pub scope: Scope,
-    /// The table because of which nothing can be said; 0 where it is not on the subscriber.
+    /// If `scope` is [`Scope::Lane`], the table that caused this; 0 for an unmapped table.
     pub alone: SpaceId,
-    /// Tables and indexes of which one key stands for all values, and why: each once a transaction.
+    /// The tables and indexes that were touched as a whole, and why; listed once per transaction.
     pub serial: Vec<(SpaceId, SerialReason)>,
-    /// Transactions that touch such a table or index.
+    /// The number of transactions that have an entry in `serial`.
     pub serial_transactions: u64,
-    /// Where those of the present transaction begin.
+    /// The index in `serial` of the current transaction's first entry.
     serial_from: usize,
-    /// The table's key that was read last.
+    /// The last table key that was added as a read. It avoids a duplicate for each row.
     last_table: Option<u64>,
-    /// The mapping whose shape is known to be its table's.
+    /// The id of the last mapping that was compared with `signatures`.
     last_mapped: u64,
-    /// The signature that each shape has now.
-    shapes: HashMap<SignatureSubject, u64>,
+    signatures: HashMap<SignatureSubject, u64>,
     scratch: TraceScratch,
 }
 
 impl Footprint {
-    /// Forgets the unit.
+    /// Prepares for the next unit. The table definitions are kept.
     pub fn clear(&mut self) {
         self.touches.clear();
         self.scope = Scope::Keys;
@@ -66,7 +61,7 @@ impl Footprint {
     }
 }
 
-/// Adds what the transaction touches.
+/// Adds the transaction's conflict keys to `footprint`.
 pub fn add(transaction: &Transaction, old: &mut dyn OldValues, footprint: &mut Footprint) {
     footprint.serial_from = footprint.serial.len();
     if let Some(gid) = &transaction.gid {
@@ -78,15 +73,14 @@ pub fn add(transaction: &Transaction, old: &mut dyn OldValues, footprint: &mut F
             footprint.alone = SpaceId(0);
         }
         for change in piece.changes() {
-            trace::change(change, piece.targets(), old, footprint);
+            trace::add_change(change, piece.targets(), old, footprint);
         }
     }
     let is_serial = footprint.serial.len() > footprint.serial_from;
     footprint.serial_transactions += u64::from(is_serial);
 }
 
-/// Adds the tables that a piece of a large transaction changes, each as a whole: its rows are not
-/// looked at.
+/// Adds each table that a piece of a large transaction changes as a whole, without reading rows.
 pub fn add_tables(piece: &Piece, footprint: &mut Footprint) {
     if piece.mapping_error().is_some() {
         footprint.scope = Scope::Lane(SerialReason::Unmapped);
@@ -96,8 +90,8 @@ pub fn add_tables(piece: &Piece, footprint: &mut Footprint) {
     let mut seen = vec![0_u8; targets.len()];
     for change in piece.changes() {
         let Some((operation, table)) = FiringOperation::of(change) else {
-            // A TRUNCATE names its tables as a whole anyway.
-            trace::change(change, targets, &mut NoOldValues, footprint);
+            // A TRUNCATE touches whole tables anyway.
+            trace::add_change(change, targets, &mut NoOldValues, footprint);
             continue;
         };
         let table = table as usize;
@@ -107,18 +101,18 @@ pub fn add_tables(piece: &Piece, footprint: &mut Footprint) {
             Some(operations) => *operations |= bit,
             None => {}
         }
-        trace::whole(operation, targets.get(table), footprint);
+        trace::add_table(operation, targets.get(table), footprint);
     }
 }
 
-/// The plans of the tables that the transaction changes; one for each of its pieces at least.
+/// The key plans of the mapped tables in the transaction's pieces, possibly with duplicates.
 pub(crate) fn plans(transaction: &Transaction) -> impl Iterator<Item = &Plan> {
     let targets = transaction.pieces.iter().flat_map(|piece| piece.targets());
     let mapped = targets.filter_map(|target| target.as_ref().ok());
     mapped.map(|mapped| mapped.conflict())
 }
 
-/// `schema.table`, or `schema.table (index)`; none if no table of the transaction has it.
+/// Names `space` as `schema.table` or `schema.table (index)`, if the transaction's plans know it.
 pub fn space_name(space: SpaceId, transaction: &Transaction) -> Option<Arc<str>> {
     plans(transaction).find_map(|plan| plan.name(space).cloned())
 }

@@ -1,21 +1,15 @@
-//! The transaction buffer: records in, whole transactions out.
+//! The transaction buffer: assembles a lane's records and row fragments into transactions.
 //!
-//! The chain's reader ([`walbraid_schemas::chain`]) says what a record is; this module keeps the
-//! parts of the link that is arriving. Below the memory limit a transaction is kept until it is
-//! whole. Above it, it leaves as an **open** transaction, and its further pieces follow one by one.
-//! An open transaction that stops growing is **parked**: what was applied of it is rolled back, and
-//! should it grow after all, the log is read again.
+//! The chain reader ([`walbraid_schemas::chain`]) classifies each record, and the buffer holds the
+//! parts of the arriving link until it is complete. A transaction that exceeds the memory limit is
+//! emitted early, as an **open** transaction, and its other pieces follow one by one. If it stops
+//! growing, it times out and is rolled back. If it then grows after all, the topic is read again.
 //!
-//! Of a prepared transaction the records leave as they came: they are kept in the store. What
-//! they change is kept here as well (`prepared::Kept`), as long as there is room, and leaves with
-//! the COMMIT PREPARED. If it is not here, the COMMIT PREPARED is **awaited**: the records come
-//! from the store, behind the chain's reader, which takes each offset of the log once; they become
-//! pieces like a transaction's, and its ending is that of the COMMIT PREPARED. Until the last
-//! piece has come, no record of the log may be taken in ([`Buffer::awaits`]). One whose writer saw
-//! no PREPARE may have none: publishers before 18 send none of a transaction that only locked rows.
-//!
-//! Fragments of one change larger than a record are put together here, since nothing can be done
-//! with half a row.
+//! The records of a PREPARE are emitted undecoded, for the store of prepared transactions. Their
+//! changes are cached if there is room, and emitted with the COMMIT PREPARED. On a cache miss, the
+//! transaction is **awaited**: its records are read from the store, and get the ending of the
+//! COMMIT PREPARED. They bypass the chain reader, which accepts each offset only once. Until the
+//! last one has arrived, the caller must pass no record from the topic ([`Buffer::awaits`]).
 
 pub(crate) mod replay;
 
@@ -34,29 +28,28 @@ use crate::transaction::prepared::{PreparedCache, Wanted};
 use crate::transaction::record::Record;
 use crate::transaction::store_call::{StoreAct, StoreCall, StoredRecord};
 use crate::transaction::unit::{Ending, Extension, Piece, Transaction};
-use crate::transaction::validation::unusable;
+use crate::transaction::validation::find_refusal;
 
-/// What a change costs besides its bytes, about.
-const CHANGE_BYTES: usize = 128;
+/// The approximate memory overhead of one decoded change.
+const CHANGE_OVERHEAD_BYTES: usize = 128;
 
-/// What came out of a record.
+/// An output of the transaction buffer.
 #[derive(Debug)]
 pub enum Buffered {
-    /// The next transaction, whole or open.
+    /// The next transaction, complete or open.
     Transaction(Box<Transaction>),
     /// The next piece of the open transaction.
     Extension(Extension),
-    /// The open transaction will never be whole.
+    /// The open transaction will never be completed, and must be rolled back.
     Void,
-    /// A parked transaction grew.
+    /// An open transaction grew after it had timed out, so the topic must be read again.
     ReadAgain,
-    /// The reader started too far on.
+    /// Reading began too late in the topic, and must restart at an earlier offset.
     SeekBack,
-    /// The lane cannot be read on.
+    /// A permanent error: no further record of the lane can be used.
     Stop(Box<Stop>),
 }
 
-/// The link that is arriving.
 #[derive(Debug)]
 struct ArrivingLink {
     stage: ArrivalStage,
@@ -64,40 +57,37 @@ struct ArrivingLink {
     pieces_bytes: usize,
     fragment: FragmentList,
     grew_at_ms: u64,
-    /// Of a prepared transaction.
     prepare: ArrivingPrepare,
 }
 
-/// A prepared transaction that is arriving.
 #[derive(Debug, Default)]
 struct ArrivingPrepare {
     records: u32,
     size_bytes: u64,
-    /// What it changes, unless that is too much.
     changes: Vec<Arc<Piece>>,
     changes_bytes: usize,
-    is_large: bool,
+    skips_cache: bool,
 }
 
 impl ArrivingPrepare {
-    /// Whoever needs them reads them from the store.
-    fn keep_no_changes(&mut self) {
-        self.is_large = true;
+    /// Discards the changes. The COMMIT PREPARED will read them from the store.
+    fn skip_cache(&mut self) {
+        self.skips_cache = true;
         self.changes = Vec::new();
         self.changes_bytes = 0;
     }
 }
 
-/// A COMMIT PREPARED whose transaction is read from the store.
+/// A COMMIT PREPARED whose changes must be read from the store of prepared transactions.
 #[derive(Debug)]
 struct AwaitedCommit {
     ending: Ending,
-    /// Number of the question; none before it was asked.
+    /// The number of the current read request; `None` if a request has yet to be made.
     read: Option<u64>,
-    /// Records that have come.
     records: u32,
-    /// The log may have no PREPARE of it.
-    may_be_nothing: bool,
+    /// True if the producer saw no PREPARE. The topic may then have none: publishers before
+    /// PostgreSQL 18 send no PREPARE for a transaction that only locked rows.
+    may_be_empty: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,30 +101,29 @@ enum ArrivalStage {
 #[derive(Debug)]
 pub struct Buffer {
     reader: Reader,
-    run: Option<ArrivingLink>,
+    link: Option<ArrivingLink>,
     awaited: Option<AwaitedCommit>,
-    kept: PreparedCache,
-    kept_bytes_max: usize,
-    /// Questions asked so far.
-    reads: u64,
+    cache: PreparedCache,
+    cache_bytes_max: usize,
+    last_request: u64,
     transaction_memory_bytes: usize,
-    /// Claim of the last link, as the lane's row will hold it.
+    /// The claim offset and options hash of the last link, as the lane's row will store them.
     claim: (i64, Option<i64>),
     commit_time_us: i64,
     notice: Option<Notice>,
 }
 
 impl Buffer {
-    /// A buffer behind `position`.
+    /// Creates a buffer that continues after `position`.
     pub fn new(position: Position, transaction_memory_bytes: usize) -> Self {
         Self {
             reader: Reader::new(position, Start::Offset),
-            run: None,
+            link: None,
             awaited: None,
-            kept: PreparedCache::default(),
-            // Less than one transaction may have: it is a second copy of what waits to be stored.
-            kept_bytes_max: transaction_memory_bytes / 2,
-            reads: 0,
+            cache: PreparedCache::default(),
+            // Only half of a transaction's limit: the cache duplicates records that are in memory.
+            cache_bytes_max: transaction_memory_bytes / 2,
+            last_request: 0,
             transaction_memory_bytes,
             claim: (position.claim_offset, position.options_hash),
             commit_time_us: 0,
@@ -142,34 +131,33 @@ impl Buffer {
         }
     }
 
-    /// The records that follow are read from another place of the log. True if an open transaction
-    /// is void by that.
+    /// Prepares for records from another offset. Returns true if this voids an open transaction.
     pub fn restart(&mut self, start: Start) -> bool {
         self.reader.restart(start);
         if let Some(awaited) = &mut self.awaited {
-            // Its link was read to its end; whoever was asked for the rest is not there any more.
+            // The COMMIT PREPARED is complete and stays, but the read request must be repeated.
             awaited.read = None;
             return false;
         }
-        self.run
+        self.link
             .take()
-            .is_some_and(|run| run.stage == ArrivalStage::Open)
+            .is_some_and(|link| link.stage == ArrivalStage::Open)
     }
 
-    /// Takes in a record; appends what comes out.
+    /// Adds the lane's next record, and appends the resulting outputs to `out`.
     pub fn record(&mut self, now_ms: u64, record: Record, out: &mut Vec<Buffered>) {
         let step = self.reader.offer(record.offset, &record.envelope);
         if step.voided
             && self
-                .run
+                .link
                 .take()
-                .is_some_and(|run| run.stage == ArrivalStage::Open)
+                .is_some_and(|link| link.stage == ArrivalStage::Open)
         {
             out.push(Buffered::Void);
         }
         match step.verdict {
-            Verdict::Part => self.keep(now_ms, record, None, out),
-            Verdict::Link(position) => self.keep(now_ms, record, Some(position), out),
+            Verdict::Part => self.add_part(now_ms, record, None, out),
+            Verdict::Link(position) => self.add_part(now_ms, record, Some(position), out),
             Verdict::Claim | Verdict::Quiet(_) => self.notice = None,
             Verdict::Notice => {
                 if let Body::Notice(notice) = record.envelope.body {
@@ -182,7 +170,7 @@ impl Buffer {
         }
     }
 
-    fn keep(
+    fn add_part(
         &mut self,
         now_ms: u64,
         record: Record,
@@ -200,7 +188,7 @@ impl Buffer {
         let Body::Part(part) = envelope.body else {
             return;
         };
-        if let Some(stop) = unusable(&part) {
+        if let Some(stop) = find_refusal(&part) {
             return out.push(Buffered::Stop(Box::new(stop)));
         }
         if part.commit_time_us != 0 {
@@ -218,123 +206,125 @@ impl Buffer {
                 store: None,
             }
         });
-        let run = self
-            .run
+        let link = self
+            .link
             .get_or_insert_with(|| ArrivingLink::new(offset, &part));
-        run.grew_at_ms = now_ms;
+        link.grew_at_ms = now_ms;
         let prepare_end_lsn = part.prepare_end_lsn;
-        let mut piece = match run.piece(part, targets, size_bytes) {
+        let mut piece = match link.read_part(part, targets, size_bytes) {
             Ok(piece) => piece,
             Err(stop) => {
                 out.push(Buffered::Stop(Box::new(stop)));
                 return;
             }
         };
-        if run.transaction.kind == LinkKind::Prepare {
-            piece = Some(run.prepare(piece, payload, size_bytes, self.kept_bytes_max));
+        if link.transaction.kind == LinkKind::Prepare {
+            piece = Some(link.store_record(piece, payload, size_bytes, self.cache_bytes_max));
         }
         let ending = ending.map(|ending| Ending {
-            store: run.store_call(prepare_end_lsn),
+            store: link.store_call(prepare_end_lsn),
             ..ending
         });
         match ending {
-            Some(ending) if run.transaction.gid.is_some() => {
-                self.whole(piece, ending, prepare_end_lsn, out);
+            Some(ending) if link.transaction.gid.is_some() => {
+                self.finish_two_phase(piece, ending, prepare_end_lsn, out);
             }
             ending => self.advance(piece, ending, out),
         }
     }
 
-    /// A link of a prepared transaction is whole.
-    fn whole(
+    /// Handles the last part of a PREPARE, COMMIT PREPARED or ROLLBACK PREPARED.
+    fn finish_two_phase(
         &mut self,
         piece: Option<Piece>,
         ending: Ending,
         prepare_end_lsn: Lsn,
         out: &mut Vec<Buffered>,
     ) {
-        let Some(run) = self.run.as_mut() else { return };
-        let (kind, xid) = (run.transaction.kind, run.transaction.xid);
-        let Some(gid) = run.transaction.gid.clone() else {
+        let Some(link) = &mut self.link else { return };
+        let (kind, xid) = (link.transaction.kind, link.transaction.xid);
+        let Some(gid) = link.transaction.gid.clone() else {
             return;
         };
         match kind {
             LinkKind::Prepare => {
                 let ArrivingPrepare {
-                    changes, is_large, ..
-                } = std::mem::take(&mut run.prepare);
-                match is_large {
-                    true => self.kept.forget(&gid),
-                    false => self.kept.insert(&gid, xid, changes, self.kept_bytes_max),
+                    changes,
+                    skips_cache,
+                    ..
+                } = std::mem::take(&mut link.prepare);
+                match skips_cache {
+                    true => self.cache.forget(&gid),
+                    false => self.cache.insert(&gid, xid, changes, self.cache_bytes_max),
                 }
             }
-            LinkKind::CommitPrepared => match self.kept.take(&gid, xid) {
-                Some(pieces) => run.transaction.pieces = pieces,
+            LinkKind::CommitPrepared => match self.cache.take(&gid, xid) {
+                Some(pieces) => link.transaction.pieces = pieces,
                 None => {
                     self.awaited = Some(AwaitedCommit {
                         ending,
                         read: None,
                         records: 0,
-                        may_be_nothing: prepare_end_lsn.is_invalid(),
+                        may_be_empty: prepare_end_lsn.is_invalid(),
                     });
                     return;
                 }
             },
-            _ => self.kept.forget(&gid),
+            _ => self.cache.forget(&gid),
         }
         self.advance(piece, Some(ending), out);
     }
 
-    /// The prepared transaction that is to be read from the store, if it was not asked for.
+    /// The gid of the prepared transaction to read from the store, unless it is already requested.
     pub fn wants(&self) -> Option<Arc<str>> {
         self.awaited.as_ref().filter(|one| one.read.is_none())?;
-        self.run.as_ref()?.transaction.gid.clone()
+        self.link.as_ref()?.transaction.gid.clone()
     }
 
-    /// It is asked for.
+    /// Returns the read request for the gid that [`Self::wants`] reports, and marks it as sent.
     pub fn ask(&mut self) -> Option<Wanted> {
         let gid = self.wants()?;
-        self.reads += 1;
-        let read = self.reads;
+        self.last_request += 1;
+        let read = self.last_request;
         let awaited = self.awaited.as_mut()?;
         awaited.read = Some(read);
         Some(Wanted {
             read,
             gid,
-            xid: self.run.as_ref()?.transaction.xid,
+            xid: self.link.as_ref()?.transaction.xid,
             from: awaited.records,
         })
     }
 
-    /// True if no record of the log may be taken in before a prepared transaction has come.
+    /// True while a COMMIT PREPARED waits for the store. No record of the topic may be added then.
     pub fn awaits(&self) -> bool {
         self.awaited.is_some()
     }
 
-    /// What is awaited was asked for under that number.
+    /// True if `read` is the number of the current request to the store of prepared transactions.
     pub fn awaits_read(&self, read: u64) -> bool {
         self.awaited.as_ref().and_then(|one| one.read) == Some(read)
     }
 
-    /// The COMMIT PREPARED whose transaction is awaited.
+    /// The COMMIT PREPARED that waits for its records from the store, if any.
     pub fn awaited(&self) -> Option<&Transaction> {
         self.awaited.as_ref()?;
-        self.run.as_ref().map(|run| &run.transaction)
+        self.link.as_ref().map(|link| &link.transaction)
     }
 
-    /// The next record of the transaction that is awaited.
+    /// Adds the next record that was read from the store for the waiting COMMIT PREPARED.
     pub fn stored(&mut self, record: Record, last: bool, out: &mut Vec<Buffered>) {
-        let (Some(run), Some(awaited)) = (self.run.as_mut(), self.awaited.as_mut()) else {
+        let (Some(link), Some(awaited)) = (self.link.as_mut(), self.awaited.as_mut()) else {
             return;
         };
         awaited.records += 1;
         let Body::Part(part) = record.envelope.body else {
             out.push(Buffered::Stop(Box::new(
-                run.torn("the record is not part of a transaction"),
+                link.decode_error("the record is not part of a transaction"),
             )));
             return;
         };
-        match run.piece(part, record.targets, record.size_bytes) {
+        match link.read_part(part, record.targets, record.size_bytes) {
             Ok(piece) => {
                 let ending = self.awaited.take_if(|_| last).map(|one| one.ending);
                 self.advance(piece, ending, out);
@@ -343,11 +333,11 @@ impl Buffer {
         }
     }
 
-    /// The store does not know the transaction that is awaited. True if that is right, because
-    /// there was nothing in it: then it has come.
+    /// Handles the reply that the store lacks the awaited transaction. If the transaction may have
+    /// been empty, emits its COMMIT PREPARED without changes and returns true.
     pub fn nothing(&mut self, out: &mut Vec<Buffered>) -> bool {
-        let is_nothing = |one: &mut AwaitedCommit| one.may_be_nothing && one.records == 0;
-        let Some(AwaitedCommit { ending, .. }) = self.awaited.take_if(is_nothing) else {
+        let is_empty = |one: &mut AwaitedCommit| one.may_be_empty && one.records == 0;
+        let Some(AwaitedCommit { ending, .. }) = self.awaited.take_if(is_empty) else {
             return false;
         };
         let ending = Ending {
@@ -359,108 +349,108 @@ impl Buffer {
     }
 
     fn advance(&mut self, piece: Option<Piece>, ending: Option<Ending>, out: &mut Vec<Buffered>) {
-        let Some(run) = self.run.as_mut() else { return };
-        let whole = ending.is_some();
-        match run.stage {
+        let Some(link) = &mut self.link else { return };
+        let is_complete = ending.is_some();
+        match link.stage {
             ArrivalStage::TimedOut => out.push(Buffered::ReadAgain),
             ArrivalStage::Open => {
-                if piece.is_some() || whole {
+                if piece.is_some() || is_complete {
                     let piece = Arc::new(piece.unwrap_or_default());
                     out.push(Buffered::Extension(Extension { piece, ending }));
                 }
             }
             ArrivalStage::Collecting => {
                 if let Some(piece) = piece {
-                    run.pieces_bytes += piece.size_bytes();
-                    run.transaction.pieces.push(Arc::new(piece));
+                    link.pieces_bytes += piece.size_bytes();
+                    link.transaction.pieces.push(Arc::new(piece));
                 }
-                run.transaction.ending = ending;
-                if !whole && run.pieces_bytes > self.transaction_memory_bytes {
-                    run.stage = ArrivalStage::Open;
-                    run.pieces_bytes = 0;
-                    let pieces = std::mem::take(&mut run.transaction.pieces);
+                link.transaction.ending = ending;
+                if !is_complete && link.pieces_bytes > self.transaction_memory_bytes {
+                    link.stage = ArrivalStage::Open;
+                    link.pieces_bytes = 0;
+                    let pieces = std::mem::take(&mut link.transaction.pieces);
                     let open = Transaction {
                         pieces,
-                        ..run.transaction.clone()
+                        ..link.transaction.clone()
                     };
                     out.push(Buffered::Transaction(Box::new(open)));
                 }
             }
         }
-        if whole
-            && let Some(run) = self.run.take()
-            && run.stage == ArrivalStage::Collecting
+        if is_complete
+            && let Some(link) = self.link.take()
+            && link.stage == ArrivalStage::Collecting
         {
-            out.push(Buffered::Transaction(Box::new(run.transaction)));
+            out.push(Buffered::Transaction(Box::new(link.transaction)));
         }
     }
 
-    /// Forgets what is kept of prepared transactions, whose changes were mapped when they came.
-    /// True if changes of the link that is arriving are here too.
+    /// Discards the cached changes of prepared transactions, because their mappings are outdated.
+    /// Returns true if the buffer still holds mapped changes of the arriving transaction.
     pub fn forget_mapped(&mut self) -> bool {
-        self.kept = PreparedCache::default();
-        let Some(run) = &mut self.run else {
+        self.cache = PreparedCache::default();
+        let Some(link) = &mut self.link else {
             return false;
         };
-        if run.transaction.kind == LinkKind::Prepare {
-            // The store gets its records as they came.
-            run.prepare.keep_no_changes();
+        if link.transaction.kind == LinkKind::Prepare {
+            // The store receives the undecoded records, which do not depend on mappings.
+            link.prepare.skip_cache();
             return false;
         }
-        !run.transaction.pieces.is_empty()
+        !link.transaction.pieces.is_empty()
     }
 
-    /// Parks the open transaction if it has not grown until now. True if it was open.
+    /// Times out the open transaction if it is idle. Returns true if the caller must roll it back.
     pub fn park(&mut self, now_ms: u64, run_idle_timeout_ms: u64) -> bool {
         let deadline = self.idle_at_ms(run_idle_timeout_ms);
-        let idle = deadline.is_some_and(|deadline| now_ms >= deadline);
-        if idle && let Some(run) = &mut self.run {
-            run.stage = ArrivalStage::TimedOut;
+        let is_idle = deadline.is_some_and(|deadline| now_ms >= deadline);
+        if is_idle && let Some(link) = &mut self.link {
+            link.stage = ArrivalStage::TimedOut;
         }
-        idle
+        is_idle
     }
 
-    /// No record could come: what is open is not idle for that.
+    /// Restarts the open transaction's idle timer. Call this while reading is paused.
     pub fn not_idle(&mut self, now_ms: u64) {
-        if let Some(run) = &mut self.run {
-            run.grew_at_ms = now_ms;
+        if let Some(link) = &mut self.link {
+            link.grew_at_ms = now_ms;
         }
     }
 
-    /// When the open transaction is to be parked.
+    /// The time at which the open transaction times out, unless it grows or is read from the store.
     pub fn idle_at_ms(&self, run_idle_timeout_ms: u64) -> Option<u64> {
         if self.awaits() {
             return None;
         }
-        let run = self
-            .run
+        let link = self
+            .link
             .as_ref()
-            .filter(|run| run.stage == ArrivalStage::Open)?;
-        Some(run.grew_at_ms.saturating_add(run_idle_timeout_ms))
+            .filter(|link| link.stage == ArrivalStage::Open)?;
+        Some(link.grew_at_ms.saturating_add(run_idle_timeout_ms))
     }
 
-    /// First record of the link that is arriving.
+    /// The Kafka offset of the first record of the arriving link, if there is one.
     pub fn first_offset(&self) -> Option<i64> {
-        self.run.as_ref().map(|run| run.transaction.first_offset)
+        self.link.as_ref().map(|link| link.transaction.first_offset)
     }
 
-    /// Memory held.
+    /// The approximate memory use of the arriving link and the cached prepared transactions.
     pub fn size_bytes(&self) -> usize {
-        let run = self.run.as_ref().map_or(0, ArrivingLink::size_bytes);
-        run + self.kept.size_bytes()
+        let link = self.link.as_ref().map_or(0, ArrivingLink::size_bytes);
+        link + self.cache.size_bytes()
     }
 
-    /// No link ends between the last one that was read and this LSN.
+    /// The LSN up to which the lane is known to have no link after the last one that was read.
     pub fn quiet_until(&self) -> Lsn {
         self.reader.quiet_until()
     }
 
-    /// Position behind the last link that was read.
+    /// The chain position after the last link that was read.
     pub fn position(&self) -> Position {
         self.reader.position()
     }
 
-    /// Why the producer stopped, as far as the log says so.
+    /// The producer's notice of why it stopped, unless later records have superseded it.
     pub fn notice(&self) -> Option<&Notice> {
         self.notice.as_ref()
     }
@@ -496,8 +486,8 @@ impl ArrivingLink {
         self.pieces_bytes + self.fragment.len() + self.prepare.changes_bytes
     }
 
-    /// A record of a prepared transaction, as it is to be kept; `changes` is what it makes whole.
-    fn prepare(
+    /// Returns the piece that stores a PREPARE's `record`, and collects `changes` for the cache.
+    fn store_record(
         &mut self,
         changes: Option<Piece>,
         record: Bytes,
@@ -507,15 +497,15 @@ impl ArrivingLink {
         let prepare = &mut self.prepare;
         prepare.records += 1;
         prepare.size_bytes += record.len() as u64;
-        if let Some(changes) = changes.filter(|_| !prepare.is_large) {
+        if let Some(changes) = changes.filter(|_| !prepare.skips_cache) {
             prepare.changes_bytes += changes.size_bytes();
-            // Changes are parked under the LSN of COMMIT PREPARED, so they are read again then.
-            prepare.is_large =
+            // Parked changes need the LSN of the COMMIT PREPARED, so they cannot be cached.
+            prepare.skips_cache =
                 prepare.changes_bytes > changes_bytes_max || has_parked(changes.targets());
             prepare.changes.push(Arc::new(changes));
         }
-        if prepare.is_large {
-            prepare.keep_no_changes();
+        if prepare.skips_cache {
+            prepare.skip_cache();
         }
         let record = StoredRecord {
             gid: self.transaction.gid.clone().unwrap_or_default(),
@@ -523,10 +513,9 @@ impl ArrivingLink {
             number: prepare.records - 1,
             record,
         };
-        Piece::stored(record, size_bytes + CHANGE_BYTES)
+        Piece::stored(record, size_bytes + CHANGE_OVERHEAD_BYTES)
     }
 
-    /// What the link does to the store, once it is whole.
     fn store_call(&self, prepare_end_lsn: Lsn) -> Option<Arc<StoreCall>> {
         let Transaction {
             xid, commit_lsn, ..
@@ -545,8 +534,8 @@ impl ArrivingLink {
         Some(Arc::new(StoreCall { gid, xid, act }))
     }
 
-    /// The part's changes, if it makes any whole.
-    fn piece(
+    /// Returns the part's changes; `None` if it has none, or only an unfinished fragment.
+    fn read_part(
         &mut self,
         part: Part,
         targets: Vec<Target>,
@@ -556,10 +545,10 @@ impl ArrivingLink {
         let source = (self.transaction.xid, self.transaction.commit_time_us);
         let Some(fragment) = part.fragment else {
             if !self.fragment.is_empty() {
-                return Err(self.torn("the last fragment of a change is missing"));
+                return Err(self.decode_error("the last fragment of a change is missing"));
             }
             let changes = park(part.changes, &targets, place, source);
-            return Ok(piece(changes, targets, size_bytes));
+            return Ok(to_piece(changes, targets, size_bytes));
         };
         self.fragment.push(fragment.bytes);
         if !fragment.last {
@@ -567,12 +556,13 @@ impl ArrivingLink {
         }
         let datum = self.fragment.join();
         let size_bytes = datum.len();
-        let change = decode_change(&datum).map_err(|error| self.torn(&error.to_string()))?;
+        let change =
+            decode_change(&datum).map_err(|error| self.decode_error(&error.to_string()))?;
         let changes = park(vec![change], &targets, place, source);
-        Ok(piece(changes, targets, size_bytes))
+        Ok(to_piece(changes, targets, size_bytes))
     }
 
-    fn torn(&self, why: &str) -> Stop {
+    fn decode_error(&self, why: &str) -> Stop {
         let message = format!("{}, cannot be decoded", self.transaction.name());
         Stop::new(StopKind::Undecodable, message).detail(format!(
             "Invalid data in the topic: \
@@ -581,19 +571,19 @@ impl ArrivingLink {
     }
 }
 
-/// Memory that a record is going to hold as a piece, about.
+/// Estimates the memory that a record will use once it is a piece.
 pub(crate) fn size_as_piece(record: &Record) -> usize {
     let changes = match &record.envelope.body {
         Body::Part(part) => part.changes.len(),
         _ => 0,
     };
-    record.size_bytes + changes * CHANGE_BYTES
+    record.size_bytes + changes * CHANGE_OVERHEAD_BYTES
 }
 
-fn piece(changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Option<Piece> {
+fn to_piece(changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Option<Piece> {
     if changes.is_empty() {
         return None;
     }
-    let size_bytes = size_bytes + changes.len() * CHANGE_BYTES;
+    let size_bytes = size_bytes + changes.len() * CHANGE_OVERHEAD_BYTES;
     Some(Piece::new(changes, targets, size_bytes))
 }

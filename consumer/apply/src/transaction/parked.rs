@@ -20,25 +20,24 @@ use crate::mapping::parking::ParkingKey;
 pub struct Parked {
     /// The publisher's transaction id.
     pub xid: u32,
-    /// Its commit time, in microseconds since 1970.
+    /// The transaction's commit time, in microseconds since 1970.
     pub commit_time_us: i64,
     /// Consecutive changes of one table.
     pub changes: Vec<Change>,
 }
 
-/// One future row of `walbraid.parked`.
+/// A row of `walbraid.parked` that is being assembled.
 struct ParkedPack {
     table: u32,
     parking: ParkingKey,
     changes: Vec<u8>,
 }
 
-/// Whether any of the tables is parked.
 pub(super) fn has_parked(targets: &[Target]) -> bool {
     targets.iter().flatten().any(|mapped| mapped.is_parking())
 }
 
-/// Rewrites the changes of part number `part` of the transaction that commits at `commit_lsn`.
+/// Replaces the changes to tables that are being copied with INSERTs into `walbraid.parked`.
 pub fn park(
     changes: Vec<Change>,
     targets: &[Target],
@@ -58,11 +57,11 @@ pub fn park(
             | Change::Delete { table, .. } => {
                 if let Some(parking) = parking(*table) {
                     let table = std::mem::take(table);
-                    add(&mut packs, table, parking, &header, &change);
+                    append_to_pack(&mut packs, table, parking, &header, &change);
                     continue;
                 }
             }
-            // The TRUNCATE keeps its parked tables, which tell its statement to avoid them.
+            // Parked tables stay in the TRUNCATE's list, so that its statement avoids them.
             Change::Truncate {
                 tables,
                 restart_identity,
@@ -75,7 +74,7 @@ pub fn park(
                 };
                 for &table in tables.iter() {
                     if let Some(parking) = parking(table) {
-                        add(&mut packs, table, parking, &header, &single);
+                        append_to_pack(&mut packs, table, parking, &header, &single);
                     }
                 }
             }
@@ -103,8 +102,8 @@ pub fn park(
     kept
 }
 
-/// Appends to the table's last pack, unless its definition has changed since.
-fn add(
+/// Appends `change` to the table's last pack, or to a new pack if the table definition differs.
+fn append_to_pack(
     packs: &mut Vec<ParkedPack>,
     table: u32,
     parking: ParkingKey,

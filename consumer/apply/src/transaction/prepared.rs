@@ -1,17 +1,12 @@
-//! Prepared transactions on their way through the engine.
+//! Prepared transactions in the engine: their cache, their conflict key, and requests to read them.
 //!
-//! A PREPARE TRANSACTION applies no row: its unit keeps its records in the subscriber's **store**.
-//! The COMMIT PREPARED applies them, much later perhaps, in a unit that removes them from the store
-//! and leaves a marker there; a ROLLBACK PREPARED forgets them. Rows, store and progress change in
-//! one target transaction.
+//! A PREPARE TRANSACTION applies no rows. Its unit writes its records to the **store** of prepared
+//! transactions on the subscriber. The unit of the COMMIT PREPARED, possibly much later, applies
+//! the rows and replaces the records with a marker. A ROLLBACK PREPARED deletes the records. The
+//! rows, the store and the lane's progress change in one target transaction.
 //!
-//! Owned here: what a unit does to the store (`StoreCall`), and the prepared transactions that
-//! are **kept** in memory so that their COMMIT PREPARED, which mostly follows at once, need not
-//! read the store (`PreparedCache`). What is kept is bounded and may go at any time: the store
-//! has it.
-//!
-//! The oldest goes first when there is no room. A gid is used again, so that what is kept under it
-//! counts only with its xid.
+//! A COMMIT PREPARED usually follows at once, so `PreparedCache` saves reading the store. The cache
+//! is bounded, and may drop an entry at any time, because the store has the same changes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,23 +15,23 @@ use crate::keyplan::equality::digest::KeyDigest;
 use crate::keyplan::touch::{Access, SpaceId, Touch};
 use crate::transaction::unit::Piece;
 
-/// Tells the keys of gids from those of tables and indexes.
+/// Distinguishes the conflict keys of gids from those of tables and indexes.
 const GID_SEED: u64 = 0x6769_6400_6b65_7973;
 
-/// A prepared transaction in the store that is wanted.
+/// A request to read a prepared transaction from the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// Number of the question.
+    /// The request's number, which the replies repeat.
     pub read: u64,
-    /// The global id.
+    /// The prepared transaction's global id.
     pub gid: Arc<str>,
     /// The publisher's transaction id.
     pub xid: u32,
-    /// The first record that is wanted: those before it have come.
+    /// The index of the first record to read. The earlier records were already received.
     pub from: u32,
 }
 
-/// The key that all units of one gid touch.
+/// The conflict key that every unit of `gid` writes, so that these units run in order.
 pub(crate) fn touch(gid: &str) -> Touch {
     let mut digest = KeyDigest::new(GID_SEED);
     digest.bytes(gid.as_bytes());
@@ -47,12 +42,12 @@ pub(crate) fn touch(gid: &str) -> Touch {
     }
 }
 
-/// Prepared transactions whose changes are at hand, by their gid.
+/// The mapped changes of recently prepared transactions, by gid.
 #[derive(Debug, Default)]
 pub(crate) struct PreparedCache {
     by_gid: HashMap<Arc<str>, CachedPrepared>,
     by_age: BTreeMap<u64, Arc<str>>,
-    next: u64,
+    last_age: u64,
     size_bytes: usize,
 }
 
@@ -65,7 +60,7 @@ struct CachedPrepared {
 }
 
 impl PreparedCache {
-    /// Keeps a prepared transaction, in favour of older ones.
+    /// Caches a transaction unless it exceeds `bytes_max`. Evicts the oldest entries to make room.
     pub(crate) fn insert(
         &mut self,
         gid: &Arc<str>,
@@ -84,38 +79,36 @@ impl PreparedCache {
             let oldest = Arc::clone(oldest);
             self.forget(&oldest);
         }
-        self.next += 1;
+        self.last_age += 1;
         self.size_bytes += size_bytes;
-        self.by_age.insert(self.next, Arc::clone(gid));
-        let age = self.next;
-        let one = CachedPrepared {
+        self.by_age.insert(self.last_age, Arc::clone(gid));
+        let age = self.last_age;
+        let entry = CachedPrepared {
             xid,
             age,
             pieces,
             size_bytes,
         };
-        self.by_gid.insert(Arc::clone(gid), one);
+        self.by_gid.insert(Arc::clone(gid), entry);
     }
 
-    /// The changes of a prepared transaction, which is kept no longer.
+    /// Removes the entry of `gid`. Returns its changes only if `xid` matches, as gids are reused.
     pub(crate) fn take(&mut self, gid: &str, xid: u32) -> Option<Vec<Arc<Piece>>> {
-        let one = self.remove(gid)?;
-        (one.xid == xid).then_some(one.pieces)
+        let entry = self.remove(gid)?;
+        (entry.xid == xid).then_some(entry.pieces)
     }
 
-    /// Whatever is kept under the gid.
     pub(crate) fn forget(&mut self, gid: &str) {
         self.remove(gid);
     }
 
     fn remove(&mut self, gid: &str) -> Option<CachedPrepared> {
-        let one = self.by_gid.remove(gid)?;
-        self.by_age.remove(&one.age);
-        self.size_bytes -= one.size_bytes;
-        Some(one)
+        let entry = self.by_gid.remove(gid)?;
+        self.by_age.remove(&entry.age);
+        self.size_bytes -= entry.size_bytes;
+        Some(entry)
     }
 
-    /// Memory held.
     pub(crate) fn size_bytes(&self) -> usize {
         self.size_bytes
     }
@@ -132,29 +125,29 @@ mod tests {
     #[test]
     fn what_is_kept_is_bounded_and_the_oldest_goes_first() {
         let gid = |name: &str| Arc::<str>::from(name);
-        let mut kept = PreparedCache::default();
-        kept.insert(&gid("a"), 1, pieces(60), 100);
-        kept.insert(&gid("b"), 2, pieces(30), 100);
-        assert_eq!(kept.size_bytes(), 90);
-        kept.insert(&gid("c"), 3, pieces(50), 100);
-        assert_eq!(kept.size_bytes(), 80);
-        assert!(kept.take("a", 1).is_none());
-        assert!(kept.take("b", 2).is_some());
-        kept.insert(&gid("c"), 4, pieces(101), 100);
-        assert_eq!(kept.size_bytes(), 0);
-        assert!(kept.take("c", 3).is_none() && kept.take("c", 4).is_none());
+        let mut cache = PreparedCache::default();
+        cache.insert(&gid("a"), 1, pieces(60), 100);
+        cache.insert(&gid("b"), 2, pieces(30), 100);
+        assert_eq!(cache.size_bytes(), 90);
+        cache.insert(&gid("c"), 3, pieces(50), 100);
+        assert_eq!(cache.size_bytes(), 80);
+        assert!(cache.take("a", 1).is_none());
+        assert!(cache.take("b", 2).is_some());
+        cache.insert(&gid("c"), 4, pieces(101), 100);
+        assert_eq!(cache.size_bytes(), 0);
+        assert!(cache.take("c", 3).is_none() && cache.take("c", 4).is_none());
     }
 
     #[test]
     fn another_transaction_under_the_same_gid_is_not_taken_for_it() {
         let gid = Arc::<str>::from("g");
-        let mut kept = PreparedCache::default();
-        kept.insert(&gid, 1, pieces(1), 100);
-        assert!(kept.take("g", 2).is_none());
-        assert!(kept.take("g", 1).is_none(), "it is of no use any more");
-        kept.insert(&gid, 1, pieces(1), 100);
-        kept.insert(&gid, 3, pieces(1), 100);
-        assert!(kept.take("g", 3).is_some());
-        assert_eq!(kept.size_bytes(), 0);
+        let mut cache = PreparedCache::default();
+        cache.insert(&gid, 1, pieces(1), 100);
+        assert!(cache.take("g", 2).is_none());
+        assert!(cache.take("g", 1).is_none(), "it is of no use any more");
+        cache.insert(&gid, 1, pieces(1), 100);
+        cache.insert(&gid, 3, pieces(1), 100);
+        assert!(cache.take("g", 3).is_some());
+        assert_eq!(cache.size_bytes(), 0);
     }
 }

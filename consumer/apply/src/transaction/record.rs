@@ -5,18 +5,18 @@ use walbraid_schemas::envelope::Envelope;
 
 use crate::mapping::Target;
 
-/// A record of the lane, decoded and resolved.
+/// A Kafka record of the lane, decoded, with its tables mapped to the subscriber.
 #[derive(Debug)]
 pub struct Record {
-    /// Its offset.
+    /// The Kafka offset.
     pub offset: i64,
-    /// Size of its value.
+    /// The size of the record's value.
     pub size_bytes: usize,
-    /// What it holds.
+    /// The decoded value.
     pub envelope: Envelope,
-    /// What the tables of its part are on the subscriber, in the order of `Part::tables`; empty for
-    /// other records, and for a part of what is applied already.
+    /// The mapping of each table in `Part::tables`. Empty if the record is not a part, or if its
+    /// link was already applied.
     pub targets: Vec<Target>,
-    /// Its value as it came, of the records of a prepared transaction; else empty.
+    /// For a PREPARE, the undecoded value, with any schemas that must be stored too; else empty.
     pub payload: Bytes,
 }

@@ -1,42 +1,40 @@
-//! The states of a unit, and the only place where it goes from one to the next.
+//! The states of a unit. [`State::after`] defines all valid transitions; these are the main ones:
 //!
 //! ```text
 //! RECEIVING → BUFFERED → ANALYZING → READY → RUNNING → COMMIT_WAIT → COMMITTED
-//!                            │          ▲       │           │
-//!                            ▼          │       ▼           ▼
-//!                         UNKNOWN ───▶ SERIAL ◀─┴───────────┘
+//!                            │                ▲   │         │
+//!                            ▼                │   ▼         │
+//!                         UNKNOWN ─────────▶ SERIAL ◀───────┘
 //! ```
 //!
-//! RECEIVING and BUFFERED are the states of a transaction in the buffer and in the window; the rest
-//! are a unit's. SERIAL is the state of a unit that may run only as the head, with nothing
-//! unfinished before it: because nothing was known of its keys (UNKNOWN), or because an attempt
-//! went wrong (rule 0). A step that does not fit the state is a broken invariant: the engine stops.
+//! A unit is SERIAL if its keys are unknown, or if an attempt failed or blocked an earlier unit. An
+//! invalid transition is a broken invariant, and stops the engine.
 
-/// Where a transaction or a unit stands.
+/// The state of a transaction (`Receiving`, `Buffered`) or of a unit (all others).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Its records are arriving.
+    /// The transaction's records are still arriving.
     Receiving,
-    /// Whole, in the window.
+    /// The transaction is complete, and waits in the window.
     Buffered,
-    /// In a unit, its dependencies being found.
+    /// The unit is formed, and its dependencies are being analyzed.
     Analyzing,
-    /// Nothing is known of what it depends on.
+    /// The analysis could not determine the unit's dependencies.
     Unknown,
-    /// Runs only as the head, with everything before it committed.
+    /// The unit waits to run in order: it starts only after all earlier units have committed.
     Serial,
-    /// Waits for its predecessors and for a worker.
+    /// The unit waits for its predecessors and for a worker.
     Ready,
-    /// Sent to a worker.
+    /// The unit was sent to a worker.
     Running,
-    /// Its statements are through; its commit waits for its turn.
+    /// The unit's statements were executed, and it waits for its turn to commit.
     CommitWait,
-    /// Committed on the subscriber.
+    /// The unit has committed on the subscriber.
     Committed,
 }
 
 impl State {
-    /// The name, as it is shown.
+    /// The state's display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Receiving => "RECEIVING",
@@ -51,7 +49,7 @@ impl State {
         }
     }
 
-    /// The state after `step`; none if the step does not fit the state.
+    /// The state after `step`; `None` if the step is invalid in this state.
     pub fn after(self, step: Step) -> Option<Self> {
         match (self, step) {
             (Self::Receiving, Step::Whole) => Some(Self::Buffered),
@@ -63,35 +61,34 @@ impl State {
             (Self::Ready | Self::Serial, Step::Sent) => Some(Self::Running),
             (Self::Running, Step::Executed) => Some(Self::CommitWait),
             (Self::Running | Self::CommitWait, Step::Committed) => Some(Self::Committed),
-            // Not a fact yet: it runs again as the head.
+            // The attempt was rolled back, and the unit runs again in order.
             (Self::Running | Self::CommitWait, Step::MadeSerial) => Some(Self::Serial),
-            // Swept away by the failure of one before it on the same connection.
             (Self::Running | Self::CommitWait, Step::Swept) => Some(Self::Ready),
             _ => None,
         }
     }
 }
 
-/// What happens to a transaction or a unit.
+/// An event that changes the [`State`] of a transaction or a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Its last record arrived.
+    /// The transaction's last record arrived.
     Whole,
-    /// It became part of a unit.
+    /// The transaction became part of a unit.
     Joined,
-    /// Its dependencies are known.
+    /// The analysis found the unit's dependencies.
     Analyzed,
-    /// Its dependencies cannot be known.
+    /// The analysis could not determine the unit's dependencies.
     NothingKnown,
-    /// It may run only as the head.
+    /// The unit may from now on run only in order.
     MadeSerial,
-    /// It was given to a worker.
+    /// The unit was sent to a worker.
     Sent,
-    /// Its statements ran; the counts are read.
+    /// The unit's statements were executed, and the worker has read their row counts.
     Executed,
-    /// Its COMMIT returned with the tag COMMIT.
+    /// The unit's COMMIT returned the command tag COMMIT, and not ROLLBACK.
     Committed,
-    /// Its attempt was undone without being looked at.
+    /// The attempt was undone: an earlier unit on its worker failed, or the head needed a worker.
     Swept,
 }
 

@@ -5,47 +5,47 @@ use std::sync::Arc;
 use bytes::Bytes;
 use walbraid_schemas::lsn::Lsn;
 
-/// What a target transaction does to the store, beside its rows.
+/// An operation on the store of prepared transactions. It commits with the unit's rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreCall {
-    /// The global id.
+    /// The prepared transaction's global id.
     pub gid: Arc<str>,
     /// The publisher's transaction id.
     pub xid: u32,
-    /// What is done.
+    /// The operation.
     pub act: StoreAct,
 }
 
-/// What is done to a prepared transaction in the store.
+/// The kind of operation on the store of prepared transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreAct {
-    /// It comes; its records were added by the pieces of the transaction.
+    /// Registers the prepared transaction. The unit's pieces have already inserted its records.
     Prepare {
-        /// Where its PREPARE record starts.
+        /// The LSN at which the PREPARE's WAL record starts.
         prepare_lsn: Lsn,
-        /// How many records there are.
+        /// The number of stored records.
         pieces: u32,
-        /// Bytes of them.
+        /// The total size of the stored records.
         size_bytes: u64,
     },
-    /// Its rows were applied: the records go, a marker stays.
+    /// Deletes the records of a transaction whose rows were applied, and leaves a marker.
     Commit,
-    /// It goes.
+    /// Deletes the prepared transaction without applying it.
     Rollback {
-        /// Where its PREPARE record ends; `0/0` if the store may have nothing of it.
+        /// The end LSN of the PREPARE; `0/0` if the transaction may be absent from the store.
         prepare_end_lsn: Lsn,
     },
 }
 
-/// A record of a prepared transaction, as it is kept in the store.
+/// One Kafka record of a PREPARE, to be written to the store of prepared transactions.
 #[derive(Clone, Debug)]
 pub struct StoredRecord {
-    /// The global id.
+    /// The prepared transaction's global id.
     pub gid: Arc<str>,
-    /// Where its PREPARE record starts.
+    /// The LSN at which the PREPARE's WAL record starts.
     pub prepare_lsn: Lsn,
-    /// Its place among the records of the transaction, from 0.
+    /// The record's index in the transaction, from 0.
     pub number: u32,
-    /// The record as it came.
+    /// The undecoded record: its [`payload`](crate::transaction::record::Record::payload).
     pub record: Bytes,
 }

@@ -1,9 +1,8 @@
-//! What becomes one target transaction.
+//! A unit: the publisher transactions that are applied as one target transaction.
 //!
-//! A unit holds one transaction of the publisher, or several consecutive ones when the subscriber
-//! lags. It is either **whole**, or **open**: the beginning of one transaction too large to be kept
-//! in memory, whose further pieces reach the worker as they arrive. An open unit has no ending yet:
-//! its end LSN stands in its last record only.
+//! A unit holds one transaction, or several consecutive ones if the subscriber lags. An **open**
+//! unit holds the beginning of one transaction that is too large to buffer. Its other pieces reach
+//! the worker as they arrive. It has no ending, because only the last record has the end LSN.
 
 use std::sync::Arc;
 
@@ -14,11 +13,11 @@ use walbraid_schemas::lsn::Lsn;
 use crate::mapping::{MappingError, Target, table_of};
 use crate::transaction::store_call::{StoreCall, StoredRecord};
 
-/// Numbers units in the order of the log; never given twice by one engine.
+/// Identifies a unit. Ids increase in lane order, and an engine never reuses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnitId(pub u64);
 
-/// The changes of one record (or of several, where one change was cut into fragments).
+/// The changes of one record, or one change that was reassembled from several records.
 #[derive(Debug, Default)]
 pub struct Piece {
     targets: Vec<Target>,
@@ -33,7 +32,7 @@ pub struct Piece {
 }
 
 impl Piece {
-    /// A record of a prepared transaction: it is kept, and nothing of it is applied.
+    /// Creates a piece that writes a PREPARE's record to the store, and applies no change.
     pub fn stored(record: StoredRecord, size_bytes: usize) -> Self {
         Self {
             stored: Some(record),
@@ -42,13 +41,13 @@ impl Piece {
         }
     }
 
-    /// The record to be kept, of a prepared transaction.
+    /// The record to write to the store of prepared transactions, if the piece is of a PREPARE.
     pub fn record(&self) -> Option<&StoredRecord> {
         self.stored.as_ref()
     }
 
-    /// A piece that holds about that many bytes; `targets` is what the changes' table numbers stand
-    /// for. Changes of excluded tables are dropped, and former enum labels are replaced.
+    /// Creates a piece that uses about `size_bytes` of memory. The changes' table numbers index
+    /// `targets`. Drops changes to excluded tables, and replaces former enum labels.
     pub fn new(mut changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Self {
         if targets.iter().flatten().any(|mapped| mapped.is_excluded()) {
             drop_excluded(&mut changes, &targets);
@@ -61,7 +60,7 @@ impl Piece {
             .any(|change| matches!(change, Change::Truncate { .. }));
         let mapping_error = changes
             .iter()
-            .find_map(|change| mapping_error(change, &targets));
+            .find_map(|change| find_mapping_error(change, &targets));
         let handling = targets.iter().flatten().find_map(|one| one.handling());
         let guarded = handling.filter(|handling| handling.guards_groups);
         let mut mapped = targets.iter().flatten();
@@ -77,7 +76,7 @@ impl Piece {
         }
     }
 
-    /// What the changes' table numbers stand for.
+    /// The tables' mappings to the subscriber, indexed by the table number in a change.
     pub fn targets(&self) -> &[Target] {
         &self.targets
     }
@@ -87,7 +86,7 @@ impl Piece {
         &self.changes
     }
 
-    /// Memory that it holds, about.
+    /// Approximate memory use.
     pub fn size_bytes(&self) -> usize {
         self.size_bytes
     }
@@ -97,12 +96,12 @@ impl Piece {
         self.truncates
     }
 
-    /// True if triggers of the subscriber may wait for the end of its transaction.
+    /// True if one of the piece's tables has a deferred trigger on the subscriber.
     pub fn defers(&self) -> bool {
         self.defers
     }
 
-    /// The mapping error that applying the piece meets, if it meets one.
+    /// The error of the first change that cannot be mapped to the subscriber, if any.
     pub fn mapping_error(&self) -> Option<&Arc<MappingError>> {
         self.mapping_error.as_ref()
     }
@@ -142,40 +141,39 @@ fn replace_labels(changes: &mut [Change], targets: &[Target]) {
     }
 }
 
-fn mapping_error<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a Arc<MappingError>> {
-    let failed = |table: &u32| targets.get(*table as usize)?.as_ref().err();
+fn find_mapping_error<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a Arc<MappingError>> {
+    let table_error = |table: &u32| targets.get(*table as usize)?.as_ref().err();
     match change {
         Change::Insert { table, .. } => match targets.get(*table as usize)? {
             Ok(mapped) => mapped.insert_error(),
             Err(error) => Some(error),
         },
-        Change::Update { table, .. } | Change::Delete { table, .. } => failed(table),
-        Change::Truncate { tables, .. } => tables.iter().find_map(failed),
+        Change::Update { table, .. } | Change::Delete { table, .. } => table_error(table),
+        Change::Truncate { tables, .. } => tables.iter().find_map(table_error),
         Change::Message { .. } => None,
     }
 }
 
-/// A link of the chain: a transaction of the publisher, its PREPARE, what became of that, or a
-/// message on its own.
+/// A link of the chain, such as a transaction, a PREPARE, its COMMIT or ROLLBACK, or a message.
 #[derive(Clone, Debug)]
 pub struct Transaction {
-    /// What kind of link it is.
+    /// The kind of link.
     pub kind: LinkKind,
     /// The publisher's transaction id.
     pub xid: u32,
-    /// LSN of its commit record.
+    /// The start of the WAL record that ends the link: its commit, PREPARE or message.
     pub commit_lsn: Lsn,
-    /// When it committed on the publisher, microseconds since 1970.
+    /// The commit time on the publisher, in microseconds since 1970; 0 if the link has none.
     pub commit_time_us: i64,
-    /// The global id of a prepared one.
+    /// The global id, if the link belongs to a prepared transaction.
     pub gid: Option<Arc<str>>,
-    /// Where the publisher itself had it from.
+    /// The replication origin, if the transaction was replicated to the publisher.
     pub origin: Option<Origin>,
-    /// Its changes.
+    /// The transaction's changes; for a PREPARE, the records to store.
     pub pieces: Vec<Arc<Piece>>,
-    /// Offset of its first record.
+    /// The Kafka offset of the link's first record.
     pub first_offset: i64,
-    /// Where it ends; none while the transaction is open.
+    /// Where the transaction ends; `None` while its records are still arriving.
     pub ending: Option<Ending>,
 }
 
@@ -184,26 +182,26 @@ pub struct Transaction {
 pub struct Ending {
     /// End LSN: the progress that the target transaction records.
     pub end_lsn: Lsn,
-    /// Commit time of the last transaction; a message outside of one has that of the link before.
+    /// The last transaction's commit time. A non-transactional message has the previous link's.
     pub commit_time_us: i64,
-    /// Offset of the last record.
+    /// The Kafka offset of the last record.
     pub last_offset: i64,
-    /// The reader's position behind it: to be kept in the lane's row where `claim_changed`.
+    /// The chain reader's position after the link. The lane's row stores it if `claim_changed`.
     pub position: Position,
-    /// The position's claim is not that of the transaction before: the lane's row must be written
-    /// in the same target transaction.
+    /// True if the claim in `position` differs from the previous transaction's. The same target
+    /// transaction must then update the lane's row.
     pub claim_changed: bool,
-    /// What is done to the store of prepared transactions in the same target transaction.
+    /// The operation on the store of prepared transactions that commits with the unit, if any.
     pub store: Option<Arc<StoreCall>>,
 }
 
 impl Transaction {
-    /// True if it is a PREPARE TRANSACTION under that gid.
+    /// True if this link is the PREPARE TRANSACTION of `gid`.
     pub fn prepares(&self, gid: &str) -> bool {
         self.kind == LinkKind::Prepare && self.gid.as_deref() == Some(gid)
     }
 
-    /// How messages name it: a prepared one is known by its gid.
+    /// Describes the transaction for messages, by its xid, its gid if it has one, and its LSN.
     pub fn name(&self) -> String {
         let Self {
             xid,
@@ -222,61 +220,61 @@ impl Transaction {
         }
     }
 
-    /// True if its rows, if it has any, are not applied with it.
+    /// True for PREPARE and ROLLBACK PREPARED, which change the store and apply no rows.
     pub fn is_only_kept(&self) -> bool {
         matches!(self.kind, LinkKind::Prepare | LinkKind::RollbackPrepared)
     }
 
-    /// Memory that it holds, about.
+    /// Approximate memory use.
     pub fn size_bytes(&self) -> usize {
         self.pieces.iter().map(|piece| piece.size_bytes()).sum()
     }
 
-    /// How many changes it has.
+    /// The number of changes.
     pub fn change_count(&self) -> usize {
         self.pieces.iter().map(|piece| piece.changes().len()).sum()
     }
 
-    /// The mapping error that applying it meets, if it meets one.
+    /// The error of the first change that cannot be mapped to the subscriber, if any.
     pub fn mapping_error(&self) -> Option<&Arc<MappingError>> {
         self.pieces.iter().find_map(|piece| piece.mapping_error())
     }
 
-    /// True if everything before must be committed first, and everything behind must wait.
+    /// True if the transaction has a TRUNCATE. It then shares no unit, and never runs out of order.
     pub fn is_barrier(&self) -> bool {
         self.pieces.iter().any(|piece| piece.truncates())
     }
 
-    /// True if triggers of the subscriber wait for its end, and must find the rows as it left them.
+    /// True if deferred triggers may fire at its commit. They must not see later transactions.
     pub fn defers(&self) -> bool {
         self.pieces.iter().any(|piece| piece.defers())
     }
 }
 
-/// What becomes one target transaction.
+/// The publisher transactions that are applied as one target transaction.
 ///
-/// Its target transaction always writes, if only the lane's progress: it cannot be told beforehand
-/// whether any of its changes does, since rows may be missing.
+/// The target transaction always writes, if only the lane's progress. Rows may be missing, so it is
+/// not known beforehand whether any of the changes writes.
 #[derive(Clone, Debug)]
 pub struct Unit {
-    /// Its number.
+    /// The unit's id.
     pub id: UnitId,
     /// One transaction or several consecutive ones; exactly one if the unit is open.
     pub transactions: Vec<Transaction>,
 }
 
 impl Unit {
-    /// Where the unit ends; none while it is open.
+    /// Where the unit ends; `None` if it is open.
     pub fn ending(&self) -> Option<&Ending> {
         self.transactions.last()?.ending.as_ref()
     }
 
-    /// True if it changes nothing but the store.
+    /// True if the unit applies no rows, and only changes the store of prepared transactions.
     pub fn is_only_kept(&self) -> bool {
         self.transactions.iter().all(Transaction::is_only_kept)
     }
 
-    /// True if further pieces follow.
+    /// True if the unit was formed before its last piece arrived. The rest follows in extensions.
     pub fn is_open(&self) -> bool {
         self.ending().is_none()
     }
@@ -291,7 +289,7 @@ impl Unit {
         pieces.find_map(|piece| piece.skew_ms)
     }
 
-    /// Offset of the first record.
+    /// The Kafka offset of the unit's first record.
     pub fn first_offset(&self) -> i64 {
         self.transactions
             .first()
@@ -309,18 +307,17 @@ impl Unit {
         self.transactions.iter().any(changed)
     }
 
-    /// The mapping error that applying it meets, if it meets one: a transaction that has one stands
-    /// alone in its unit (`transaction::window`).
+    /// The unit's mapping error, if any. A transaction that has one never shares a unit.
     pub fn mapping_error(&self) -> Option<&Arc<MappingError>> {
         self.transactions.first()?.mapping_error()
     }
 
-    /// Memory that it holds, about.
+    /// Approximate memory use.
     pub fn size_bytes(&self) -> usize {
         self.transactions.iter().map(Transaction::size_bytes).sum()
     }
 
-    /// How many changes it has.
+    /// The number of changes.
     pub fn change_count(&self) -> usize {
         self.transactions
             .iter()
@@ -334,7 +331,7 @@ impl Unit {
 pub struct Extension {
     /// The piece; it may hold no change.
     pub piece: Arc<Piece>,
-    /// With the last piece: where the transaction ends. The worker then records the progress
-    /// and commits, or reports the counts first.
+    /// Where the transaction ends, if this is its last piece. The worker then records the progress
+    /// and commits, or first reports the row counts.
     pub ending: Option<Ending>,
 }

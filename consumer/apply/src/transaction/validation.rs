@@ -3,12 +3,12 @@
 use walbraid_schemas::envelope::{LinkKind, Part};
 use walbraid_schemas::notice::{Stop, StopKind};
 
-/// Why a part cannot be used, if it cannot.
-pub(super) fn unusable(part: &Part) -> Option<Stop> {
+/// Returns the error with which the lane must stop, if the part is malformed or unsupported.
+pub(super) fn find_refusal(part: &Part) -> Option<Stop> {
     let at = part.commit_lsn;
     let (what, is_prepared) = match part.kind {
         LinkKind::Transaction | LinkKind::Message => return None,
-        // The caller has applied it, and passes on only its place in the chain.
+        // The caller has applied the schema change, and passes on an empty link to keep the chain.
         LinkKind::Ddl
             if part.changes.is_empty() && part.fragment.is_none() && part.gid.is_none() =>
         {
@@ -24,13 +24,13 @@ pub(super) fn unusable(part: &Part) -> Option<Stop> {
         let stop = Stop::new(StopKind::Undecodable, message);
         return Some(stop.hint("Upgrade the consumer to the producer's version."));
     }
-    let whole = part.kind == LinkKind::Prepare || (part.number == 0 && part.last);
-    let named = part.gid.is_some() && part.xid != 0;
-    if named && whole {
+    let is_complete = part.kind == LinkKind::Prepare || (part.number == 0 && part.last);
+    let has_ids = part.gid.is_some() && part.xid != 0;
+    if has_ids && is_complete {
         return None;
     }
     let message = format!("the topic contains {what} at {at} that cannot be read");
-    let detail = match named {
+    let detail = match has_ids {
         true => "A single record was expected.",
         false => "The gid or xid is missing.",
     };

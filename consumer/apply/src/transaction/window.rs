@@ -1,13 +1,12 @@
-//! The window: transactions that are whole and wait to become units.
+//! The window: the queue of transactions that wait to be grouped into units.
 //!
-//! It is a batching unit, not a wall: transactions leave it as soon as a worker has room, in the
-//! order of the log. How many make one unit depends on how far the lane is behind: while all that
-//! waits fits into the free places, each transaction is a unit of its own; behind, a unit takes as
-//! many as count and bytes allow. Barriers, transactions that cannot be mapped, those at whose end
-//! triggers of the subscriber fire, and links other than transactions and messages stand alone.
+//! Transactions leave in lane order as soon as a worker has room; the window need not fill first.
+//! If the workers have room for all of them, each becomes a unit of its own. Otherwise a unit takes
+//! as many as [`GroupLimits`] allows. Only the last transaction may be open (too large to buffer,
+//! and still arriving). It grows here until it is taken for a unit.
 //!
-//! The last one may still be open (larger than the memory limit for a transaction); it grows here
-//! until it is given to a worker.
+//! These never share a unit: open transactions, those with a TRUNCATE, a deferred trigger or a
+//! mapping error, and links other than transactions and messages.
 
 use std::collections::VecDeque;
 
@@ -20,9 +19,9 @@ use crate::transaction::unit::{Extension, Transaction};
 /// How large a unit may grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLimits {
-    /// Transactions in a unit; 1 keeps every commit of the publisher.
+    /// The most transactions in a unit. With 1, each publisher transaction commits separately.
     pub transactions_max: usize,
-    /// A unit takes no further transaction beyond this.
+    /// The largest size of a unit, unless its first transaction alone is larger.
     pub bytes_max: usize,
 }
 
@@ -37,29 +36,29 @@ pub struct Window {
 struct WaitingTransaction {
     transaction: Transaction,
     state: State,
-    alone: bool,
+    is_alone: bool,
     size_bytes: usize,
 }
 
 impl Window {
-    /// Adds the next transaction of the log. Only the last one may be open.
+    /// Appends the lane's next transaction. The window must not end with an open transaction.
     pub fn push(&mut self, transaction: Transaction) {
         debug_assert!(!self.ends_open(), "a transaction behind an open one");
         let receiving = State::Receiving;
-        let whole = transaction.ending.is_some();
-        let state = if whole {
+        let is_complete = transaction.ending.is_some();
+        let state = if is_complete {
             receiving.after(Step::Whole)
         } else {
             Some(receiving)
         };
-        let alone = stands_alone(&transaction);
+        let is_alone = needs_own_unit(&transaction);
         let size_bytes = transaction.size_bytes();
         self.size_bytes += size_bytes;
         let state = state.unwrap_or(receiving);
         self.transactions.push_back(WaitingTransaction {
             transaction,
             state,
-            alone,
+            is_alone,
             size_bytes,
         });
     }
@@ -73,7 +72,7 @@ impl Window {
 
     /// True if the last transaction cannot share a unit.
     pub(crate) fn ends_alone(&self) -> bool {
-        self.transactions.back().is_some_and(|last| last.alone)
+        self.transactions.back().is_some_and(|last| last.is_alone)
     }
 
     /// Adds a piece to the open transaction.
@@ -94,7 +93,7 @@ impl Window {
         }
     }
 
-    /// Takes the open transaction away: its run is void.
+    /// Removes the open transaction, if there is one, because its remaining pieces will not arrive.
     pub fn drop_open(&mut self) {
         if self.ends_open()
             && let Some(last) = self.transactions.pop_back()
@@ -103,81 +102,81 @@ impl Window {
         }
     }
 
-    /// Forgets everything.
+    /// Removes all transactions.
     pub fn clear(&mut self) {
         self.transactions.clear();
         self.size_bytes = 0;
     }
 
-    /// How many transactions wait.
+    /// The number of waiting transactions.
     pub fn len(&self) -> usize {
         self.transactions.len()
     }
 
-    /// True if none waits.
+    /// True if no transaction is waiting.
     pub fn is_empty(&self) -> bool {
         self.transactions.is_empty()
     }
 
-    /// Memory held.
+    /// The approximate memory use of the waiting transactions.
     pub fn size_bytes(&self) -> usize {
         self.size_bytes
     }
 
-    /// Memory that the next unit would hold at least.
+    /// The size of the oldest waiting transaction, which is the least that the next unit will use.
     pub fn next_bytes(&self) -> Option<usize> {
         self.transactions.front().map(|first| first.size_bytes)
     }
 
-    /// True if a PREPARE TRANSACTION under that gid waits.
+    /// True if the PREPARE TRANSACTION of `gid` is in the window.
     pub fn prepares(&self, gid: &str) -> bool {
         let mut waiting = self.transactions.iter();
         waiting.any(|one| one.transaction.prepares(gid))
     }
 
-    /// First record of what waits.
+    /// The Kafka offset of the first record of the oldest waiting transaction.
     pub fn first_offset(&self) -> Option<i64> {
         self.transactions
             .front()
             .map(|first| first.transaction.first_offset)
     }
 
-    /// The transaction at that place, the next one at 0.
+    /// The waiting transaction at index `place`; the oldest is at 0.
     pub fn get(&self, place: usize) -> Option<&Transaction> {
         self.transactions.get(place).map(|one| &one.transaction)
     }
 
-    /// How many of the waiting transactions have a lower commit LSN.
+    /// Counts the waiting transactions whose commit LSN is lower than `commit_lsn`.
     pub(crate) fn count_before(&self, commit_lsn: Lsn) -> usize {
         self.transactions
             .partition_point(|one| one.transaction.commit_lsn < commit_lsn)
     }
 
-    /// The transactions of the next unit, of the first `ready`; `room` is how many more units may
-    /// be unfinished.
+    /// Removes and returns the transactions of the next unit: at most `ready`, but at least one if
+    /// any is waiting. `room` is the number of further units that the workers can accept.
     pub fn take(&mut self, limits: GroupLimits, room: usize, ready: usize) -> Vec<Transaction> {
-        let behind = self.transactions.len() > room;
-        let most = if behind {
+        let is_lagging = self.transactions.len() > room;
+        let count_max = if is_lagging {
             limits.transactions_max.clamp(1, ready.max(1))
         } else {
             1
         };
         let mut taken = Vec::new();
         let mut bytes = 0;
-        while taken.len() < most
+        while taken.len() < count_max
             && let Some(next) = self.transactions.front()
         {
-            let fits = !next.alone && bytes + next.size_bytes <= limits.bytes_max;
+            let fits = !next.is_alone && bytes + next.size_bytes <= limits.bytes_max;
             if !taken.is_empty() && !fits {
                 break;
             }
-            let alone = next.alone;
+            let is_alone = next.is_alone;
             let Some(next) = self.transactions.pop_front() else {
                 break;
             };
             bytes += next.size_bytes;
             taken.push(next.transaction);
-            if alone {
+            if is_alone {
                 break;
             }
         }
@@ -186,9 +185,9 @@ impl Window {
     }
 }
 
-fn stands_alone(transaction: &Transaction) -> bool {
-    let ordinary = matches!(transaction.kind, LinkKind::Transaction | LinkKind::Message);
-    !ordinary
+fn needs_own_unit(transaction: &Transaction) -> bool {
+    let is_ordinary = matches!(transaction.kind, LinkKind::Transaction | LinkKind::Message);
+    !is_ordinary
         || transaction.ending.is_none()
         || transaction.is_barrier()
         || transaction.defers()

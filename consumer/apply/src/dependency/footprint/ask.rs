@@ -1,9 +1,8 @@
-//! What is asked of the subscriber where old values are not on the wire, and what its answer says.
+//! Identifies the rows whose old values must be read from the subscriber, and hashes the results.
 //!
-//! A row is named by the hash of its key, as everywhere here ([`crate::keyplan::old::OldValues`]),
-//! and read by the text of its key. What comes back is text too, written by the subscriber under
-//! the settings that the log's text has, and hashed as the log's values are: the same value is the
-//! same number.
+//! A row is identified by the hash of its key ([`crate::keyplan::old::OldValues`]), and queried by
+//! its key's text. The subscriber returns text under the same output settings as the topic's text.
+//! Both are hashed in the same way, so equal values have equal hashes.
 
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::row::{Reader, Value};
@@ -14,15 +13,15 @@ use crate::keyplan::parts::{IndexValue, SlotValue};
 use crate::keyplan::plan::Plan;
 use crate::mapping::{Mapped, Target};
 
-/// What is used again for every row.
+/// Buffers that are reused for every row.
 #[derive(Debug, Default)]
 pub(crate) struct LookupScratch {
     parts: Vec<SlotValue>,
     text: Vec<u8>,
 }
 
-/// The table of a change that gives up values, and the tuple that names its row.
-fn tuple(change: &Change) -> Option<(u32, &[u8])> {
+/// The table number of an UPDATE or DELETE, and the tuple that identifies its row.
+fn find_row_tuple(change: &Change) -> Option<(u32, &[u8])> {
     match change {
         Change::Update { table, old, new } => {
             let tuple = old.as_ref().map_or(new, |old| &old.row);
@@ -33,17 +32,17 @@ fn tuple(change: &Change) -> Option<(u32, &[u8])> {
     }
 }
 
-/// The mapping of a change whose old values are asked for, and the tuple that names its row.
+/// The change's mapping and the tuple that identifies its row, if its old values must be read.
 pub(crate) fn asked<'a>(
     change: &'a Change,
     targets: &'a [Target],
 ) -> Option<(&'a std::sync::Arc<Mapped>, &'a [u8])> {
-    let (table, tuple) = tuple(change)?;
+    let (table, tuple) = find_row_tuple(change)?;
     let mapped = targets.get(table as usize)?.as_ref().ok()?;
     mapped.conflict().asks.then_some((mapped, tuple))
 }
 
-/// True if the change makes worthless whatever was read before it, as far as its table tells.
+/// True if the change may affect any row, which invalidates all old values that were read earlier.
 pub(crate) fn forgets(change: &Change, targets: &[Target]) -> bool {
     let Some((operation, table)) = FiringOperation::of(change) else {
         return matches!(change, Change::Truncate { .. });
@@ -54,23 +53,23 @@ pub(crate) fn forgets(change: &Change, targets: &[Target]) -> bool {
     }
 }
 
-/// The hash of the key by which a row is found; none if it is not known.
+/// The hash of the key that identifies the row; `None` if it cannot be computed.
 pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut LookupScratch) -> Option<u64> {
     let plan = mapped.conflict();
     let row = plan.row()?;
     let LookupScratch { parts, text } = scratch;
     parts.clear();
     parts.resize(plan.slots.len(), SlotValue::Unknown);
-    let mut left = row.slots.len();
+    let mut remaining = row.slots.len();
     for (place, value) in Reader::new(mapped.table(), tuple).enumerate() {
-        if left == 0 {
+        if remaining == 0 {
             break;
         }
         let value = value.ok()?;
         for &slot in &row.slots {
             if plan.slots[slot].source == place {
                 parts[slot] = SlotValue::of(value, &plan.slots[slot], text);
-                left -= 1;
+                remaining -= 1;
             }
         }
     }
@@ -80,8 +79,7 @@ pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut LookupScratch
     }
 }
 
-/// The texts of the columns by which a row is found, in the order of the lookup; none if one of
-/// them has no value.
+/// The text of each column of the row's key, in lookup order; `None` if a value is missing.
 pub(crate) fn key_texts(
     mapped: &Mapped,
     tuple: &[u8],
@@ -103,7 +101,7 @@ pub(crate) fn key_texts(
 }
 
 impl Plan {
-    /// Places of the subscriber's columns whose old values are asked for, each once, ascending.
+    /// The positions of the subscriber's columns whose old values are read, sorted and distinct.
     pub(crate) fn old_columns(&self) -> Vec<usize> {
         let wanted = self.indexes.iter().filter(|index| index.wanted);
         let slots = wanted.flat_map(|index| &index.slots);
@@ -114,9 +112,8 @@ impl Plan {
     }
 }
 
-/// What a row of the subscriber holds in the indexes whose old values are asked for. `texts` are
-/// those of the columns of `old_values::query`, NULL is none. None if one of them is not
-/// known here.
+/// Hashes a subscriber row's value in each index whose old values are read. `texts` holds the
+/// columns of `old_values::query`, with `None` for NULL. Returns `None` if a hash is unknown.
 pub fn old_row(mapped: &Mapped, texts: &[Option<&str>]) -> Option<Box<[Option<u64>]>> {
     let plan = mapped.conflict();
     let columns = plan.old_columns();

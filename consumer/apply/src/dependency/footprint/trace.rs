@@ -1,22 +1,21 @@
-//! What one change touches.
+//! Finds the conflict keys of one change. The bold verbs are the kinds of [`Access`].
 //!
-//! How the keys of a table play together:
-//!
-//! 1. Each change **reads its table's key**. TRUNCATE writes it, and so does a change of which too
-//!    little is known: that is how one change excludes all others of its table.
-//! 2. Each change **writes its row's key**, old and new: whoever finds the row waits.
-//! 3. For each other unique index a change **writes the values** that it gives up and that it
-//!    takes. A value that is given up and not known is a **free** of the index; whoever takes a
-//!    value of the index **takes** from it too, and so waits for all that freed before. A taker
-//!    need not wait for a taker, nor a free for a free: two rows never hold one value, so a taker
-//!    has to wait for the free of its value, or there was nobody.
-//! 4. A row that stays in its index with all columns as they were touches nothing of it.
-//! 5. Where foreign keys are checked, a child **reads the referenced value** (a key beside the
-//!    index's own, so that a parent's other columns may change) and the parent's table; the parent
-//!    writes it when it comes, goes, or changes its key. A child that gives up a reference that is
-//!    not known **frees** the references, and a parent that goes **takes** from them.
-//! 6. Where a sequence of the subscriber numbers the rows, each INSERT **writes** one key of the
-//!    table, so that the numbers are in the order of the commits.
+//! 1. Each change **reads** its table's key. A TRUNCATE, or a change whose keys are not fully
+//!    known, **writes** that key instead, and so conflicts with all other changes to the table.
+//! 2. Each change **writes** its row's old and new key, so changes to one row run in order.
+//! 3. In each other unique index, a change **writes** the value that it removes and the value that
+//!    it adds. If the removed value is unknown, the change **frees** the index. A change that adds
+//!    a value also **takes** from the index, and so waits for all earlier frees. Takes need not
+//!    wait for takes, nor frees for frees: two rows never hold the same value, so a new value was
+//!    either unused or removed by an earlier change.
+//! 4. An UPDATE that changes no column of such an index touches no key of that index.
+//! 5. If a foreign key is checked, a child row **reads** the referenced value and the parent's
+//!    table. The parent **writes** that value when it is inserted, deleted or given a new key. The
+//!    value has its own conflict key, so the parent's other columns can change concurrently. A
+//!    child that drops an unknown reference **frees** the references, and a parent that removes a
+//!    value **takes** from them.
+//! 6. If a sequence on the subscriber numbers the rows, each INSERT **writes** one shared key of
+//!    the table, so that the numbers follow commit order.
 
 use walbraid_schemas::envelope::{Change, OldTuple};
 
@@ -26,28 +25,26 @@ use crate::keyplan::firing::FiringOperation;
 use crate::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
 use crate::keyplan::parts::{self, IndexValue, SlotValue, UnreadableRow};
 use crate::keyplan::plan::{
-    CheckedForeignKey, Plan, PlannedIndex, ReferencedIndex, SignatureSubject, TableKey,
+    CheckedForeignKey, KeySlot, Plan, PlannedIndex, ReferencedIndex, SignatureSubject, TableKey,
 };
 use crate::keyplan::reason::SerialReason;
 use crate::mapping::{Mapped, Target};
 
-/// A table that the subscriber does not have.
-const UNKNOWN: SpaceId = SpaceId(0);
+const UNMAPPED_TABLE: SpaceId = SpaceId(0);
 
-/// What is used again for every row.
+/// Buffers that are reused for every row.
 #[derive(Debug, Default)]
 pub(super) struct TraceScratch {
     new: Vec<SlotValue>,
     old: Vec<SlotValue>,
     text: Vec<u8>,
-    /// The old values of the row's wanted indexes, as they are known from elsewhere.
+    /// The row's old value in each index whose old values are read, as [`OldValues`] reports it.
     old_hashes: Vec<Option<u64>>,
-    /// The new ones, for those who change the row next.
+    /// The row's new values in the same indexes, for the next change to the row.
     new_hashes: Vec<Option<u64>>,
 }
 
-/// Adds what the change touches.
-pub(super) fn change(
+pub(super) fn add_change(
     change: &Change,
     targets: &[Target],
     old: &mut dyn OldValues,
@@ -59,12 +56,12 @@ pub(super) fn change(
         old,
         scratch: &mut scratch,
     };
-    trace.change(change, targets);
+    trace.add_change(change, targets);
     footprint.scratch = scratch;
 }
 
-/// Adds a table as a whole, with all that such a change of some row of it may touch.
-pub(super) fn whole(
+/// Adds the whole table, and every other table that `operation` on any of its rows may touch.
+pub(super) fn add_table(
     operation: FiringOperation,
     target: Option<&Target>,
     footprint: &mut Footprint,
@@ -75,7 +72,7 @@ pub(super) fn whole(
         old: &mut NoOldValues,
         scratch: &mut scratch,
     };
-    trace.whole(operation, target);
+    trace.add_table(operation, target);
     footprint.scratch = scratch;
 }
 
@@ -85,7 +82,7 @@ struct FootprintTracer<'a> {
     scratch: &'a mut TraceScratch,
 }
 
-/// What is known of the row's wanted indexes from elsewhere.
+/// The kind of answer that [`OldValues`] gave for a row. `Known` hashes are in `old_hashes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LookedUp {
     Unknown,
@@ -94,7 +91,7 @@ enum LookedUp {
 }
 
 impl FootprintTracer<'_> {
-    fn change(&mut self, change: &Change, targets: &[Target]) {
+    fn add_change(&mut self, change: &Change, targets: &[Target]) {
         if let Change::Truncate { tables, .. } = change {
             return self.truncate(tables, targets);
         }
@@ -102,12 +99,12 @@ impl FootprintTracer<'_> {
             return;
         };
         let Some(Ok(mapped)) = targets.get(table as usize) else {
-            return self.alone(UNKNOWN, SerialReason::Unmapped);
+            return self.run_alone(UNMAPPED_TABLE, SerialReason::Unmapped);
         };
         let plan = mapped.conflict();
-        self.shape(mapped);
+        self.check_definition(mapped);
         if let Some(reason) = plan.find_alone_reason(operation) {
-            self.alone(plan.table.space, reason.clone());
+            self.run_alone(plan.table.space, reason.clone());
         }
         let traced = match change {
             Change::Insert { new, .. } => self.insert(mapped, new),
@@ -116,22 +113,22 @@ impl FootprintTracer<'_> {
             Change::Truncate { .. } | Change::Message { .. } => Ok(()),
         };
         if traced.is_err() {
-            self.alone(plan.table.space, SerialReason::Undecodable);
+            self.run_alone(plan.table.space, SerialReason::Undecodable);
         }
         self.read_table(plan.table);
     }
 
-    fn whole(&mut self, operation: FiringOperation, target: Option<&Target>) {
+    fn add_table(&mut self, operation: FiringOperation, target: Option<&Target>) {
         let Some(Ok(mapped)) = target else {
-            return self.alone(UNKNOWN, SerialReason::Unmapped);
+            return self.run_alone(UNMAPPED_TABLE, SerialReason::Unmapped);
         };
         let plan = mapped.conflict();
-        self.shape(mapped);
+        self.check_definition(mapped);
         if let Some(reason) = plan.find_alone_reason(operation) {
-            self.alone(plan.table.space, reason.clone());
+            self.run_alone(plan.table.space, reason.clone());
         }
         self.write_table(plan.table, SerialReason::Large);
-        // Not only its own rows: a parent's key, and children that go with theirs.
+        // Checked foreign keys also involve parent tables, and child tables through cascades.
         let referenced = plan
             .indexes
             .iter()
@@ -143,28 +140,28 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// Nothing can be said, and whatever was read before may be wrong.
-    fn alone(&mut self, table: SpaceId, reason: SerialReason) {
+    /// Makes the unit run alone, and invalidates the old values that were read before this change.
+    fn run_alone(&mut self, table: SpaceId, reason: SerialReason) {
         self.footprint.scope = Scope::Lane(reason);
         self.footprint.alone = table;
         self.old.forget();
     }
 
-    /// The first change under another shape of a table waits for those under the shape before.
-    /// Where the relation has become a partition, or is none any more, those touch another table's
-    /// key: the change runs alone.
-    fn shape(&mut self, mapped: &Mapped) {
+    /// Makes the first change under a new table definition wait for the table's earlier changes. If
+    /// the table was attached or detached as a partition, the earlier changes touched another
+    /// table's key, so the unit runs alone.
+    fn check_definition(&mut self, mapped: &Mapped) {
         if self.footprint.last_mapped == mapped.id() {
             return;
         }
         self.footprint.last_mapped = mapped.id();
         let plan = mapped.conflict();
-        for (shape, signature) in plan.signatures {
-            let before = self.footprint.shapes.insert(shape, signature);
+        for (subject, signature) in plan.signatures {
+            let before = self.footprint.signatures.insert(subject, signature);
             if before.is_some_and(|before| before != signature) {
-                match shape {
+                match subject {
                     SignatureSubject::Root(_) => {
-                        self.alone(plan.table.space, SerialReason::ShapeChanged);
+                        self.run_alone(plan.table.space, SerialReason::ShapeChanged);
                     }
                     _ => self.write_table(plan.table, SerialReason::ShapeChanged),
                 }
@@ -177,13 +174,13 @@ impl FootprintTracer<'_> {
         self.old.forget();
         for &table in tables {
             let Some(Ok(mapped)) = targets.get(table as usize) else {
-                self.alone(UNKNOWN, SerialReason::Unmapped);
+                self.run_alone(UNMAPPED_TABLE, SerialReason::Unmapped);
                 continue;
             };
-            self.shape(mapped);
+            self.check_definition(mapped);
             let plan = mapped.conflict();
             if let Some(reason) = plan.find_alone_reason(FiringOperation::Truncate) {
-                self.alone(plan.table.space, reason.clone());
+                self.run_alone(plan.table.space, reason.clone());
             }
             for table in std::iter::once(&plan.table).chain(&plan.truncates) {
                 self.touch(table.key, Access::Write, table.space);
@@ -191,35 +188,33 @@ impl FootprintTracer<'_> {
         }
     }
 
-    fn insert(&mut self, mapped: &Mapped, new: &[u8]) -> Result<(), UnreadableRow> {
+    fn insert(&mut self, mapped: &Mapped, tuple: &[u8]) -> Result<(), UnreadableRow> {
         let plan = mapped.conflict();
-        let TraceScratch {
-            new: parts, text, ..
-        } = &mut *self.scratch;
-        parts::read(mapped.table(), &plan.slots, new, parts, text)?;
+        let TraceScratch { new, text, .. } = &mut *self.scratch;
+        parts::read(mapped.table(), &plan.slots, tuple, new, text)?;
         self.scratch.new_hashes.clear();
         let mut all_known = true;
         for index in &plan.indexes {
-            self.report(index);
-            let held = index.held(&self.scratch.new, &plan.slots);
-            self.take(plan, index, held);
+            self.report_index(index);
+            let value = index.held(&self.scratch.new, &plan.slots);
+            self.add_value(plan, index, value);
             if let Some(referenced) = &index.referenced {
-                let held = referenced.value.held(&self.scratch.new, &plan.slots);
-                self.referenced_new(plan, referenced, held);
+                let value = referenced.value.held(&self.scratch.new, &plan.slots);
+                self.add_parent_key(plan, referenced, value);
             }
-            all_known &= self.push_new_hash(index, held);
+            all_known &= self.push_new_hash(index, value);
         }
         for parent in &plan.parents {
-            let held = parent.value.held(&self.scratch.new, &plan.slots);
-            self.link(parent, held);
+            let value = parent.value.held(&self.scratch.new, &plan.slots);
+            self.add_reference(parent, value);
         }
         if let Some((key, reason)) = plan.numbers.as_deref() {
             self.touch(*key, Access::Write, plan.table.space);
-            self.serial(plan.table.space, reason);
+            self.report_serial(plan.table.space, reason);
         }
         if let Some(row) = plan.row() {
-            let held = row.held(&self.scratch.new, &plan.slots);
-            self.record_row(plan, IndexValue::Nothing, held, all_known);
+            let value = row.held(&self.scratch.new, &plan.slots);
+            self.record_row(plan, IndexValue::Nothing, value, all_known);
         }
         Ok(())
     }
@@ -231,19 +226,19 @@ impl FootprintTracer<'_> {
             .row()
             .map(|row| row.held(&self.scratch.old, &plan.slots));
         let looked_up = self.look_up_old(plan, row);
-        let mut place = 0;
+        let mut next_hash = 0;
         for index in &plan.indexes {
-            self.report(index);
-            let held = self.old_held(plan, index, looked_up, &mut place);
-            self.release(plan, index, held);
+            self.report_index(index);
+            let value = self.find_old_value(plan, index, looked_up, &mut next_hash);
+            self.remove_value(plan, index, value);
             if let Some(referenced) = &index.referenced {
-                let held = referenced.value.held(&self.scratch.old, &plan.slots);
-                self.referenced_old(plan, referenced, held);
+                let value = referenced.value.held(&self.scratch.old, &plan.slots);
+                self.remove_parent_key(plan, referenced, value);
             }
         }
         for parent in &plan.parents {
-            let held = parent.value.held(&self.scratch.old, &plan.slots);
-            self.unlink(parent, held);
+            let value = parent.value.held(&self.scratch.old, &plan.slots);
+            self.remove_reference(parent, value);
         }
         if let Some(row) = row {
             self.record_row(plan, row, IndexValue::Nothing, true);
@@ -255,13 +250,11 @@ impl FootprintTracer<'_> {
         &mut self,
         mapped: &Mapped,
         old: Option<&OldTuple>,
-        new: &[u8],
+        tuple: &[u8],
     ) -> Result<(), UnreadableRow> {
         let plan = mapped.conflict();
-        let TraceScratch {
-            new: parts, text, ..
-        } = &mut *self.scratch;
-        parts::read(mapped.table(), &plan.slots, new, parts, text)?;
+        let TraceScratch { new, text, .. } = &mut *self.scratch;
+        parts::read(mapped.table(), &plan.slots, tuple, new, text)?;
         self.read_old(mapped, old)?;
         let TraceScratch {
             new, old: before, ..
@@ -276,21 +269,21 @@ impl FootprintTracer<'_> {
         let row_new = plan.row().map(|row| held(row, &self.scratch.new));
         let looked_up = self.look_up_old(plan, row_old);
         self.scratch.new_hashes.clear();
-        let (mut all_known, mut place) = (true, 0);
+        let (mut all_known, mut next_hash) = (true, 0);
         for index in &plan.indexes {
-            self.report(index);
-            let before = self.old_held(plan, index, looked_up, &mut place);
-            let unchanged = index.plain && self.unchanged(plan, index, old.is_none());
+            self.report_index(index);
+            let before = self.find_old_value(plan, index, looked_up, &mut next_hash);
+            let unchanged = index.plain && self.is_unchanged(plan, index, old.is_none());
             let mut after = index.held(&self.scratch.new, &plan.slots);
-            if after == IndexValue::Unknown && (unchanged || self.all_toasted_unchanged(index)) {
+            if after == IndexValue::Unknown && (unchanged || self.is_unchanged_toast(index)) {
                 after = before;
             }
             all_known &= self.push_new_hash(index, after);
-            let stays = unchanged || index.exact && known(before) && before == after;
+            let stays = unchanged || index.exact && is_known(before) && before == after;
             if index.row || !stays {
-                self.release(plan, index, before);
+                self.remove_value(plan, index, before);
                 if !(index.row && before == after) {
-                    self.take(plan, index, after);
+                    self.add_value(plan, index, after);
                 }
             }
             if let Some(referenced) = &index.referenced
@@ -298,16 +291,16 @@ impl FootprintTracer<'_> {
             {
                 let before = referenced.value.held(&self.scratch.old, &plan.slots);
                 let after = referenced.value.held(&self.scratch.new, &plan.slots);
-                self.referenced_old(plan, referenced, before);
-                self.referenced_new(plan, referenced, after);
+                self.remove_parent_key(plan, referenced, before);
+                self.add_parent_key(plan, referenced, after);
             }
         }
         for parent in &plan.parents {
-            if !self.unchanged(plan, &parent.value, old.is_none()) {
+            if !self.is_unchanged(plan, &parent.value, old.is_none()) {
                 let before = parent.value.held(&self.scratch.old, &plan.slots);
                 let after = parent.value.held(&self.scratch.new, &plan.slots);
-                self.unlink(parent, before);
-                self.link(parent, after);
+                self.remove_reference(parent, before);
+                self.add_reference(parent, after);
             }
         }
         if let (Some(before), Some(after)) = (row_old, row_new) {
@@ -316,40 +309,33 @@ impl FootprintTracer<'_> {
         Ok(())
     }
 
-    /// The old values: of an UPDATE without an old tuple those of the identity, which did not
-    /// change. A tuple of the key says nothing of other columns.
-    fn read_old(&mut self, mapped: &Mapped, old: Option<&OldTuple>) -> Result<(), UnreadableRow> {
+    /// Fills `scratch.old`. Without an old tuple, only the replica identity's columns are known, as
+    /// they did not change. An old tuple that holds only the key leaves the other columns unknown.
+    fn read_old(&mut self, mapped: &Mapped, tuple: Option<&OldTuple>) -> Result<(), UnreadableRow> {
         let slots = &mapped.conflict().slots;
-        let TraceScratch {
-            new,
-            old: parts,
-            text,
-            ..
-        } = &mut *self.scratch;
-        match old {
-            Some(old) => {
-                parts::read(mapped.table(), slots, &old.row, parts, text)?;
-                for part in parts {
+        let TraceScratch { new, old, text, .. } = &mut *self.scratch;
+        match tuple {
+            Some(tuple) => {
+                parts::read(mapped.table(), slots, &tuple.row, old, text)?;
+                for part in old {
                     if *part == SlotValue::Same {
                         *part = SlotValue::Unknown;
                     }
                 }
             }
             None => {
-                parts.clear();
-                let known = |(slot, part): (&crate::keyplan::plan::KeySlot, &SlotValue)| match (
-                    slot.stays, *part,
-                ) {
+                old.clear();
+                let known = |(slot, part): (&KeySlot, &SlotValue)| match (slot.stays, *part) {
                     (true, SlotValue::Known(_) | SlotValue::Null) => *part,
                     _ => SlotValue::Unknown,
                 };
-                parts.extend(slots.iter().zip(new.iter()).map(known));
+                old.extend(slots.iter().zip(new.iter()).map(known));
             }
         }
         Ok(())
     }
 
-    /// Looks up the old values that are not on the wire.
+    /// Looks up the old values that the change does not include.
     fn look_up_old(&mut self, plan: &Plan, row: Option<IndexValue>) -> LookedUp {
         let (Some(index), Some(IndexValue::Hash(key))) = (plan.row(), row) else {
             return LookedUp::Unknown;
@@ -368,19 +354,20 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// The old value in an index, from the wire or from elsewhere. `place` counts the wanted ones.
-    fn old_held(
+    /// The row's old value in `index`, from the change or else from the lookup. `next_hash` is the
+    /// position in `old_hashes`, and advances with each index whose old values are read.
+    fn find_old_value(
         &self,
         plan: &Plan,
         index: &PlannedIndex,
         looked_up: LookedUp,
-        place: &mut usize,
+        next_hash: &mut usize,
     ) -> IndexValue {
-        let number = *place;
-        *place += usize::from(index.wanted);
-        let held = index.held(&self.scratch.old, &plan.slots);
-        if held != IndexValue::Unknown || !index.wanted {
-            return held;
+        let number = *next_hash;
+        *next_hash += usize::from(index.wanted);
+        let value = index.held(&self.scratch.old, &plan.slots);
+        if value != IndexValue::Unknown || !index.wanted {
+            return value;
         }
         match looked_up {
             LookedUp::Unknown => IndexValue::Unknown,
@@ -393,14 +380,12 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// All columns of the index are toasted and did not change.
-    fn all_toasted_unchanged(&self, index: &PlannedIndex) -> bool {
+    fn is_unchanged_toast(&self, index: &PlannedIndex) -> bool {
         let same = |&slot: &usize| self.scratch.new[slot] == SlotValue::Same;
         index.slots.iter().all(same)
     }
 
-    /// No column of the index changed; `kept`: the identity did not.
-    fn unchanged(&self, plan: &Plan, index: &PlannedIndex, kept: bool) -> bool {
+    fn is_unchanged(&self, plan: &Plan, index: &PlannedIndex, has_same_identity: bool) -> bool {
         index.slots.iter().all(|&slot| {
             let exact = || {
                 plan.slots[slot]
@@ -411,18 +396,17 @@ impl FootprintTracer<'_> {
             match (self.scratch.new[slot], self.scratch.old[slot]) {
                 (SlotValue::Same, _) | (SlotValue::Null, SlotValue::Null) => true,
                 (SlotValue::Known(new), SlotValue::Known(old)) => {
-                    kept && plan.slots[slot].stays || new == old && exact()
+                    has_same_identity && plan.slots[slot].stays || new == old && exact()
                 }
                 _ => false,
             }
         })
     }
 
-    /// Keeps the row's new value in a wanted index for [`FootprintTracer::record_row`]. Returns
-    /// false if it is not known.
-    fn push_new_hash(&mut self, index: &PlannedIndex, held: IndexValue) -> bool {
+    /// Saves the new value for `record_row`, if `index` needs it. Returns false if it is unknown.
+    fn push_new_hash(&mut self, index: &PlannedIndex, value: IndexValue) -> bool {
         if index.wanted {
-            self.scratch.new_hashes.push(match held {
+            self.scratch.new_hashes.push(match value {
                 IndexValue::Hash(hash) => Some(hash),
                 IndexValue::Nothing => None,
                 IndexValue::Unknown => return false,
@@ -431,14 +415,14 @@ impl FootprintTracer<'_> {
         true
     }
 
-    /// Notes what the change made of the row, for those who change it next. `all_known` says that
-    /// `new_hashes` holds the row's value in every wanted index.
+    /// Reports the row's new state to [`OldValues`], for the next change to the row. `all_known` is
+    /// true if `new_hashes` is complete.
     fn record_row(&mut self, plan: &Plan, before: IndexValue, after: IndexValue, all_known: bool) {
         let Some(index) = plan.row().filter(|_| plan.asks) else {
             return;
         };
         if before == IndexValue::Unknown || after == IndexValue::Unknown {
-            // It may have been any row.
+            // The row's key is unknown, so any row may have changed.
             self.old.forget();
         }
         if let IndexValue::Hash(key) = before
@@ -455,12 +439,11 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// The row gives up a value.
-    fn release(&mut self, plan: &Plan, index: &PlannedIndex, held: IndexValue) {
+    fn remove_value(&mut self, plan: &Plan, index: &PlannedIndex, value: IndexValue) {
         let unknown = SerialReason::UnknownOldValue {
             readable: index.wanted,
         };
-        match held {
+        match value {
             IndexValue::Hash(key) => self.touch(key, Access::Write, index.space),
             IndexValue::Nothing => {}
             IndexValue::Unknown if index.row || index.referenced.is_some() => {
@@ -468,17 +451,16 @@ impl FootprintTracer<'_> {
             }
             IndexValue::Unknown => {
                 self.touch(index.freed, Access::Free, index.space);
-                self.serial(index.space, &unknown);
+                self.report_serial(index.space, &unknown);
             }
         }
     }
 
-    /// The row takes a value.
-    fn take(&mut self, plan: &Plan, index: &PlannedIndex, held: IndexValue) {
-        match held {
+    fn add_value(&mut self, plan: &Plan, index: &PlannedIndex, value: IndexValue) {
+        match value {
             IndexValue::Hash(key) => {
                 self.touch(key, Access::Write, index.space);
-                // What finds rows is never freed, nor is what has one value only.
+                // The row's key and unhashed indexes are never freed, so they need no take.
                 if !index.row && index.hashed {
                     self.touch(index.freed, Access::Take, index.space);
                 }
@@ -488,9 +470,8 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// A row that foreign keys may reference comes.
-    fn referenced_new(&mut self, plan: &Plan, referenced: &ReferencedIndex, held: IndexValue) {
-        match held {
+    fn add_parent_key(&mut self, plan: &Plan, referenced: &ReferencedIndex, value: IndexValue) {
+        match value {
             IndexValue::Hash(value) if referenced.comparable => {
                 let key = mix(referenced.seed, value);
                 self.touch(key, Access::Write, referenced.space);
@@ -502,10 +483,9 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// A row that foreign keys may reference goes.
-    fn referenced_old(&mut self, plan: &Plan, referenced: &ReferencedIndex, held: IndexValue) {
-        self.referenced_new(plan, referenced, held);
-        if held == IndexValue::Nothing {
+    fn remove_parent_key(&mut self, plan: &Plan, referenced: &ReferencedIndex, value: IndexValue) {
+        self.add_parent_key(plan, referenced, value);
+        if value == IndexValue::Nothing {
             return;
         }
         self.touch(referenced.released, Access::Take, referenced.space);
@@ -517,9 +497,8 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// A row comes to reference a value.
-    fn link(&mut self, parent: &CheckedForeignKey, held: IndexValue) {
-        match held {
+    fn add_reference(&mut self, parent: &CheckedForeignKey, value: IndexValue) {
+        match value {
             IndexValue::Nothing => return,
             IndexValue::Hash(value) if parent.comparable => {
                 self.touch(mix(parent.seed, value), Access::Read, parent.space);
@@ -531,25 +510,24 @@ impl FootprintTracer<'_> {
         self.read_table(parent.table);
     }
 
-    /// A row no longer references a value.
-    fn unlink(&mut self, parent: &CheckedForeignKey, held: IndexValue) {
-        match held {
+    fn remove_reference(&mut self, parent: &CheckedForeignKey, value: IndexValue) {
+        match value {
             IndexValue::Unknown if parent.comparable => {
                 self.touch(parent.released, Access::Free, parent.space);
                 self.read_table(parent.table);
             }
-            held => self.link(parent, held),
+            value => self.add_reference(parent, value),
         }
     }
 
-    /// Reports an index of which one key stands for all values.
-    fn report(&mut self, index: &PlannedIndex) {
+    /// Reports the index as serial if all its values share one conflict key.
+    fn report_index(&mut self, index: &PlannedIndex) {
         if let Some(reason) = &index.serial {
-            self.serial(index.space, reason);
+            self.report_serial(index.space, reason);
         }
     }
 
-    fn serial(&mut self, space: SpaceId, reason: &SerialReason) {
+    fn report_serial(&mut self, space: SpaceId, reason: &SerialReason) {
         let from = self.footprint.serial_from;
         let mut known = self.footprint.serial.iter().skip(from);
         if !known.any(|known| known.0 == space && known.1 == *reason) {
@@ -559,7 +537,7 @@ impl FootprintTracer<'_> {
 
     fn write_table(&mut self, table: TableKey, reason: SerialReason) {
         self.touch(table.key, Access::Write, table.space);
-        self.serial(table.space, &reason);
+        self.report_serial(table.space, &reason);
     }
 
     fn read_table(&mut self, table: TableKey) {
@@ -575,8 +553,8 @@ impl FootprintTracer<'_> {
     }
 }
 
-fn known(held: IndexValue) -> bool {
-    held != IndexValue::Unknown
+fn is_known(value: IndexValue) -> bool {
+    value != IndexValue::Unknown
 }
 
 fn mix(seed: u64, value: u64) -> u64 {

@@ -1,4 +1,4 @@
-//! Parked changes as a source of transactions. They have passed the chain's reader already.
+//! Builds transactions from rows of `walbraid.parked`, which have already passed the chain reader.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{Change, LinkKind};
 use walbraid_schemas::lsn::Lsn;
 
-use super::{ArrivingLink, Buffer, Buffered, piece};
+use super::{ArrivingLink, Buffer, Buffered, to_piece};
 use crate::mapping::Mapped;
 use crate::transaction::parked::Parked;
 use crate::transaction::unit::{Ending, Transaction};
@@ -17,7 +17,7 @@ use crate::transaction::unit::{Ending, Transaction};
 pub struct ParkedRecord {
     /// The commit LSN of its transaction.
     pub commit_lsn: Lsn,
-    /// Its content.
+    /// The decoded row.
     pub parked: Parked,
     /// The subscriber's table.
     pub mapped: Arc<Mapped>,
@@ -28,7 +28,7 @@ pub struct ParkedRecord {
 }
 
 impl ParkedRecord {
-    /// A row that is not known to end its transaction.
+    /// Creates a record with `is_last` set to false.
     pub fn new(commit_lsn: Lsn, parked: Parked, mapped: Arc<Mapped>, size_bytes: usize) -> Self {
         Self {
             commit_lsn,
@@ -41,15 +41,14 @@ impl ParkedRecord {
 }
 
 impl Buffer {
-    /// Takes in a parked row. End LSNs are not parked, so a transaction ends one byte after its
-    /// commit LSN.
+    /// Adds a parked row. End LSNs are not parked, so a transaction ends at its commit LSN plus 1.
     pub(crate) fn replay(&mut self, record: ParkedRecord, out: &mut Vec<Buffered>) {
         let Parked {
             xid,
             commit_time_us,
             mut changes,
         } = record.parked;
-        self.run.get_or_insert_with(|| {
+        self.link.get_or_insert_with(|| {
             ArrivingLink::of(Transaction {
                 kind: LinkKind::Transaction,
                 xid,
@@ -63,8 +62,8 @@ impl Buffer {
             })
         });
         let mut targets = vec![Ok(record.mapped)];
-        // The other tables of a TRUNCATE are emptied separately. A parked table stands for them,
-        // which selects the statement that tolerates their foreign keys.
+        // The other tables of a TRUNCATE are emptied separately. A dummy parked table represents
+        // them, which selects the statement that tolerates their foreign keys.
         for change in &mut changes {
             if let Change::Truncate { tables, .. } = change {
                 tables.push(targets.len() as u32);
@@ -83,6 +82,6 @@ impl Buffer {
             claim_changed: false,
             store: None,
         });
-        self.advance(piece(changes, targets, record.size_bytes), ending, out);
+        self.advance(to_piece(changes, targets, record.size_bytes), ending, out);
     }
 }
