@@ -2,21 +2,11 @@
 //! come out through a [`Sink`].
 //!
 //! A driver owns the connection and the clock. It passes orders to [`Worker::accept`] and the
-//! server's replies to [`Worker::reply`], calls [`Worker::poll`], and does what [`Next`] says. The
-//! consumer drives a PostgreSQL session this way, and the simulation drives a model of one.
+//! server's replies to [`Worker::reply`], calls [`Worker::poll`], and acts on the [`Next`] value.
+//! The consumer drives a PostgreSQL session this way, and the simulation drives a model of one.
 //!
-//! | module | responsibility |
-//! |---|---|
-//! | `machine` | what happens next: write, wait, cancel, roll back or sync |
-//! | `order` | the queue of orders from the engine |
-//! | `writer` | one unit from BEGIN to COMMIT, resumable when the sink is full |
-//! | `encoder`, `statement_cache` | changes as single, batched or guarded prepared statements |
-//! | `store` | the calls to the store of prepared transactions |
-//! | `lock_timeout`, `peers` | the lock timeout, and the state that a lane's workers share |
-//! | `pending`, `flight` | the replies that are due, and what they add up to for each unit |
-//! | `missing_rows` | the key and values of rows that were not found |
-//! | `server_error` | which change and column an error belongs to |
-//! | `timing`, `slow_tables` | the time of sampled statements, and the tables that are slow |
+//! Read `machine` first. It passes each unit to `writer`, whose `encoder` builds the statements.
+//! `pending` matches each reply to its statement, and `flight` adds up the results for each unit.
 
 mod encoder;
 mod flight;

@@ -29,7 +29,7 @@ impl ConflictReporter {
         }
     }
 
-    /// Takes in a notice of the subscriber, and returns the reply that it is to the worker.
+    /// Converts a resolved conflict's notice to a reply. Passes an unresolved one to the inbox.
     pub(super) fn notice(&self, notice: ServerError) -> Option<Reply> {
         match notice.sqlstate.code() {
             RESOLVED => Resolved::parse(&notice.message)
@@ -47,8 +47,7 @@ impl ConflictReporter {
         }
     }
 
-    /// Reports the conflicts of a committed unit.
-    pub(super) fn applied(&mut self, summary: &Summary, stream: &str, metrics: &LaneMetrics) {
+    pub(super) fn report(&mut self, summary: &Summary, stream: &str, metrics: &LaneMetrics) {
         let counts = &summary.counts;
         if counts.missing() > 0 {
             metrics

@@ -3,7 +3,7 @@
 //! The driver owns the socket and the timers, and makes no decisions. One task owns both halves of
 //! the connection, and every send also reads, so client and server never both wait to write.
 //!
-//! A lost session ends the driver. The engine finds out what became of its last COMMIT.
+//! A lost session ends the driver. The engine then determines whether the last COMMIT succeeded.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,18 +32,15 @@ use crate::worker::sink::SessionSink;
 /// Time after which a send that has not finished is reported to the worker as stalled.
 const STALL_MS: u64 = 20;
 
-/// What a worker's units hold.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum WorkerRole {
-    /// A lane's transactions.
     Lane,
-    /// Parked changes, which a lane has counted already. They end as `worker::parked` describes.
+    /// Parked changes, which are already in a lane's metrics. See `worker::parked`.
     Replay,
-    /// The rows of a transaction with schema changes. A lane counts the transaction afterwards.
+    /// The rows of a transaction with schema changes. The lane counts that transaction afterwards.
     SchemaChanges,
 }
 
-/// What a worker is, besides its session.
 pub(crate) struct WorkerConfig {
     pub(crate) id: WorkerId,
     pub(crate) stream: String,
@@ -53,7 +50,7 @@ pub(crate) struct WorkerConfig {
     pub(crate) role: WorkerRole,
     pub(crate) on_missing: OnMissing,
     pub(crate) truncate_cascade: bool,
-    /// How long the subscriber may leave without an answer what takes it moments.
+    /// The timeout of statements that should return at once.
     pub(crate) answer_limit: Option<Duration>,
     pub(crate) metrics: LaneMetrics,
     pub(crate) conflicts: ConflictInbox,
@@ -61,17 +58,15 @@ pub(crate) struct WorkerConfig {
     pub(crate) peers: Arc<Peers>,
 }
 
-/// A message from the pool.
 pub(crate) enum PoolMessage {
     Order(Order),
-    /// Units up to this commit LSN must resolve their unique violations.
     ExamineUntil(Lsn),
     /// The worker is no longer needed: it drops its replication origin when the channel closes.
     Leave,
 }
 
 impl PoolMessage {
-    /// The order that an action of the engine is, with its worker. Other actions are returned.
+    /// Converts an action to a worker's ID and order. Returns any other action unchanged in `Err`.
     pub(crate) fn order_of(action: Action) -> Result<(WorkerId, Order), Action> {
         Ok(match action {
             Action::Run {
@@ -109,7 +104,6 @@ impl PoolMessage {
     }
 }
 
-/// One worker's task.
 pub(crate) struct WorkerDriver {
     config: WorkerConfig,
     worker: Worker,
@@ -163,7 +157,6 @@ impl WorkerDriver {
         if self.is_leaving {
             self.drop_origin().await;
         }
-        // The session is over even if closing it fails.
         let _ = self.sink.session.sender.close().await;
     }
 
@@ -174,7 +167,7 @@ impl WorkerDriver {
         Ok(self.sink.session)
     }
 
-    /// Works until the worker needs its next order, and ends with a Sync. The inbox must be closed.
+    /// Runs one order until the worker needs another, then sends a Sync. The inbox must be closed.
     pub(crate) async fn run_order(&mut self, order: Order) -> Result<(), Failure> {
         self.worker.accept(order);
         self.work().await?;
@@ -224,7 +217,6 @@ impl WorkerDriver {
         }
     }
 
-    /// Passes every reply in the receive buffer to the worker.
     fn read_replies(&mut self) -> Result<(), Failure> {
         let now_us = self.now_us();
         while let Some(message) = self.sink.session.receiver.try_next()? {
@@ -232,11 +224,11 @@ impl WorkerDriver {
                 BackendMessage::NoticeResponse(notice) => {
                     self.sink.reporter.conflicts.notice(*notice)
                 }
-                message => reply_of(message, &self.sink.session.role)?,
+                message => convert_reply(message, &self.sink.session.role)?,
             };
             if let Some(reply) = reply {
-                let taken = self.worker.reply(reply, now_us, &mut self.sink);
-                taken.map_err(out_of_step)?;
+                let result = self.worker.reply(reply, now_us, &mut self.sink);
+                result.map_err(out_of_step)?;
             }
         }
         Ok(())
@@ -251,7 +243,7 @@ impl WorkerDriver {
         Ok(())
     }
 
-    /// Returns false if the inbox is closed. Also reads, to notice a session that has ended.
+    /// Returns false if the inbox is closed. Also reads the socket, to notice a lost session.
     async fn await_order(&mut self, sync_after_ms: Option<u64>) -> Result<bool, Failure> {
         let idle = Duration::from_millis(sync_after_ms.unwrap_or_default());
         tokio::select! {
@@ -268,7 +260,7 @@ impl WorkerDriver {
         Ok(true)
     }
 
-    /// Sends the buffer, and accepts orders meanwhile. Also reads replies, as they are timed.
+    /// Sends the buffer, and accepts orders meanwhile. Also reads replies, to time them correctly.
     async fn send(&mut self) -> Result<(), Failure> {
         loop {
             let may_need_cancel = self.worker.may_need_cancel();
@@ -293,8 +285,8 @@ impl WorkerDriver {
         Ok(())
     }
 
-    /// If the request fails, the statement runs to its end. If it arrives late and cancels another
-    /// unit, the engine retries that unit.
+    /// Cancels the running statement. If the request fails, the statement runs to its end. If the
+    /// request arrives late and cancels another unit, the engine retries that unit.
     async fn cancel(&mut self) {
         let cancel = async { Ok(self.sink.session.cancel.cancel().await?) };
         if let Err(failure) = in_time(self.config.answer_limit, cancel).await {
@@ -303,7 +295,7 @@ impl WorkerDriver {
         }
     }
 
-    /// The session still shares the lane's lock, so no other owner can be using the origin.
+    /// No other owner can be using the origin, because this session still shares the lane's lock.
     async fn drop_origin(&mut self) {
         let dropped = self.sink.session.drop_origin();
         if let Err(failure) = in_time(self.config.answer_limit, dropped).await {
@@ -313,8 +305,7 @@ impl WorkerDriver {
     }
 }
 
-/// The reply that a message is to the worker, if any.
-fn reply_of(message: BackendMessage, role: &str) -> Result<Option<Reply>, Failure> {
+fn convert_reply(message: BackendMessage, role: &str) -> Result<Option<Reply>, Failure> {
     Ok(Some(match message {
         BackendMessage::CommandComplete(tag) => match tag.command {
             Command::Commit => Reply::Committed,

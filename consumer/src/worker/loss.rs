@@ -1,40 +1,36 @@
-//! Why a session of the lane was lost: told by whoever had the session, read by whoever ends the
-//! epoch.
+//! Keeps the reason why a session of the lane was lost, for the code that ends the epoch.
 //!
-//! The engine needs to know only *that* one was lost; a person and `status` need to know why, and
-//! what cannot be (a message out of step, a statement that cannot be encoded) must end the process
-//! instead of being tried for ever. Told before the event that says the session is gone, so that it
-//! is there when that is read. The first reason counts: the others follow from it.
+//! The engine needs no reason, but the operator and `status` do. An internal error, such as an
+//! unexpected message or a statement that cannot be encoded, must also end the process instead of
+//! being retried. A task stores the reason before it sends the event that reports the loss.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-/// The place for the reason, shared by an epoch's tasks.
+/// Shared by an epoch's tasks. It keeps only the first reason, because later ones are consequences.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SessionErrorSlot(Arc<Mutex<Option<Stop>>>);
 
-/// What a loss comes to.
 #[derive(Debug, PartialEq)]
 pub(crate) enum SessionError {
-    /// A new epoch may mend it.
+    /// The session was lost for this reason. A new epoch may recover from that.
     Session(String),
     /// An invariant is broken: the process ends.
     Broken(Stop),
 }
 
 impl SessionErrorSlot {
-    /// Keeps why a session was lost.
     pub(crate) fn tell(&self, failure: Failure) {
-        let mut place = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        place.get_or_insert(failure.into_stop());
+        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        slot.get_or_insert(failure.into_stop());
     }
 
-    /// What the loss comes to; `otherwise` is said of one that nobody told of.
+    /// Takes and classifies the stored reason. `otherwise` is the reason to use if none is stored.
     pub(crate) fn judge(&self, otherwise: &str) -> SessionError {
-        let mut place = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match place.take() {
+        let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match slot.take() {
             Some(stop) if stop.kind == StopKind::Internal => SessionError::Broken(stop),
             Some(stop) => SessionError::Session(stop.message),
             None => SessionError::Session(otherwise.to_owned()),

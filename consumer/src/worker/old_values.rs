@@ -1,13 +1,11 @@
-//! Old values of rows: read from the subscriber on a session of its own.
+//! Reads a row's old values from the subscriber if the publisher did not send them.
 //!
-//! The engine asks (`Action::ReadOldValues`) for rows whose old values are not on the wire. Each
-//! read is one statement in a snapshot of its own, taken after every COMMIT that was reported. The
-//! session writes what the log writes (the same text settings), sees every row or fails
+//! Each read is one statement with a new snapshot, which sees every reported COMMIT. The session
+//! formats values as they are in the topic (the same text settings), sees every row or fails
 //! (`row_security = off`), and finds each row by an index, as the workers do.
 //!
-//! The session is opened at the first read, and takes one read at a time. It holds no lock of the
-//! lane and writes nothing; losing it loses nothing: the read is answered as failed, the engine
-//! goes on without, and the next read opens it anew. That is told once, and once when it is over.
+//! The session is opened at the first read, and runs one read at a time. It holds no lane lock and
+//! writes nothing. If a read fails, the engine continues without it, and the next read reconnects.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,10 +26,9 @@ use walbraid_subscriber::database::session::TEXT_SETTINGS;
 use walbraid_subscriber::database::side_session;
 use walbraid_wire::{ConnectOptions, Sql};
 
-/// Statements kept; beyond it the session is opened anew.
+/// The session is reopened when it has this many prepared statements.
 const STATEMENTS_MAX: usize = 1_000;
 
-/// Settings of the session, besides those of text.
 const SETTINGS: &[(&str, &str)] = &[
     ("TimeZone", "UTC"),
     ("search_path", "pg_catalog"),
@@ -50,14 +47,12 @@ const SETTINGS: &[(&str, &str)] = &[
     ("jit", "off"),
 ];
 
-/// A read.
 struct OldValuesRequest {
     read: ReadId,
     table: Arc<Mapped>,
     keys: Vec<Vec<String>>,
 }
 
-/// What the session is opened with, and who is told.
 #[derive(Clone)]
 struct OldValuesConfig {
     options: ConnectOptions,
@@ -67,25 +62,24 @@ struct OldValuesConfig {
     metrics: LaneMetrics,
 }
 
-/// The session, and what is asked on it.
+/// The handle of the task that reads old values on its own subscriber session.
 pub(crate) struct OldValues {
-    plan: OldValuesConfig,
-    /// None once it has ended.
+    config: OldValuesConfig,
+    /// `None` before the first read, and after [`Self::end`].
     task: Option<OldValuesTask>,
-    ended: bool,
+    has_ended: bool,
 }
 
 type OldValuesTask = (mpsc::UnboundedSender<OldValuesRequest>, JoinHandle<()>);
 
 impl OldValues {
-    /// Nothing is opened yet.
     pub(crate) fn new(
         options: ConnectOptions,
         name: String,
         answer_limit: Option<Duration>,
         (events, metrics): (mpsc::UnboundedSender<Event>, LaneMetrics),
     ) -> Self {
-        let plan = OldValuesConfig {
+        let config = OldValuesConfig {
             options,
             name,
             answer_limit,
@@ -93,72 +87,71 @@ impl OldValues {
             metrics,
         };
         Self {
-            plan,
+            config,
             task: None,
-            ended: false,
+            has_ended: false,
         }
     }
 
-    /// Reads rows; the engine has one read of a table under way at a time.
+    /// Queues a read, which is answered by an event. The engine has one read per table at a time.
     pub(crate) fn read(&mut self, read: ReadId, table: Arc<Mapped>, keys: Vec<Vec<String>>) {
-        if self.ended {
+        if self.has_ended {
             return;
         }
-        let (questions, _) = self.task.get_or_insert_with(|| {
-            let (questions, asked) = mpsc::unbounded_channel();
-            (questions, tokio::spawn(answer(self.plan.clone(), asked)))
+        let (sender, _) = self.task.get_or_insert_with(|| {
+            let (sender, inbox) = mpsc::unbounded_channel();
+            (sender, tokio::spawn(serve(self.config.clone(), inbox)))
         });
-        let _ = questions.send(OldValuesRequest { read, table, keys });
+        let _ = sender.send(OldValuesRequest { read, table, keys });
     }
 
-    /// Ends and awaits the session.
     pub(crate) async fn end(&mut self) {
-        self.ended = true;
-        if let Some((questions, task)) = self.task.take() {
-            drop(questions);
+        self.has_ended = true;
+        if let Some((sender, task)) = self.task.take() {
+            drop(sender);
             task.abort();
             let _ = task.await;
         }
     }
 }
 
-/// The session and its statements, by table.
+/// The session, and by mapping ID each prepared statement with its number of value columns.
 struct OldValuesSession {
     sql: Sql,
     statements: HashMap<u64, (Statement, usize)>,
 }
 
-async fn answer(plan: OldValuesConfig, mut asked: mpsc::UnboundedReceiver<OldValuesRequest>) {
+async fn serve(config: OldValuesConfig, mut inbox: mpsc::UnboundedReceiver<OldValuesRequest>) {
     let mut session = None;
-    let mut works = true;
-    while let Some(question) = asked.recv().await {
+    let mut is_readable = true;
+    while let Some(request) = inbox.recv().await {
         let began = Instant::now();
-        let reading = rows(&plan, &mut session, &question);
-        let rows = match in_time(plan.answer_limit, reading).await {
+        let reading = read_rows(&config, &mut session, &request);
+        let rows = match in_time(config.answer_limit, reading).await {
             Ok(rows) => Some(rows),
             Err(failure) => {
                 session = None;
-                let table = question.table.relation().sql();
-                tell(&mut works, Some((failure, &table)));
+                let table = request.table.relation().sql();
+                log_state(&mut is_readable, Some((failure, &table)));
                 None
             }
         };
         let took_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-        let metrics = &plan.metrics;
+        let metrics = &config.metrics;
         metrics.old_values_reads.inc();
         metrics.old_values_time.inc_by(took_us);
         match &rows {
             Some(_) => {
-                let asked = question.keys.first().map_or(0, Vec::len);
-                metrics.old_values_rows.inc_by(asked as u64);
-                tell(&mut works, None);
+                let row_count = request.keys.first().map_or(0, Vec::len);
+                metrics.old_values_rows.inc_by(row_count as u64);
+                log_state(&mut is_readable, None);
             }
             None => {
                 metrics.old_values_failed.inc();
             }
         }
-        let read = question.read;
-        let _ = plan.events.send(Event::OldValues {
+        let read = request.read;
+        let _ = config.events.send(Event::OldValues {
             read,
             rows,
             took_us,
@@ -166,11 +159,11 @@ async fn answer(plan: OldValuesConfig, mut asked: mpsc::UnboundedReceiver<OldVal
     }
 }
 
-/// Says once that it does not work, and once that it does again. What the server says may hold a
-/// row's value, and is told at debug level alone.
-fn tell(works: &mut bool, failure: Option<(Failure, &str)>) {
+/// Logs when reads begin to fail, and when they succeed again. The server's message may contain a
+/// row value, so it is logged only at debug level.
+fn log_state(is_readable: &mut bool, failure: Option<(Failure, &str)>) {
     match failure {
-        Some((failure, table)) if *works => {
+        Some((failure, table)) if *is_readable => {
             let stop = failure.into_stop();
             let reason = stop.kind.name();
             tracing::info!(
@@ -180,29 +173,29 @@ fn tell(works: &mut bool, failure: Option<(Failure, &str)>) {
                 "old values cannot be read; tables that need them are applied serially"
             );
             tracing::debug!("old values cannot be read: {}", stop.message);
-            *works = false;
+            *is_readable = false;
         }
-        None if !*works => {
+        None if !*is_readable => {
             tracing::info!(
                 event = "old_values_readable",
                 "old values can be read again"
             );
-            *works = true;
+            *is_readable = true;
         }
         _ => {}
     }
 }
 
-async fn rows(
-    plan: &OldValuesConfig,
+async fn read_rows(
+    config: &OldValuesConfig,
     session: &mut Option<OldValuesSession>,
-    question: &OldValuesRequest,
+    request: &OldValuesRequest,
 ) -> Result<Vec<OldRow>, Failure> {
-    let OldValuesRequest { table, keys, .. } = question;
+    let OldValuesRequest { table, keys, .. } = request;
     session.take_if(|session| session.statements.len() >= STATEMENTS_MAX);
     let session = match session {
         Some(session) => session,
-        None => session.insert(open(plan).await?),
+        None => session.insert(open(config).await?),
     };
     let (statement, columns) = session.statement(table).await?;
     let parameters: Vec<&(dyn ToSql + Sync)> = keys.iter().map(|keys| keys as _).collect();
@@ -221,24 +214,23 @@ async fn rows(
     Ok(rows)
 }
 
-async fn open(plan: &OldValuesConfig) -> Result<OldValuesSession, Failure> {
+async fn open(config: &OldValuesConfig) -> Result<OldValuesSession, Failure> {
     let mut settings = [TEXT_SETTINGS, SETTINGS].concat();
-    settings.push(("application_name", &plan.name));
+    settings.push(("application_name", &config.name));
     Ok(OldValuesSession {
-        sql: side_session::open_with(&plan.options, &settings).await?,
+        sql: side_session::open_with(&config.options, &settings).await?,
         statements: HashMap::new(),
     })
 }
 
 impl OldValuesSession {
-    /// The statement that reads a table's rows, and how many columns it answers with.
     async fn statement(&mut self, table: &Mapped) -> Result<(Statement, usize), Failure> {
         if let Some(known) = self.statements.get(&table.id()) {
             return Ok(known.clone());
         }
         let query = query::query(table);
-        let made = (self.sql.prepare(&query.sql).await?, query.columns);
-        self.statements.insert(table.id(), made.clone());
-        Ok(made)
+        let prepared = (self.sql.prepare(&query.sql).await?, query.columns);
+        self.statements.insert(table.id(), prepared.clone());
+        Ok(prepared)
     }
 }

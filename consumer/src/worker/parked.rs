@@ -11,7 +11,7 @@ use walbraid_subscriber::database::session::{PROGRESS, WriterSession, commit_tim
 use walbraid_subscriber::store::parked;
 use walbraid_wire::Format;
 
-/// The OIDs of pg_lsn, timestamptz, pg_lsn and int8.
+/// The type OIDs of `pg_lsn`, `timestamptz`, `pg_lsn` and `int8`.
 const PARAMETER_TYPES: [u32; 4] = [3220, 1184, 3220, 20];
 
 /// The table whose parked changes a worker applies.
@@ -20,12 +20,11 @@ pub(crate) struct ParkedSource {
     pub(crate) table_id: i32,
     pub(crate) name: TableName,
     pub(crate) snapshot_lsn: Lsn,
-    /// Whether the session has a replication origin, and can therefore set its commit times.
+    /// Whether the session has a replication origin, which it needs to set a commit's timestamp.
     pub(crate) has_origin: bool,
 }
 
 impl ParkedSource {
-    /// Queues the statement's Parse.
     pub(crate) fn prepare(&self, session: &mut WriterSession, stream: &str) {
         let sql = parked::finish_unit_sql(
             &session.encoding,
@@ -54,7 +53,6 @@ impl ParkedRange {
         }
     }
 
-    /// Queues the statement that deletes them.
     pub(super) fn delete(self, session: &mut WriterSession, ending: &Ending) {
         let mut bind = session.sender.bind_with(PROGRESS, &[Format::Binary]);
         bind.value(&ending.end_lsn.0.to_be_bytes());

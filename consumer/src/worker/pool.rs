@@ -1,9 +1,8 @@
-//! The worker pool of an epoch: sessions that apply, and a task for each.
+//! The worker pool of an epoch: one subscriber session and one task for each worker.
 //!
-//! The first sessions are opened before anything is applied, as many as the subscriber has origins
-//! for; further ones join while work goes on, one at a time, in a task of their own, so that the
-//! lane does not wait for them. A worker's number is its place here, and part of the name of its
-//! origin: so one that leaves is gone before another joins under its number.
+//! The first sessions are opened before anything is applied. Further ones are opened one at a time
+//! in a separate task, so that the lane does not wait for them. A worker's ID is its index in the
+//! pool and part of its origin's name, so a leaving worker must end before its ID is reused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,23 +33,21 @@ use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole}
 use crate::worker::loss::SessionErrorSlot;
 use crate::worker::old_values::OldValues;
 
-/// Sessions that a lane opens when it needs them: catalogue, locks, old values. Where connections
-/// are short, workers leave that many; without the first nothing could be applied.
+/// A lane opens this many other sessions on demand: for the catalog (essential for applying), lock
+/// waits and old values. If connections are scarce, the pool leaves that many free.
 const OTHER_SESSIONS: usize = 3;
 
-/// What workers need to know about the stream's other lanes.
 #[derive(Clone)]
 pub(crate) struct BundleConfig {
     /// The row id of lane 0.
     pub(crate) leader_id: i32,
-    /// The bundle's lanes after the first.
+    /// The ownership of the bundle's lanes other than the first.
     pub(crate) others: Vec<Ownership>,
     pub(crate) ledger: Option<LaneProgressMap>,
     /// Whether other engines apply the stream too.
     pub(crate) has_peers: bool,
 }
 
-/// The lane that a pool applies.
 pub(crate) struct PoolConfig<'a> {
     pub(crate) config: &'a Config,
     pub(crate) number: u32,
@@ -60,11 +57,10 @@ pub(crate) struct PoolConfig<'a> {
     pub(crate) origins: Option<LaneOrigins>,
     pub(crate) metrics: &'a LaneMetrics,
     pub(crate) conflicts: ConflictInbox,
-    /// Workers that leave keep their origins, by which rows are attributed to this stream.
+    /// Whether a leaving worker keeps its origin, which attributes its rows to this stream.
     pub(crate) keeps_origins: bool,
 }
 
-/// What every worker of a lane is made with.
 #[derive(Clone)]
 struct WorkerTemplate {
     stream: String,
@@ -83,30 +79,27 @@ struct WorkerTemplate {
     conflicts: ConflictInbox,
     keeps_origins: bool,
     peers: Arc<Peers>,
-    /// How many there are connections for, where they were short.
-    most: usize,
+    /// The limit on workers if the subscriber ran out of connections at startup, else `usize::MAX`.
+    workers_max: usize,
 }
 
-/// A worker that runs.
 struct RunningWorker {
     orders: mpsc::UnboundedSender<PoolMessage>,
     process_id: i32,
     task: JoinHandle<()>,
 }
 
-/// The workers of an epoch.
 pub(crate) struct WorkerPool {
-    plan: WorkerTemplate,
+    template: WorkerTemplate,
     members: Vec<RunningWorker>,
-    /// By worker; they outlive the members.
+    /// The origin names, indexed by worker ID. An entry remains after its worker has left.
     origins: Vec<Arc<str>>,
     joining: Option<JoinHandle<Result<WriterSession, Failure>>>,
-    /// One more session is to be opened, once those that leave are gone.
-    wanted: bool,
-    /// Workers that were told to leave.
+    /// Whether to open one more session, as soon as all leaving workers have ended.
+    wants_worker: bool,
     leaving: Vec<JoinHandle<()>>,
-    /// The last session that was asked for could not be had.
-    short_of: Option<StopKind>,
+    /// Why the last attempt to add a worker failed. `None` after a successful attempt.
+    last_refusal: Option<StopKind>,
     events: mpsc::UnboundedSender<Event>,
     loss: SessionErrorSlot,
     locks: LockMonitor,
@@ -114,19 +107,19 @@ pub(crate) struct WorkerPool {
 }
 
 impl WorkerPool {
-    /// Opens that many sessions, or as many as there are origins for, then starts their workers; on
-    /// failure none is left.
+    /// Opens `workers` sessions, or fewer if origins or connections run out, and then starts their
+    /// workers. On an error, no session stays open.
     pub(crate) async fn open(
         lane: PoolConfig<'_>,
         workers: usize,
         (events, loss): (mpsc::UnboundedSender<Event>, SessionErrorSlot),
     ) -> Result<Self, Failure> {
         let subscriber = &lane.config.subscriber;
-        let name = |of| application_name(&lane.config.stream, lane.number, of);
+        let name = |purpose| application_name(&lane.config.stream, lane.number, purpose);
         let reports = (events.clone(), lane.metrics.clone());
         let answer_limit = subscriber.answer_limit();
         let mut pool = Self {
-            plan: WorkerTemplate {
+            template: WorkerTemplate {
                 stream: lane.config.stream.clone(),
                 lane: lane.number,
                 subscriber: subscriber.worker(),
@@ -143,14 +136,14 @@ impl WorkerPool {
                 conflicts: lane.conflicts,
                 keeps_origins: lane.keeps_origins,
                 peers: Arc::default(),
-                most: usize::MAX,
+                workers_max: usize::MAX,
             },
             members: Vec::new(),
             origins: Vec::new(),
             joining: None,
-            wanted: false,
+            wants_worker: false,
             leaving: Vec::new(),
-            short_of: None,
+            last_refusal: None,
             locks: LockMonitor::new(
                 subscriber.side(),
                 name("locks"),
@@ -168,15 +161,15 @@ impl WorkerPool {
         };
         let mut sessions = Vec::new();
         for number in 0..workers {
-            match pool.plan.clone().session(number).await {
+            match pool.template.clone().open(number).await {
                 Ok(session) => sessions.push(session),
                 Err(failure) if number > 0 && failure.is_for_want_of_origins() => {
                     pool.refused(failure);
                     break;
                 }
                 Err(failure) if number > 0 && failure.is_for_want_of_resources() => {
-                    pool.plan.most = number.saturating_sub(OTHER_SESSIONS).max(1);
-                    sessions.truncate(pool.plan.most);
+                    pool.template.workers_max = number.saturating_sub(OTHER_SESSIONS).max(1);
+                    sessions.truncate(pool.template.workers_max);
                     pool.refused(failure);
                     break;
                 }
@@ -190,27 +183,27 @@ impl WorkerPool {
     }
 
     fn add(&mut self, session: WriterSession) -> WorkerId {
-        let plan = &self.plan;
+        let template = &self.template;
         let id = WorkerId(self.members.len());
-        let (orders, taken_orders) = mpsc::unbounded_channel();
+        let (orders, inbox) = mpsc::unbounded_channel();
         let config = WorkerConfig {
             id,
-            stream: plan.stream.clone(),
-            ledger: plan.bundle.ledger.clone(),
-            lane_id: plan.bundle.leader_id,
+            stream: template.stream.clone(),
+            ledger: template.bundle.ledger.clone(),
+            lane_id: template.bundle.leader_id,
             role: WorkerRole::Lane,
-            on_missing: plan.on_missing,
-            truncate_cascade: plan.truncate_cascade,
-            answer_limit: plan.answer_limit,
-            metrics: plan.metrics.clone(),
-            conflicts: plan.conflicts.clone(),
+            on_missing: template.on_missing,
+            truncate_cascade: template.truncate_cascade,
+            answer_limit: template.answer_limit,
+            metrics: template.metrics.clone(),
+            conflicts: template.conflicts.clone(),
             loss: self.loss.clone(),
-            peers: Arc::clone(&plan.peers),
+            peers: Arc::clone(&template.peers),
         };
         let process_id = session.process_id;
         self.origins.truncate(id.0);
         self.origins.extend(session.origin().map(Arc::from));
-        let worker = WorkerDriver::new(config, session, taken_orders, self.events.clone());
+        let worker = WorkerDriver::new(config, session, inbox, self.events.clone());
         self.members.push(RunningWorker {
             orders,
             process_id,
@@ -219,37 +212,41 @@ impl WorkerPool {
         id
     }
 
-    /// One more session is to be opened.
+    /// Requests one more worker. [`Self::joined`] opens its session.
     pub(crate) fn connect(&mut self) {
-        self.wanted = true;
+        self.wants_worker = true;
     }
 
-    /// Has the last worker, which has nothing to do, end its session and give its origin back.
+    /// Removes the last worker, which must be idle. It drops its origin unless `keeps_origins`.
     pub(crate) fn disconnect(&mut self, worker: WorkerId) {
         let number = self.members.len().checked_sub(1);
         if number == Some(worker.0)
             && let Some(member) = self.members.pop()
         {
-            if !self.plan.keeps_origins {
+            if !self.template.keeps_origins {
                 let _ = member.orders.send(PoolMessage::Leave);
             }
             self.leaving.push(member.task);
-            tracing::debug!(lane = self.plan.lane, worker = worker.0, "releasing worker");
+            tracing::debug!(
+                lane = self.template.lane,
+                worker = worker.0,
+                "releasing worker"
+            );
         }
     }
 
-    /// One more session could not be had: what is there goes on. Said once for each reason, until
-    /// one can; that the subscriber is away is told by those that are there.
+    /// Logs that a worker could not be added; the pool continues. It does not warn for the same
+    /// reason twice in a row, nor for an unreachable subscriber, which the running workers report.
     pub(crate) fn refused(&mut self, failure: Failure) {
-        let lane = self.plan.lane;
+        let lane = self.template.lane;
         let Stop {
             kind,
             message,
             hint,
             ..
         } = failure.into_stop();
-        let is_known = kind == StopKind::ServerUnreachable;
-        if self.short_of.replace(kind) == Some(kind) || is_known {
+        let is_unreachable = kind == StopKind::ServerUnreachable;
+        if self.last_refusal.replace(kind) == Some(kind) || is_unreachable {
             tracing::debug!(lane, "cannot add a worker: {message}");
         } else {
             let hint = hint.unwrap_or_default();
@@ -263,26 +260,25 @@ impl WorkerPool {
     }
 
     pub(crate) fn share_peers(&self) -> Arc<Peers> {
-        Arc::clone(&self.plan.peers)
+        Arc::clone(&self.template.peers)
     }
 
     pub(crate) fn is_distant(&self) -> bool {
-        self.plan.peers.is_distant()
+        self.template.peers.is_distant()
     }
 
-    /// How many workers there are.
     pub(crate) fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// The worker of the session that is being opened, once it is; never, if none is.
+    /// Waits until the requested worker has started. Never returns if none was requested.
     pub(crate) async fn joined(&mut self) -> Result<WorkerId, Failure> {
         while let Some(task) = self.leaving.last_mut() {
             let _ = task.await;
             self.leaving.pop();
         }
-        if std::mem::take(&mut self.wanted) {
-            let session = self.plan.clone().session(self.members.len());
+        if std::mem::take(&mut self.wants_worker) {
+            let session = self.template.clone().open(self.members.len());
             self.joining.get_or_insert_with(|| tokio::spawn(session));
         }
         let Some(joining) = &mut self.joining else {
@@ -293,7 +289,7 @@ impl WorkerPool {
         match opened {
             Ok(session) => {
                 let worker = self.add(session?);
-                self.short_of = None;
+                self.last_refusal = None;
                 Ok(worker)
             }
             Err(error) => {
@@ -303,9 +299,8 @@ impl WorkerPool {
         }
     }
 
-    /// Gives a worker something to do.
     pub(crate) fn order(&self, worker: WorkerId, order: Order) {
-        if let (Some(ledger), Order::Run { unit, .. }) = (&self.plan.bundle.ledger, &order) {
+        if let (Some(ledger), Order::Run { unit, .. }) = (&self.template.bundle.ledger, &order) {
             ledger.begin_unit(unit);
         }
         // A worker that is gone has reported its session lost, or the epoch is ending.
@@ -314,25 +309,22 @@ impl WorkerPool {
         }
     }
 
-    /// Makes a worker resolve the unique violations of units up to this commit LSN.
     pub(crate) fn examine_until(&self, worker: WorkerId, commit_lsn: Lsn) {
         if let Some(member) = self.members.get(worker.0) {
             let _ = member.orders.send(PoolMessage::ExamineUntil(commit_lsn));
         }
     }
 
-    /// The origin that a worker holds.
     pub(crate) fn origin(&self, worker: WorkerId) -> Option<Arc<str>> {
         self.origins.get(worker.0).map(Arc::clone)
     }
 
-    /// Has the subscriber asked which of the workers wait for locks of others.
+    /// Starts a query for the workers that wait for other workers' locks. The answer is an event.
     pub(crate) fn ask_blocked(&mut self) {
         let processes = self.members.iter().map(|member| member.process_id);
         self.locks.ask(processes.collect());
     }
 
-    /// Has old values of rows read.
     pub(crate) fn read_old_values(
         &mut self,
         read: ReadId,
@@ -342,19 +334,18 @@ impl WorkerPool {
         self.old_values.read(read, table, keys);
     }
 
-    /// True if some worker ended.
     pub(crate) fn has_ended(&self) -> bool {
         self.members.iter().any(|member| member.task.is_finished())
     }
 
-    /// Gives out nothing any more, and waits at most `limit` until all that was given out is done.
-    /// Returns false if a worker had to be ended.
+    /// Stops accepting orders, and waits at most `limit` for the workers to finish the orders they
+    /// have. Returns false if a worker had to be aborted.
     pub(crate) async fn finish(&mut self, limit: Duration) -> bool {
         let deadline = Instant::now() + limit;
         self.stop_joining().await;
         self.locks.end().await;
         self.old_values.end().await;
-        let mut all = true;
+        let mut is_complete = true;
         let mut tasks = std::mem::take(&mut self.leaving);
         for member in self.members.drain(..) {
             drop(member.orders);
@@ -362,21 +353,20 @@ impl WorkerPool {
         }
         for mut task in tasks {
             if tokio::time::timeout_at(deadline, &mut task).await.is_err() {
-                all = false;
+                is_complete = false;
                 task.abort();
                 let _ = task.await;
             }
         }
-        all
+        is_complete
     }
 
-    /// Drops all sessions.
     pub(crate) async fn abort(&mut self) {
         self.stop_joining().await;
         self.locks.end().await;
         self.old_values.end().await;
-        let working = self.members.drain(..).map(|member| member.task);
-        let tasks: Vec<_> = working.chain(self.leaving.drain(..)).collect();
+        let running = self.members.drain(..).map(|member| member.task);
+        let tasks: Vec<_> = running.chain(self.leaving.drain(..)).collect();
         tasks.iter().for_each(JoinHandle::abort);
         for task in tasks {
             let _ = task.await;
@@ -397,9 +387,8 @@ impl WorkerTemplate {
         Some(self.origins.as_ref()?.worker(number))
     }
 
-    /// Opens the session of a worker.
-    async fn session(self, number: usize) -> Result<WriterSession, Failure> {
-        if number >= self.most {
+    async fn open(self, number: usize) -> Result<WriterSession, Failure> {
+        if number >= self.workers_max {
             let message = "the subscriber had too few free connections at startup".to_owned();
             let kind = StopKind::SubscriberError;
             return Err(Failure::transient(Cause::Resources, kind, message));

@@ -9,7 +9,6 @@ use walbraid_subscriber::store::lanes::state::unix_us;
 use crate::worker::conflicts::ConflictReporter;
 use crate::worker::driver::WorkerRole;
 
-/// The destinations of one worker's reports.
 pub(super) struct WorkerReporter {
     pub(super) stream: String,
     /// The subscriber's `server_version_num`, which decides the wording of conflicts.
@@ -27,7 +26,7 @@ impl WorkerReporter {
     }
 
     pub(super) fn applied(&mut self, summary: &Summary) {
-        self.conflicts.applied(summary, &self.stream, &self.metrics);
+        self.conflicts.report(summary, &self.stream, &self.metrics);
         if self.role == WorkerRole::Lane {
             self.count_transactions(summary);
         }
@@ -79,8 +78,8 @@ impl WorkerReporter {
                  reused its gid without sending its COMMIT PREPARED or ROLLBACK PREPARED"
             );
         }
-        let named = summary.missing.len() as u64;
-        let more = summary.counts.missing().saturating_sub(named);
+        let logged = summary.missing.len() as u64;
+        let more = summary.counts.missing().saturating_sub(logged);
         if more > 0 {
             tracing::warn!(
                 event = "more_rows_missing",

@@ -23,21 +23,18 @@ use crate::worker::driver::WorkerRole;
 use crate::worker::parked::ParkedRange;
 use crate::worker::reporter::WorkerReporter;
 
-/// Buffered bytes at which a burst is sent although it is not complete.
+/// The send buffer counts as full at this size, and is sent even in the middle of a unit.
 const BURST_BYTES: usize = 64 * 1024;
 
-/// Bytes of rows in one CopyData.
 const COPY_DATA_BYTES: usize = 32 * 1024;
 
-/// The name of the unnamed statement.
 const UNNAMED: &str = "";
 
-/// A PostgreSQL session as a worker's sink.
 pub(super) struct SessionSink {
     pub(super) session: WriterSession,
     pub(super) reporter: WorkerReporter,
     lane_id: i32,
-    /// Set in a merged bundle.
+    /// The progress of each lane. `None` if the stream has one lane, which is read without a merge.
     ledger: Option<LaneProgressMap>,
     /// Set while parked changes are applied.
     parked: Option<ParkedRange>,
@@ -63,7 +60,6 @@ impl SessionSink {
         Self { ledger, ..self }
     }
 
-    /// Inserts a progress row for each lane of a unit.
     fn merged_progress(&mut self, ending: &Ending, rows: &[(i32, Position)]) {
         use Format::{Binary, Text};
         let formats = [Binary, Binary, Text, Text, Text, Text];
@@ -85,7 +81,6 @@ impl SessionSink {
         self.session.sender.execute(0);
     }
 
-    /// Executes a prepared statement that has no parameters.
     fn execute(&mut self, name: &str) {
         self.session.sender.bind_with(name, &[]).finish();
         self.session.sender.execute(0);
@@ -96,7 +91,7 @@ impl SessionSink {
         self.execute(UNNAMED);
     }
 
-    /// Executes a statement with some of `all` parameters. Large values are sent without a copy.
+    /// Executes a statement with `values`, a subset of `all`. Large values are not copied.
     fn execute_with<'a>(
         &mut self,
         prepared: Prepared<'_>,

@@ -31,7 +31,6 @@ use crate::sql::missed_update::note_table;
 use crate::sql::statement::Statement;
 use crate::transaction::unit::Unit;
 
-/// Turns the changes of one unit at a time into statements.
 #[derive(Debug)]
 pub(super) struct ChangeEncoder {
     builder: Builder,
@@ -39,12 +38,11 @@ pub(super) struct ChangeEncoder {
     gathering: Gathering,
     sharing: Sharing,
     needs_counts: bool,
-    /// The unit's COMMIT is sent only after its row counts have arrived, or it is large enough that
-    /// waiting for them costs little.
+    /// Waiting for the row counts before COMMIT costs little: the unit waits anyway, or is large.
     may_await_counts: bool,
-    /// A round trip costs more than checking the counts in SQL.
+    /// A round trip to the subscriber costs more than checking the row counts in SQL.
     pub(super) is_distant: bool,
-    /// The unit's statements check their own counts.
+    /// The unit's statements check their own row counts, so that COMMIT need not wait for them.
     checks_in_sql: bool,
     pub(super) guards: Guards,
     group: GroupGuard,
@@ -72,12 +70,11 @@ impl ChangeEncoder {
         }
     }
 
-    /// Starts the next unit.
     pub(super) fn begin(&mut self, sharing: Sharing, unit: &Unit, commit: Commit) {
         self.folding = Folding::new(sharing.folds(unit));
         self.postponed.begin(sharing.folds(unit));
         if sharing == Sharing::All {
-            self.fallbacks.age();
+            self.fallbacks.count_large_unit();
         }
         self.gathering.clear();
         self.sharing = sharing;
@@ -92,18 +89,16 @@ impl ChangeEncoder {
         self.needs_counts
     }
 
-    /// Notes a table in which an UPDATE of the unit found no row.
+    /// Writes the statement that marks a table as out of sync, because an UPDATE found no row.
     pub(super) fn write_missed_update(oid: u32, out: &mut StatementOutput<'_, impl Sink>) {
         out.expecting(ExpectedReply::Control)
             .execute_once(&note_table(oid));
     }
 
-    /// Forgets a prepared statement and returns the name to close.
     pub(super) fn forget(&mut self, id: u64) -> String {
         self.cache.forget(id)
     }
 
-    /// Writes a change, or holds it back for a batch.
     pub(super) fn write(
         &mut self,
         change: &Change,
@@ -122,7 +117,7 @@ impl ChangeEncoder {
         if self.fold(change, targets, fallback, place, out) {
             return Ok(());
         }
-        self.count_group_change(out);
+        self.count_unfolded_change(out);
         if self.write_guarded(change, targets, place, out)? {
             return Ok(());
         }
@@ -130,18 +125,17 @@ impl ChangeEncoder {
             (Sharing::All, Some(TableFallback::Unfolded)) => Sharing::Inserts,
             (sharing, _) => sharing,
         };
-        let held = self
+        let is_held = self
             .gathering
             .take(change, targets, sharing, &mut self.builder, place);
         self.write_ready(out);
-        if !held? {
+        if !is_held? {
             self.write_single(change, targets, place, out)?;
         }
         Ok(())
     }
 
-    /// Writes every change that was held back.
-    pub(super) fn finish(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+    pub(super) fn write_held(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         self.write_postponed(out);
         self.write_folds(None, out);
         self.gathering.end();
@@ -171,26 +165,26 @@ impl ChangeEncoder {
         let all = self.builder.parameters();
         if let (Some(locator), Some(mapped)) = (statement.locator(), mapped) {
             let prepared = self.cache.prepare(locator.statement(), out);
-            let step = ExpectedReply::Find {
+            let reply = ExpectedReply::Locate {
                 place,
                 statement: Arc::clone(locator.statement()),
                 mapped: Arc::clone(mapped),
             };
-            out.expecting(step)
+            out.expecting(reply)
                 .locate(prepared, locator.parameters(all), all);
         }
-        let step = ExpectedReply::Change {
+        let reply = ExpectedReply::Change {
             place,
             operation,
             statement: Arc::clone(&statement),
             mapped: mapped.cloned(),
-            uproots: mapped.is_some_and(|mapped| uproots(change, mapped)),
-            reruns: false,
+            removes_key: mapped.is_some_and(|mapped| uproots(change, mapped)),
+            may_rerun: false,
         };
         if operation == CountedOperation::Truncate {
-            out.expecting(step).truncate(&statement, place);
+            out.expecting(reply).truncate(&statement, place);
         } else {
-            // A table without conflict handling has no stream whose marks could be written.
+            // A mark belongs to a stream, and only a table's conflict handling names the stream.
             let marked = mapped.filter(|mapped| {
                 operation == CountedOperation::Update && mapped.handling().is_some()
             });
@@ -199,7 +193,7 @@ impl ChangeEncoder {
                 .and_then(|mapped| statement.noting_form(mapped.column_map()));
             self.needs_counts |= marked.is_some() && noting.is_none();
             let prepared = self.cache.prepare(noting.unwrap_or(&statement), out);
-            out.expecting(step).change(prepared, all, place);
+            out.expecting(reply).change(prepared, all, place);
         }
         self.builder.forget_parameters();
         Ok(())
@@ -215,24 +209,24 @@ impl ChangeEncoder {
             let (statement, is_checked) =
                 self.choose_check(&statement, run.form(), ExpectedCount::Array);
             let prepared = self.cache.prepare(statement, out);
-            let step = ExpectedReply::Batch {
+            let reply = ExpectedReply::Batch {
                 operation: operation(run.form()),
                 rows: is_join.then(|| run.rows().len() as u64),
                 is_checked,
                 mapped: Arc::clone(run.mapped()),
             };
-            out.expecting(step).batch(prepared, &run);
+            out.expecting(reply).batch(prepared, &run);
         }
     }
 
-    /// The form of `statement` to send, and whether it checks its own count.
+    /// Returns the form of `statement` to send, and whether that form checks its own row count.
     fn choose_check<'a>(
         &mut self,
         statement: &'a Statement,
         form: Form,
         expected: ExpectedCount,
     ) -> (&'a Statement, bool) {
-        // An INSERT writes its row or fails, so COMMIT need not wait for its count.
+        // An INSERT writes its row or fails, so COMMIT need not wait for its row count.
         if form != Form::Copy && self.checks_in_sql {
             return (statement.checking_form(expected), true);
         }
@@ -250,16 +244,16 @@ impl ChangeEncoder {
         self.needs_counts |= is_marked && noting.is_none();
         let prepared = self.cache.prepare(noting.unwrap_or(run.single()), out);
         for (row, &place) in run.rows().rows().zip(run.places()) {
-            let step = ExpectedReply::Change {
+            let reply = ExpectedReply::Change {
                 place,
                 operation: operation(run.form()),
                 statement: Arc::clone(run.single()),
                 mapped: Some(Arc::clone(run.mapped())),
-                // A table on which a foreign key acts has a trigger, so it is never batched.
-                uproots: false,
-                reruns: false,
+                // A table that fires foreign key actions has a trigger, so it is never batched.
+                removes_key: false,
+                may_rerun: false,
             };
-            out.expecting(step).text_change(prepared, row, place);
+            out.expecting(reply).text_change(prepared, row, place);
         }
     }
 }

@@ -15,10 +15,9 @@ use crate::resolution::Resolved;
 use crate::sql::statement::Expect;
 use crate::transaction::unit::{Extension, Unit};
 
-/// Rows not found that one unit reports by name; the rest is only counted.
-const MISSING_NAMED_MAX: usize = 20;
+/// The number of missing rows that are logged individually for one unit. The rest are only counted.
+const MISSING_LOGGED_MAX: usize = 20;
 
-/// A unit that was begun and is not committed.
 #[derive(Debug)]
 pub(super) struct UnitInFlight {
     pub(super) attempt: OrderedAttempt,
@@ -26,15 +25,15 @@ pub(super) struct UnitInFlight {
     pub(super) timer: BusyTimer,
     /// The lane's count of lock timeouts when the unit began.
     pub(super) lock_timeouts: u32,
-    /// The OIDs of the tables to mark because an UPDATE found no row.
+    /// The OIDs of the tables to mark as out of sync, because an UPDATE found no row.
     pub(super) missed_updates: BTreeSet<u32>,
-    /// Some row is there and was not changed: nothing is missing, unless the unit runs before its
-    /// turn.
-    kept: bool,
+    /// A statement found its row but did not change it, for example because of a trigger. That is
+    /// no missing row, unless the unit ran before an earlier unit had committed.
+    has_kept_row: bool,
     changes: SentChanges,
-    /// Tables of which a transaction, by its place in the unit, has uprooted rows, where foreign
-    /// keys act on others in replica mode.
-    uprooted: Vec<(usize, Arc<Mapped>)>,
+    /// The referenced tables in which a change has removed a key, which fires foreign key actions
+    /// in replica mode. Each is paired with the index of the change's transaction in the unit.
+    parents: Vec<(usize, Arc<Mapped>)>,
 }
 
 impl UnitInFlight {
@@ -48,13 +47,12 @@ impl UnitInFlight {
             timer: BusyTimer::start(now_us),
             lock_timeouts,
             missed_updates: BTreeSet::new(),
-            kept: false,
+            has_kept_row: false,
             changes: SentChanges::new(Arc::clone(unit)),
-            uprooted: Vec::new(),
+            parents: Vec::new(),
         }
     }
 
-    /// Another piece of the open unit has arrived; the last one has an ending.
     pub(super) fn extend(&mut self, extension: &Extension, now_us: u64) {
         let ending = extension.ending.as_ref();
         self.changes.extend(&extension.piece);
@@ -64,28 +62,28 @@ impl UnitInFlight {
         }
     }
 
-    /// Records a statement's row count. Fails if a batch did not find all of its rows.
-    pub(super) fn count(&mut self, step: ExpectedReply, counted: u64) -> Result<(), Box<Failure>> {
-        match step {
-            ExpectedReply::Control | ExpectedReply::Find { .. } | ExpectedReply::Commit => {}
-            ExpectedReply::Former(gid) => self.summary.orphan = (counted > 0).then_some(gid),
+    /// Records a statement's row count. Fails if the count shows that the unit must be rerun.
+    pub(super) fn count(&mut self, due: ExpectedReply, counted: u64) -> Result<(), Box<Failure>> {
+        match due {
+            ExpectedReply::Control | ExpectedReply::Locate { .. } | ExpectedReply::Commit => {}
+            ExpectedReply::Orphan(gid) => self.summary.orphan = (counted > 0).then_some(gid),
             ExpectedReply::Change {
                 place,
                 operation,
                 statement,
                 mapped,
-                uproots,
-                reruns,
+                removes_key,
+                may_rerun,
             } => {
-                if reruns && counted == 0 {
+                if may_rerun && counted == 0 {
                     return Err(Box::new(rerun_request(place)));
                 }
                 let expect = statement.expect();
                 let answer = Answer::new(expect, mapped.as_deref(), counted);
-                if let Some(mapped) = mapped.as_ref().filter(|_| uproots && answer.rows > 0) {
-                    self.uproots(mapped, place);
+                if let Some(mapped) = mapped.as_ref().filter(|_| removes_key && answer.rows > 0) {
+                    self.record_removed_key(mapped, place);
                 }
-                self.changed(operation, expect, mapped.as_deref(), place, answer);
+                self.count_change(operation, expect, mapped.as_deref(), place, answer);
             }
             ExpectedReply::Batch {
                 operation,
@@ -119,8 +117,7 @@ impl UnitInFlight {
         Ok(())
     }
 
-    /// Counts a conflict on this table.
-    pub(super) fn resolved(&mut self, mapped: &Mapped, resolved: Resolved) {
+    pub(super) fn count_conflict(&mut self, mapped: &Mapped, resolved: Resolved) {
         let relation = format!("{}.{}", mapped.relation().schema, mapped.relation().name);
         let all = &mut self.summary.resolved;
         match all
@@ -132,36 +129,34 @@ impl UnitInFlight {
         }
     }
 
-    /// True if the unit may have had another result after all earlier ones. Changing a row of
-    /// another origin has the same result as without a conflict.
-    pub(super) fn missed_rows(&self) -> bool {
+    /// True if the unit's result might differ had it run after all earlier units. An applied change
+    /// to a row of another origin does not count: its result is the same as without a conflict.
+    pub(super) fn may_depend_on_order(&self) -> bool {
         let mut resolved = self.summary.resolved.iter();
         self.summary.counts.missing() > 0
-            || self.kept
+            || self.has_kept_row
             || resolved.any(|(_, one, _)| !(one.applied && one.conflict.is_other_origin()))
     }
 
-    /// A row of the table is gone, or has another key.
-    fn uproots(&mut self, mapped: &Arc<Mapped>, place: Place) {
-        let known = |(transaction, table): &(usize, Arc<Mapped>)| {
+    fn record_removed_key(&mut self, mapped: &Arc<Mapped>, place: Place) {
+        let is_known = |(transaction, table): &(usize, Arc<Mapped>)| {
             *transaction == place.transaction && Arc::ptr_eq(table, mapped)
         };
-        if !self.uprooted.iter().any(known) {
-            self.uprooted.push((place.transaction, Arc::clone(mapped)));
+        if !self.parents.iter().any(is_known) {
+            self.parents.push((place.transaction, Arc::clone(mapped)));
         }
     }
 
-    /// A foreign key may have deleted already what the log deletes now, as it did on the publisher.
-    /// What it has changed already is found all the same (`apply::condition`).
-    fn went_before(&self, mapped: &Mapped, place: Place) -> bool {
+    /// True if a foreign key action in the same transaction may already have deleted the row, as it
+    /// did on the publisher. A row that such an action updated is still found (`sql::condition`).
+    fn may_be_cascaded(&self, mapped: &Mapped, place: Place) -> bool {
         let oid = mapped.relation().oid;
-        self.uprooted.iter().any(|(transaction, parent)| {
+        self.parents.iter().any(|(transaction, parent)| {
             *transaction == place.transaction && parent.relation().keys.acts_on.contains(&oid)
         })
     }
 
-    /// Takes in the answer to a change's statement; what was missing if that is how it went.
-    fn changed(
+    fn count_change(
         &mut self,
         operation: CountedOperation,
         expect: Expect,
@@ -174,12 +169,12 @@ impl UnitInFlight {
             return;
         }
         if expect == Expect::DeletedRow
-            && mapped.is_some_and(|mapped| self.went_before(mapped, place))
+            && mapped.is_some_and(|mapped| self.may_be_cascaded(mapped, place))
         {
             return;
         }
         if answer.kept {
-            self.kept = true;
+            self.has_kept_row = true;
             return;
         }
         match expect {
@@ -192,7 +187,7 @@ impl UnitInFlight {
         }
         let row = mapped.and_then(|mapped| self.changes.describe(is_delete, mapped, place));
         self.summary.missing_rows.extend(row);
-        if self.summary.missing.len() < MISSING_NAMED_MAX
+        if self.summary.missing.len() < MISSING_LOGGED_MAX
             && let Some(missing) = mapped.and_then(|mapped| Missing::new(expect, mapped))
         {
             self.summary.missing.push((missing, place));
@@ -210,8 +205,8 @@ fn expect_rows(expected: u64, counted: u64, mapped: &Mapped) -> Result<(), Box<F
     }))
 }
 
-/// Measures how long the server works on a unit. Time spent behind the previous unit, or waiting
-/// for the next piece from Kafka, does not count.
+/// Measures how long the server works on a unit. Time spent waiting for the previous unit, or for
+/// the next piece from Kafka, does not count.
 #[derive(Debug, Default)]
 pub(super) struct BusyTimer {
     started_us: u64,
@@ -246,11 +241,10 @@ impl BusyTimer {
         self.busy_us.is_some()
     }
 
-    /// Returns the busy time, which the first call fixes. `free_since_us` is when the session
-    /// finished the previous unit.
-    pub(super) fn stop(&mut self, free_since_us: u64, now_us: u64) -> u64 {
+    /// Returns the busy time, excluding time before `last_commit_us`. Later calls return the same.
+    pub(super) fn stop(&mut self, last_commit_us: u64, now_us: u64) -> u64 {
         self.resume(now_us);
-        let from_us = self.started_us.max(free_since_us) + self.paused_us;
+        let from_us = self.started_us.max(last_commit_us) + self.paused_us;
         *self.busy_us.get_or_insert(now_us.saturating_sub(from_us))
     }
 }
@@ -259,8 +253,8 @@ impl BusyTimer {
 mod tests {
     use super::*;
 
-    /// When a unit was begun, when its session became free, when it rested, when it was through;
-    /// how long its session was busy with it. Microseconds.
+    /// In microseconds: the unit's start, the end of the previous unit, the pauses, the unit's end,
+    /// and the expected busy time.
     type Case = (u64, u64, &'static [(u64, u64)], u64, u64);
 
     #[test]
@@ -272,18 +266,18 @@ mod tests {
             (10, 12, &[(13, 113), (114, 214)], 216, 4),
             (10, 0, &[(12, 112)], 112, 2),
         ];
-        for &(begun, free, rests, through, busy) in CASES {
+        for &(begun, free, pauses, ended, busy) in CASES {
             let mut timer = BusyTimer::start(begun);
-            for &(from, to) in rests {
+            for &(from, to) in pauses {
                 timer.pause(from);
                 timer.pause(to);
-                // What arrives last may end it at once.
-                if to < through {
+                // The last piece may end the unit without a `resume`.
+                if to < ended {
                     timer.resume(to);
                 }
             }
-            assert_eq!(timer.stop(free, through), busy, "{begun} {free} {rests:?}");
-            assert_eq!(timer.stop(through, 1_000), busy);
+            assert_eq!(timer.stop(free, ended), busy, "{begun} {free} {pauses:?}");
+            assert_eq!(timer.stop(ended, 1_000), busy);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The worker's transitions. Units are pipelined: each is written without waiting for the replies
-//! to the one before.
+//! The worker's state transitions. Units are pipelined: the worker writes each one without waiting
+//! for the replies to the previous one. A *burst* is the statements that it writes without waiting.
 //!
 //! Invariants:
 //! - A burst ends with Flush. Sync is requested only when no reply is due, or after an error, and
@@ -7,18 +7,18 @@
 //!   and commit after a COMMIT of the first had failed.
 //! - Nothing is written between COMMIT and BEGIN; it would become part of the next transaction.
 //! - COMMIT is part of the burst only if nothing depends on the unit's row counts.
-//! - When a unit fails, every order of its run is dropped. The server skips what was already sent.
+//! - When a unit fails, all orders with its run number are dropped. The server skips those sent.
 //!
 //! Races:
 //! 1. *An error arrives while later units are being written.* Writing stops at the next full sink.
-//! 2. *No statement can be built for a change.* The units before it are answered first, and then
-//!    only this unit is rolled back.
+//! 2. *No statement can be built for a change.* The worker first reads the replies to the earlier
+//!    units, and then rolls back only this unit.
 //! 3. *An abandoned unit is waiting for a lock.* Its statement is cancelled, but only once it is
 //!    the oldest unit in flight, so that the cancel cannot hit an earlier unit.
 //! 4. *That unit has also filled the socket.* A backend that waits for a lock reads nothing, so the
-//!    send does not finish. [`Worker::send_stalled`] takes the order out of turn.
+//!    send does not finish. [`Worker::send_stalled`] takes the `Abandon` order out of turn.
 //! 5. *Steady load leaves no pause for a Sync.* The server reports its statistics to autovacuum
-//!    only then, so the pipeline is drained every few seconds.
+//!    only at a Sync, so the pipeline is drained every few seconds.
 //! 6. *A gateway drops an idle connection.* A Sync after 30 seconds without work detects it.
 
 use std::collections::VecDeque;
@@ -40,16 +40,15 @@ use crate::protocol::event::{CommitTag, Event};
 use crate::resolution::Resolved;
 use crate::schedule::commit_order::OnMissing;
 
-/// Idle time after which finished work is followed by a Sync.
+/// Idle time after which the worker sends a Sync, if it has run a unit since the last Sync.
 const SYNC_IDLE_MS: u64 = 20;
 
-/// Idle time after which a Sync checks the connection.
-const SYNC_ALIVE_MS: u64 = 30_000;
+const KEEPALIVE_SYNC_MS: u64 = 30_000;
 
-/// Time without a Sync after which the pipeline is drained for one, which costs two round trips.
+/// Time after which a busy worker drains its pipeline to send a Sync. That costs two round trips.
 const SYNC_LATEST_US: u64 = 5_000_000;
 
-/// From this round trip on, waiting for a large unit's counts costs more than checking them in SQL.
+/// At this round-trip time or more, checking a large unit's row counts in SQL beats awaiting them.
 const DISTANT_US: u64 = 10_000;
 
 /// The server's reply to one statement.
@@ -71,7 +70,7 @@ pub enum Reply {
 pub enum Next {
     /// Send what the sink has queued.
     Send,
-    /// Cancel the running statement, and wait until the server has taken the request.
+    /// Cancel the running statement, and wait until the server has received the cancel request.
     Cancel,
     /// Send Sync, roll back, close these statements, and call [`Worker::rolled_back`].
     Rollback(Vec<String>),
@@ -81,7 +80,7 @@ pub enum Next {
     AwaitReply,
     /// No reply is due: wait for an order.
     AwaitOrder {
-        /// If none arrives in this time, proceed as for [`Next::Sync`].
+        /// If no order arrives in this time, proceed as for [`Next::Sync`]. `None` means no limit.
         sync_after_ms: Option<u64>,
     },
 }
@@ -91,7 +90,7 @@ pub enum Next {
 #[error("the apply worker received {0}")]
 pub struct OutOfStep(String);
 
-/// The reasons to roll back. While there is one, nothing is written.
+/// The reasons for a pending rollback. The worker writes nothing until the rollback is done.
 #[derive(Debug, Default)]
 struct RollbackReasons {
     failure: Option<Box<Failure>>,
@@ -114,14 +113,12 @@ pub struct Worker {
     flights: VecDeque<UnitInFlight>,
     rollback: Option<RollbackReasons>,
     needs_flush: bool,
-    /// When the first unit after the last Sync began.
     unsynced_since_us: Option<u64>,
-    /// When the last COMMIT returned.
-    free_since_us: u64,
+    last_commit_us: u64,
 }
 
 impl Worker {
-    /// A worker whose session is idle and has no prepared statements.
+    /// Creates a worker for a session that is idle and has no prepared statements.
     pub fn new(settings: Settings, peers: Arc<Peers>) -> Self {
         Self {
             writer: UnitWriter::new(&settings),
@@ -133,11 +130,11 @@ impl Worker {
             rollback: None,
             needs_flush: false,
             unsynced_since_us: None,
-            free_since_us: 0,
+            last_commit_us: 0,
         }
     }
 
-    /// Tells the worker the shortest round trip to the server so far.
+    /// Sets the shortest round-trip time to the server that has been measured so far.
     #[doc(hidden)]
     pub fn set_round_trip(&mut self, round_trip_us: u64) {
         let is_distant = round_trip_us >= DISTANT_US;
@@ -156,7 +153,7 @@ impl Worker {
         self.orders.push(order);
     }
 
-    /// Makes units up to this commit LSN resolve their unique violations.
+    /// Makes the worker detect and resolve unique violations in the units up to this commit LSN.
     pub fn examine_until(&mut self, commit_lsn: Lsn) {
         self.writer.examine_until(commit_lsn);
     }
@@ -166,7 +163,7 @@ impl Worker {
         self.orders.unit_count() + self.flights.len()
     }
 
-    /// Writes what can be written now, and returns what the driver must do next.
+    /// Writes as much as possible to the sink, and returns what the driver must do next.
     pub fn poll(&mut self, now_us: u64, sink: &mut impl Sink) -> Result<Next, OutOfStep> {
         self.pending.timer.set_time(now_us);
         while self.rollback.is_none() && self.advance(now_us, sink)? {
@@ -180,7 +177,7 @@ impl Worker {
             return Ok(Next::Send);
         }
         if self.pending.is_empty() && self.rollback.is_none() {
-            self.all_answered(now_us, sink);
+            self.on_all_answered(now_us, sink);
         }
         Ok(if self.can_roll_back() {
             Next::Rollback(self.writer.reset(self.pending.clear(), sink))
@@ -197,7 +194,7 @@ impl Worker {
         } else {
             let idle_ms = self
                 .unsynced_since_us
-                .map_or(SYNC_ALIVE_MS, |_| SYNC_IDLE_MS);
+                .map_or(KEEPALIVE_SYNC_MS, |_| SYNC_IDLE_MS);
             Next::AwaitOrder {
                 sync_after_ms: Some(idle_ms),
             }
@@ -284,7 +281,7 @@ impl Worker {
             .flights
             .back()
             .iter()
-            .flat_map(|one| &one.missed_updates)
+            .flat_map(|flight| &flight.missed_updates)
         {
             ChangeEncoder::write_missed_update(*oid, out);
         }
@@ -302,10 +299,7 @@ impl Worker {
         now_us: u64,
         sink: &mut impl Sink,
     ) -> Result<(), OutOfStep> {
-        let batched = self
-            .pending
-            .front()
-            .and_then(ExpectedReply::batched_relation);
+        let batched = self.pending.front().and_then(ExpectedReply::batched_oid);
         let (rows, tag) = match reply {
             Reply::Completed(rows) => (rows, CommitTag::RollBack),
             Reply::Committed => (0, CommitTag::Commit),
@@ -319,12 +313,12 @@ impl Worker {
                 ) = self.pending.front()
                     && let Some(flight) = self.flights.front_mut()
                 {
-                    flight.resolved(mapped, *resolved);
+                    flight.count_conflict(mapped, *resolved);
                 }
                 return Ok(());
             }
             Reply::Error(error) => {
-                // This replaces any other failure, which may belong to a later unit.
+                // Replace a recorded failure, which may be a later unit's, but not a rerun request.
                 let rollback = self.rollback.get_or_insert_default();
                 rollback.is_aborted = true;
                 rollback.is_lock_timeout = error.is_lock_timeout();
@@ -337,14 +331,14 @@ impl Worker {
             }
         };
         if let Some(took_us) = self.pending.time_reply(now_us)
-            && let Some(step) = self.pending.front()
+            && let Some(due) = self.pending.front()
         {
-            self.peers.lock_times().record_reply(step, rows, took_us);
+            self.peers.lock_times().record_reply(due, rows, took_us);
         }
         match (self.pending.complete(), self.flights.front_mut()) {
-            (Some(ExpectedReply::Commit), Some(_)) => self.committed(tag, now_us, sink),
-            (Some(step), Some(flight)) => {
-                if let Err(failure) = flight.count(step, rows) {
+            (Some(ExpectedReply::Commit), Some(_)) => self.report_commit(tag, now_us, sink),
+            (Some(due), Some(flight)) => {
+                if let Err(failure) = flight.count(due, rows) {
                     self.writer.statement_failed(batched, &failure);
                     self.fail(failure);
                 }
@@ -354,15 +348,15 @@ impl Worker {
         Ok(())
     }
 
-    /// Everything written so far is answered: an open unit pauses, a held unit reports its counts.
-    fn all_answered(&mut self, now_us: u64, sink: &mut impl Sink) {
+    /// Runs when no reply is due. An open unit pauses its timer; a held unit reports its outcome.
+    fn on_all_answered(&mut self, now_us: u64, sink: &mut impl Sink) {
         let Some(flight) = self.flights.front_mut() else {
             return;
         };
         match self.writer.stage() {
             WriteStage::Open => flight.timer.pause(now_us),
             WriteStage::Held if !flight.timer.is_stopped() => {
-                flight.timer.stop(self.free_since_us, now_us);
+                flight.timer.stop(self.last_commit_us, now_us);
                 if self.settings.on_missing == OnMissing::Error
                     && let Some((missing, place)) = flight.summary.missing.first().cloned()
                 {
@@ -375,22 +369,22 @@ impl Worker {
                     worker: self.settings.id,
                     run: flight.attempt.run,
                     unit: flight.attempt.unit,
-                    missing: flight.missed_rows(),
+                    missing: flight.may_depend_on_order(),
                 });
             }
             _ => {}
         }
     }
 
-    fn committed(&mut self, tag: CommitTag, now_us: u64, sink: &mut impl Sink) {
+    fn report_commit(&mut self, tag: CommitTag, now_us: u64, sink: &mut impl Sink) {
         let Some(mut flight) = self.flights.pop_front() else {
             return;
         };
         if self.flights.is_empty() {
             self.peers.became_idle();
         }
-        let busy_us = flight.timer.stop(self.free_since_us, now_us);
-        self.free_since_us = now_us;
+        let busy_us = flight.timer.stop(self.last_commit_us, now_us);
+        self.last_commit_us = now_us;
         if tag == CommitTag::Commit {
             self.peers.committed();
             sink.applied(&flight.summary);
@@ -418,7 +412,7 @@ impl Worker {
         rollback.is_some_and(|rollback| rollback.is_aborted || self.pending.is_empty())
     }
 
-    /// True, once, when the server is running a statement of the abandoned unit.
+    /// Returns true if the server is running a statement of the abandoned unit, but only once.
     fn take_cancel(&mut self) -> bool {
         let (Some(rollback), Some(oldest)) = (&mut self.rollback, self.flights.front()) else {
             return false;
@@ -437,7 +431,7 @@ impl Worker {
         }
     }
 
-    /// A send is not finishing. Returns true if the driver must proceed as for [`Next::Cancel`].
+    /// Handles a stalled send. Returns true if the driver must proceed as for [`Next::Cancel`].
     pub fn send_stalled(&mut self) -> bool {
         if self.rollback.is_none()
             && let Some(attempt) = self.flights.front().map(|flight| flight.attempt)
@@ -448,7 +442,7 @@ impl Worker {
         self.take_cancel()
     }
 
-    /// The driver has carried out [`Next::Rollback`]. Reports the oldest unit and drops the rest.
+    /// Follows [`Next::Rollback`]. Reports the oldest unit in flight, and drops the later ones.
     pub fn rolled_back(&mut self, sink: &mut impl Sink) {
         self.synced();
         let (Some(rollback), Some(flight)) = (self.rollback.take(), self.flights.pop_front())
@@ -474,7 +468,7 @@ impl Worker {
         }
     }
 
-    /// The server has answered a Sync.
+    /// Records that the server has answered a Sync.
     pub fn synced(&mut self) {
         self.unsynced_since_us = None;
     }

@@ -14,10 +14,10 @@ use crate::mapping::Mapped;
 use crate::resolution::ConflictType;
 use crate::transaction::unit::{Piece, Unit};
 
-/// Bytes of an open unit's newest pieces that are kept: about what socket buffers hold.
+/// Only this many bytes of an open unit's newest pieces are kept: about what socket buffers hold.
 const EXTENSIONS_BYTES_MAX: usize = 4 << 20;
 
-/// Bytes of descriptions for one unit. Further missing rows are only counted.
+/// The size limit for one unit's descriptions of missing rows. Further rows are only counted.
 const DESCRIBED_BYTES_MAX: usize = 4 << 20;
 
 /// A row that a plain UPDATE or DELETE did not find.
@@ -32,11 +32,10 @@ pub struct MissingRow {
     pub record: String,
 }
 
-/// The changes of a unit in flight.
 #[derive(Debug)]
 pub(super) struct SentChanges {
     unit: Arc<Unit>,
-    /// The newest extensions, each with the number of its first change.
+    /// The newest pieces of an open unit, each with its first change's index in the transaction.
     extensions: VecDeque<(usize, Arc<Piece>)>,
     extensions_bytes: usize,
     extended_changes: usize,

@@ -12,40 +12,40 @@ use crate::transaction::unit::{Extension, Unit, UnitId};
 pub enum Order {
     /// Apply a unit.
     Run {
-        /// The run's number.
+        /// The run number, which tells current orders from those sent before a failure.
         run: u64,
-        /// The unit.
+        /// The unit that this order is for.
         unit: Arc<Unit>,
-        /// When its COMMIT is sent.
+        /// When the unit's COMMIT is sent.
         commit: Commit,
-        /// Use one statement for each change.
+        /// Whether to use one statement for each change, instead of batches.
         singly: bool,
     },
-    /// Apply the next piece of the open unit.
+    /// Apply the next piece of the open unit, whose transaction is still arriving.
     Extend {
-        /// The run's number.
+        /// The run number, which tells current orders from those sent before a failure.
         run: u64,
-        /// The unit.
+        /// The unit that this order is for.
         unit: UnitId,
-        /// The piece.
+        /// The next piece of the unit's transaction.
         extension: Extension,
     },
-    /// Commit the unit whose counts were reported.
+    /// Commit the unit whose row counts the worker has reported.
     Commit {
-        /// The run's number.
+        /// The run number, which tells current orders from those sent before a failure.
         run: u64,
     },
     /// Roll a unit back, even if it is waiting for a lock.
     Abandon {
-        /// The run's number.
+        /// The run number, which tells current orders from those sent before a failure.
         run: u64,
-        /// The unit.
+        /// The unit that this order is for.
         unit: UnitId,
     },
 }
 
 impl Order {
-    /// The name for messages, which must not contain row values.
+    /// The variant's name. Error messages use it because `Debug` would print row values.
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Run { .. } => "Run",
@@ -69,7 +69,6 @@ impl Order {
     }
 }
 
-/// One attempt to apply a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OrderedAttempt {
     pub(super) run: u64,
@@ -80,7 +79,7 @@ pub(super) struct OrderedAttempt {
 #[derive(Debug, Default)]
 pub(super) struct OrderQueue {
     queue: VecDeque<Order>,
-    /// Orders up to this run depend on a unit that failed, and are dropped.
+    /// Orders up to this run number were sent before a unit's failure was known, and are dropped.
     failed_run: Option<u64>,
 }
 
@@ -95,7 +94,7 @@ impl OrderQueue {
         self.queue.pop_front()
     }
 
-    /// Takes the order that commits or abandons the held unit, ahead of the others.
+    /// Takes the order that commits or abandons the `held` unit, wherever it is in the queue.
     pub(super) fn pop_decision(&mut self, held: OrderedAttempt) -> Option<Order> {
         let decides = |order: &Order| matches!(order, Order::Commit { .. }) || order.abandons(held);
         let index = self.queue.iter().position(decides)?;
@@ -107,8 +106,8 @@ impl OrderQueue {
         orders.any(|order| matches!(order, Order::Abandon { .. }))
     }
 
-    /// If an order abandons `attempt`, removes it and the unit's remaining pieces. The engine sends
-    /// nothing more for that unit until it has been reported as rolled back.
+    /// Returns whether an order abandons `attempt`. If so, removes that order and the unit's queued
+    /// pieces. The engine sends nothing more for the unit until its rollback has been reported.
     pub(super) fn take_abandon(&mut self, attempt: OrderedAttempt) -> bool {
         let found = self.queue.iter().any(|order| order.abandons(attempt));
         if found {
@@ -120,7 +119,7 @@ impl OrderQueue {
         found
     }
 
-    /// Drops the present and future orders of every run up to `run`.
+    /// Drops the orders with a run number up to `run`, including those that arrive later.
     pub(super) fn fail(&mut self, run: u64) {
         self.failed_run = Some(run);
         self.queue.retain(|order| order.run() > run);

@@ -10,8 +10,7 @@ use super::slow_tables::{TableSlowness, TableTimes};
 /// State shared by the workers of one lane.
 #[derive(Debug, Default)]
 pub struct Peers {
-    /// Workers that have a unit in flight.
-    busy: AtomicUsize,
+    busy_count: AtomicUsize,
     /// Consecutive lock timeouts since the lane's last commit.
     lock_timeouts: AtomicU32,
     is_distant: AtomicBool,
@@ -40,23 +39,22 @@ impl Peers {
     }
 
     pub(super) fn became_busy(&self) {
-        self.busy.fetch_add(1, Relaxed);
+        self.busy_count.fetch_add(1, Relaxed);
     }
 
     pub(super) fn became_idle(&self) {
-        self.busy.fetch_sub(1, Relaxed);
+        self.busy_count.fetch_sub(1, Relaxed);
     }
 
     pub(super) fn several_are_busy(&self) -> bool {
-        self.busy.load(Relaxed) > 1
+        self.busy_count.load(Relaxed) > 1
     }
 
     pub(super) fn lock_timeouts(&self) -> u32 {
         self.lock_timeouts.load(Relaxed)
     }
 
-    /// Counts the timeout of a unit that began when the count was `before`. Units that waited at
-    /// the same time count once.
+    /// Counts a timeout. `before` is the count at the unit's start, so concurrent waits count once.
     pub(super) fn lock_timed_out(&self, before: u32) {
         let count = &self.lock_timeouts;
         let _ = count.compare_exchange(before, before.saturating_add(1), Relaxed, Relaxed);

@@ -1,6 +1,6 @@
-//! The replies that a session still owes.
+//! Tracks the replies that are due from the server.
 //!
-//! The server replies in the order of the statements, so one queue says what each reply belongs to.
+//! The server replies in statement order, so one queue matches each reply to its statement.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,57 +13,53 @@ use crate::change::fold::FoldedCounts;
 use crate::mapping::Mapped;
 use crate::sql::statement::Statement;
 
-/// A reply that is due.
+/// The kind of statement that a due reply belongs to, with the data needed to interpret the reply.
 #[derive(Debug)]
 pub(super) enum ExpectedReply {
-    /// CommandComplete of a statement whose row count does not matter.
+    /// A statement whose row count does not matter.
     Control,
-    /// CommandComplete of what finds the row of the change behind it.
-    Find {
+    /// The statement that finds and locks the row for the next change.
+    Locate {
         place: Place,
         statement: Arc<Statement>,
         mapped: Arc<Mapped>,
     },
-    /// CommandComplete of a change's statement.
     Change {
         place: Place,
         operation: CountedOperation,
         statement: Arc<Statement>,
-        /// None for TRUNCATE, which has several.
+        /// `None` for a TRUNCATE, which can have several tables.
         mapped: Option<Arc<Mapped>>,
-        /// It deletes the row or changes its key, on which foreign keys act.
-        uproots: bool,
-        /// It changes no row if there is a conflict, and the unit must then be rerun.
-        reruns: bool,
+        /// The change deletes the row or changes its key, and foreign key actions fire for that.
+        removes_key: bool,
+        /// On a conflict the statement changes no row, and the unit must then be rerun.
+        may_rerun: bool,
     },
-    /// CommandComplete of what drops the records of an earlier transaction under that gid.
-    Former(Arc<str>),
-    /// CommandComplete of a statement for many rows.
+    /// The statement that rolls back an orphaned prepared transaction with this gid.
+    Orphan(Arc<str>),
     Batch {
         operation: CountedOperation,
-        /// How many it must change; COPY takes all or fails.
+        /// The number of rows that a join must change. `None` for COPY, which writes all or fails.
         rows: Option<u64>,
-        /// The statement checks that itself, and reports no count.
+        /// The statement fails if its row count is wrong, so the count in its reply is not used.
         is_checked: bool,
         mapped: Arc<Mapped>,
     },
-    /// CommandComplete of a statement for net changes.
+    /// A statement for the net changes of a fold or for a postponed change, or a check for those.
     Net {
-        /// How many rows it must affect.
+        /// The number of rows that the statement must affect.
         rows: u64,
-        /// The statement checks that itself, and reports no count.
+        /// The statement fails if its row count is wrong, so the count in its reply is not used.
         is_checked: bool,
-        /// The first statement of a fold carries its counts.
+        /// The source changes to count. Only the first statement of a fold has them.
         folded: FoldedCounts,
         mapped: Arc<Mapped>,
     },
-    /// CommandComplete of COMMIT.
     Commit,
 }
 
 impl ExpectedReply {
-    /// The OID of the relation, if this is a statement of a batch or a fold.
-    pub(super) fn batched_relation(&self) -> Option<u32> {
+    pub(super) fn batched_oid(&self) -> Option<u32> {
         match self {
             Self::Batch { mapped, .. } | Self::Net { mapped, .. } => Some(mapped.relation().oid),
             _ => None,
@@ -71,44 +67,41 @@ impl ExpectedReply {
     }
 }
 
-/// The statements that were written and not yet answered.
 #[derive(Debug, Default)]
 pub(super) struct PendingReplies {
-    steps: VecDeque<ExpectedReply>,
-    replies: u64,
-    /// For each Parse or Close: the number of replies due before it, and the statement's id. The
-    /// next reply after those confirms it.
+    queue: VecDeque<ExpectedReply>,
+    reply_count: u64,
+    /// The Parse and Close messages that may not have run, as (statements written before it,
+    /// statement ID). The reply to the next statement confirms that the message ran.
     unconfirmed: VecDeque<(u64, u64)>,
     pub(super) timer: StatementTimer,
 }
 
 impl PendingReplies {
     pub(super) fn is_empty(&self) -> bool {
-        self.steps.is_empty()
+        self.queue.is_empty()
     }
 
-    /// The step that the next reply or error belongs to.
     pub(super) fn front(&self) -> Option<&ExpectedReply> {
-        self.steps.front()
+        self.queue.front()
     }
 
-    /// The time of the step that has just completed, if it was timed. Precedes [`Self::complete`].
+    /// The duration of the statement that just completed, if timed. Call before [`Self::complete`].
     pub(super) fn time_reply(&mut self, now_us: u64) -> Option<u64> {
-        self.timer.complete_statement(self.replies, now_us)
+        self.timer.complete_statement(self.reply_count, now_us)
     }
 
-    /// Takes the step that has just completed.
     pub(super) fn complete(&mut self) -> Option<ExpectedReply> {
-        self.replies += 1;
-        while matches!(self.unconfirmed.front(), Some((before, _)) if *before < self.replies) {
+        self.reply_count += 1;
+        while matches!(self.unconfirmed.front(), Some((before, _)) if *before < self.reply_count) {
             self.unconfirmed.pop_front();
         }
-        self.steps.pop_front()
+        self.queue.pop_front()
     }
 
-    /// Expects no more replies. Returns the ids of the statements that may or may not be prepared.
+    /// Forgets all due replies. Returns the IDs of statements whose Parse or Close is unconfirmed.
     pub(super) fn clear(&mut self) -> impl Iterator<Item = u64> {
-        self.steps.clear();
+        self.queue.clear();
         self.timer.clear();
         self.unconfirmed.drain(..).map(|(_, id)| id)
     }
@@ -121,30 +114,30 @@ impl PendingReplies {
     }
 }
 
-/// A sink together with the queue, so that a statement and its expected reply are written at once.
+/// Pairs a sink with the reply queue, so that writing a statement also records its expected reply.
 pub(super) struct StatementOutput<'a, S> {
     pending: &'a mut PendingReplies,
     pub(super) sink: &'a mut S,
 }
 
 impl<S: Sink> StatementOutput<'_, S> {
-    /// The sink, for one statement whose reply is `step`.
-    pub(super) fn expecting(&mut self, step: ExpectedReply) -> &mut S {
-        let due = self.pending.steps.len() as u64;
-        let number = self.pending.replies + due;
-        let is_control = matches!(step, ExpectedReply::Control | ExpectedReply::Commit);
-        // A statement's time starts at the reply before it.
+    /// Queues `reply`, and returns the sink. The caller must write exactly one statement to it.
+    pub(super) fn expecting(&mut self, reply: ExpectedReply) -> &mut S {
+        let due = self.pending.queue.len() as u64;
+        let number = self.pending.reply_count + due;
+        let is_control = matches!(reply, ExpectedReply::Control | ExpectedReply::Commit);
+        // Timing starts at the previous reply, so a statement can be timed only if a reply is due.
         let is_candidate = due > 0 && !is_control;
         if self.pending.timer.add_statement(number, is_candidate) {
             self.sink.flush();
         }
-        self.pending.steps.push_back(step);
+        self.pending.queue.push_back(reply);
         self.sink
     }
 
-    /// The sink, for the Parse or Close of the statement with this id.
+    /// Records a Parse or Close of statement `id`, and returns the sink to write that message to.
     pub(super) fn unconfirmed(&mut self, id: u64) -> &mut S {
-        let before = self.pending.replies + self.pending.steps.len() as u64;
+        let before = self.pending.reply_count + self.pending.queue.len() as u64;
         self.pending.unconfirmed.push_back((before, id));
         self.sink
     }

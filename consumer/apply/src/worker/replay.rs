@@ -1,8 +1,8 @@
-//! Chooses the statement for one change, for library users that apply changes without a worker.
-//! It is released API, which walbraid itself does not use.
+//! Chooses the statement for one change, for library users that apply changes without a worker. It
+//! is released API, which walbraid itself does not use.
 //!
-//! A worker can rerun a transaction to examine a collision. Such a caller cannot, so on a table
-//! with conflict handling every change gets a guarded statement.
+//! A worker can rerun a transaction to examine a unique violation. A library user cannot, so on a
+//! table with conflict handling every change gets a guarded statement.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use crate::mapping::Mapped;
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{ChangeVerb, GuardedShape, guarded, guarded_truncate};
 
-/// The guarded statements of one batch of changes.
+/// Caches the guarded (conflict-detecting) statements for one batch of changes.
 #[derive(Debug, Default)]
 pub struct ReplayStatements(HashMap<(u64, GuardedShape), Arc<Statement>>);
 
 impl ReplayStatements {
-    /// The statement for a change, if it needs one. Its parameters are left in `builder`.
+    /// Returns the statement for a change, if it needs one. Leaves the parameters in `builder`.
     pub fn build(
         &mut self,
         builder: &mut Builder,

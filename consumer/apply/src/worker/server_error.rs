@@ -17,7 +17,7 @@ const LOCK_NOT_AVAILABLE: &str = "55P03";
 /// The message of `walbraid.request_rerun`.
 const RERUN_MESSAGE: &str = "walbraid retries this transaction with conflict checks";
 
-/// The failure that `walbraid.request_rerun` causes, for a statement that leaves it to the worker.
+/// Builds the failure of `walbraid.request_rerun`, for a conflict that a row count reveals.
 pub(super) fn rerun_request(place: Place) -> Failure {
     let error = ServerFailure {
         sqlstate: "23505".to_owned(),
@@ -31,7 +31,7 @@ pub(super) fn rerun_request(place: Place) -> Failure {
     }
 }
 
-/// Whether the unit omitted a change, so that its later statements may fail for that reason alone.
+/// Whether the failure requests a rerun. A change was then omitted, so later statements may fail.
 pub(super) fn is_rerun_request(failure: &Failure) -> bool {
     matches!(failure, Failure::Server { error, .. } if error.message == RERUN_MESSAGE)
 }
@@ -44,9 +44,9 @@ pub struct ServerError {
 }
 
 impl ServerError {
-    /// The error with these fields and this CONTEXT.
+    /// Creates the error from the fields of an ErrorResponse and its CONTEXT.
     pub fn new(mut fields: ServerFailure, context: Option<String>) -> Self {
-        // A new session fixes a plan that outlived its table, so this error is not permanent.
+        // A new session fixes an outdated cached plan, so use a SQLSTATE that is not permanent.
         if fields.sqlstate == FEATURE_NOT_SUPPORTED && fields.message.starts_with("cached plan") {
             fields.sqlstate = INVALID_STATEMENT_NAME.to_owned();
         }
@@ -62,18 +62,18 @@ impl ServerError {
         self.fields.sqlstate == sqlstate && self.context.is_none()
     }
 
-    /// The unit's failure, given the step that was running.
+    /// Converts the error to the unit's failure. `failed` is the statement that was running.
     pub(super) fn into_failure(self, failed: Option<&ExpectedReply>) -> Failure {
-        let (place, relation, refused) = match failed {
+        let (place, relation, rejected) = match failed {
             Some(ExpectedReply::Change {
                 place,
                 mapped: Some(mapped),
                 ..
             }) if self.is_own(GUARD_SQLSTATE) && mapped.generates() => {
-                return generated_otherwise(*place, mapped);
+                return generated_mismatch(*place, mapped);
             }
-            Some(ExpectedReply::Find { place, mapped, .. }) if self.is_own(ALIKE_SQLSTATE) => {
-                return alike(*place, mapped);
+            Some(ExpectedReply::Locate { place, mapped, .. }) if self.is_own(ALIKE_SQLSTATE) => {
+                return ambiguous_row(*place, mapped);
             }
             Some(
                 ExpectedReply::Change {
@@ -82,15 +82,15 @@ impl ServerError {
                     mapped: Some(mapped),
                     ..
                 }
-                | ExpectedReply::Find {
+                | ExpectedReply::Locate {
                     place,
                     statement,
                     mapped,
                 },
             ) => {
                 let relation = mapped.relation();
-                let refused = refused_column(&self, statement, relation);
-                (Some(*place), Some(relation.sql()), refused)
+                let rejected = rejected_column(&self, statement, relation);
+                (Some(*place), Some(relation.sql()), rejected)
             }
             Some(
                 ExpectedReply::Batch {
@@ -110,7 +110,7 @@ impl ServerError {
             _ => (None, None, None),
         };
         let mut error = self.fields;
-        error.column = error.column.or(refused);
+        error.column = error.column.or(rejected);
         Failure::Server {
             error,
             place,
@@ -119,28 +119,28 @@ impl ServerError {
     }
 }
 
-/// The column whose value is not of its type.
-fn refused_column(
+/// The name of the column whose value the server could not convert to the column's type.
+fn rejected_column(
     error: &ServerError,
     statement: &Statement,
     relation: &Relation,
 ) -> Option<String> {
-    let number = parameter_of(error.context.as_ref()?)?;
+    let number = parameter_number(error.context.as_ref()?)?;
     let column = relation.columns.get(statement.parameter_column(number)?)?;
     Some(column.name.clone())
 }
 
-/// The number of the parameter that a CONTEXT is about: in any language its outermost line ends
-/// with `$n`, or with `$n = ` and what the server shows of the value.
-fn parameter_of(context: &str) -> Option<usize> {
+/// The number of the parameter that a CONTEXT refers to. In every language, the last line ends with
+/// `$n`, or with `$n = ` and the value as the server shows it.
+fn parameter_number(context: &str) -> Option<usize> {
     let outermost = context.lines().next_back()?;
-    let (_, behind) = outermost.split_once('$')?;
-    let number = behind.split(" = ").next().unwrap_or(behind);
+    let (_, rest) = outermost.split_once('$')?;
+    let number = rest.split(" = ").next().unwrap_or(rest);
     number.parse().ok()
 }
 
-/// A column that the subscriber generates came out otherwise than it was published.
-fn generated_otherwise(place: Place, mapped: &Mapped) -> Failure {
+/// The failure for a generated column whose value on the subscriber differs from the published one.
+fn generated_mismatch(place: Place, mapped: &Mapped) -> Failure {
     let relation = mapped.relation().sql();
     let message = format!(
         "relation {relation} of the subscriber generates a different value than was published: {}",
@@ -150,7 +150,7 @@ fn generated_otherwise(place: Place, mapped: &Mapped) -> Failure {
                 expression.";
     Failure::Server {
         error: ServerFailure {
-            // generated_always, as the server itself says of a value that it does not take.
+            // `generated_always`, which the server raises for a value given to a generated column.
             sqlstate: "428C9".to_owned(),
             message,
             hint: Some(hint.to_owned()),
@@ -161,8 +161,8 @@ fn generated_otherwise(place: Place, mapped: &Mapped) -> Failure {
     }
 }
 
-/// More than one row has the key by which the publisher tells its rows apart.
-fn alike(place: Place, mapped: &Mapped) -> Failure {
+/// The failure for several subscriber rows that match the publisher's replica identity key.
+fn ambiguous_row(place: Place, mapped: &Mapped) -> Failure {
     let relation = mapped.relation();
     let columns = mapped.lookup().columns().iter();
     let columns = columns.map(|found| quote::identifier(&relation.columns[found.column].name));
@@ -173,7 +173,7 @@ fn alike(place: Place, mapped: &Mapped) -> Failure {
          set REPLICA IDENTITY FULL on the publisher's table and its partitions for future changes.";
     Failure::Server {
         error: ServerFailure {
-            // invalid_column_reference, as the server itself says where no unique index fits.
+            // `invalid_column_reference`, which the server raises if no unique index matches.
             sqlstate: "42P10".to_owned(),
             message: format!(
                 "several rows of relation {relation} of the subscriber have the publisher's key: \
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn the_parameter_that_a_context_is_about() {
         let check = |context: &str, expected: Option<usize>| {
-            assert_eq!(parameter_of(context), expected, "{context}");
+            assert_eq!(parameter_number(context), expected, "{context}");
         };
         check("unnamed portal parameter $2 = '...'", Some(2));
         check("unnamed portal parameter $12", Some(12));

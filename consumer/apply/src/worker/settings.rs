@@ -7,13 +7,13 @@ use crate::schedule::scheduler::WorkerId;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The number that the worker reports in its events.
+    /// The worker's ID, which it includes in its events.
     pub id: WorkerId,
     /// The subscriber's major version.
     pub server_major: u32,
     /// Whether a row that is not found is an error.
     pub on_missing: OnMissing,
-    /// Whether TRUNCATE cascades to the subscriber's own tables.
+    /// Whether TRUNCATE cascades to referencing tables that the publisher did not truncate.
     pub truncate_cascade: bool,
     /// The session's `statement_timeout`; 0 for none.
     pub statement_timeout_ms: u64,
@@ -22,7 +22,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Settings without timeouts or cascading.
+    /// Creates settings without timeouts, and without cascading TRUNCATE.
     pub fn new(id: WorkerId, server_major: u32, on_missing: OnMissing) -> Self {
         Self {
             id,

@@ -26,14 +26,14 @@ pub struct Prepared<'a> {
 /// One statement on the store of prepared transactions. A sink must handle every variant.
 #[derive(Clone, Copy, Debug)]
 pub enum StoreRequest<'a> {
-    /// Rolls back an unapplied transaction that was prepared under this gid before this LSN.
-    /// Reports one row if there was one.
+    /// Rolls back an unapplied transaction that was prepared under this gid before this LSN. The
+    /// reply's row count is 1 if there was such a transaction.
     RollbackOrphan(&'a str, Lsn),
     /// Drops the marker of a transaction that committed under this gid before this LSN.
     AcknowledgeBefore(&'a str, Lsn),
-    /// Stores one record.
+    /// Stores one record of a prepared transaction.
     AddRecord(&'a StoredRecord),
-    /// Prepares, commits or rolls back the transaction.
+    /// Records the PREPARE, COMMIT PREPARED or ROLLBACK PREPARED that ends the unit.
     Finish(&'a StoreCall, &'a Ending),
 }
 
@@ -46,7 +46,7 @@ pub trait Sink {
     /// Begins the transaction of a unit.
     fn begin(&mut self, unit: UnitId);
 
-    /// Takes the place of [`begin`](Self::begin) in a sink that needs the unit's transactions.
+    /// Begins a unit. Override it if the sink needs the unit's transactions and not only its ID.
     fn begin_unit(&mut self, unit: &Unit) {
         self.begin(unit.id);
     }
@@ -57,7 +57,7 @@ pub trait Sink {
     /// Forces custom plans until the end of the transaction.
     fn force_custom_plans(&mut self);
 
-    /// Finds the row for the next change. `values` are a subset of `all`.
+    /// Finds and locks the row for the next change. `values` are a subset of `all`.
     fn locate<'a>(
         &mut self,
         prepared: Prepared<'_>,
@@ -77,8 +77,8 @@ pub trait Sink {
     /// Applies several changes with one COPY or join.
     fn batch(&mut self, prepared: Prepared<'_>, run: &Run);
 
-    /// Runs a statement that is used once, has no parameters and belongs to no change. By default
-    /// it takes the way of a TRUNCATE.
+    /// Runs a statement that is used once, has no parameters and belongs to no change. The default
+    /// implementation passes it to [`truncate`](Self::truncate).
     fn execute_once(&mut self, statement: &Statement) {
         let place = Place {
             transaction: 0,
@@ -90,16 +90,16 @@ pub trait Sink {
     /// Changes the store of prepared transactions.
     fn store(&mut self, request: StoreRequest<'_>);
 
-    /// Records where the unit ends.
+    /// Records the unit's end position as the lane's progress.
     fn progress(&mut self, ending: &Ending);
 
     /// Commits the transaction.
     fn commit(&mut self);
 
-    /// Prepares a statement. Only an error is replied.
+    /// Prepares a statement. The driver passes a reply to the worker only on an error.
     fn parse(&mut self, prepared: Prepared<'_>);
 
-    /// Closes a prepared statement. Only an error is replied.
+    /// Closes a prepared statement. The driver passes a reply to the worker only on an error.
     fn close(&mut self, name: &str);
 
     /// Asks the server to send the replies to everything before this point.
@@ -114,7 +114,7 @@ pub trait Sink {
     /// Reports a committed unit, for metrics and the log.
     fn applied(&mut self, summary: &Summary);
 
-    /// Reports the missing row on which a unit is about to fail.
+    /// Reports the missing row that is about to make a unit fail.
     fn unresolved(&mut self, _row: &MissingRow) {}
 
     /// Reports a tombstone feedback message in the transaction that commits at this LSN.

@@ -12,14 +12,13 @@ use crate::mapping::Mapped;
 use crate::table::keys::{Call, Firing};
 use crate::table::lookup::Lookup;
 
-/// The time for a change from which a table is slow, with and without a known cause.
+/// A table is slow from this time per change on. The second limit applies if no cause is known.
 const KNOWN_CAUSE_US: u64 = 200;
 const OTHER_CAUSE_US: u64 = 1_000;
-/// The measured time that a verdict needs.
+/// The total measured time that is needed before a table can be reported as slow.
 const EVIDENCE_US: u64 = 50_000;
-/// At this number, the sums are halved, so that they follow the workload.
+/// At this number of samples the sums are halved, so that they follow the current workload.
 const SAMPLES_MAX: u32 = 1_024;
-/// At this number, all tables are forgotten.
 const TABLES_MAX: usize = 4_096;
 const REPORTED_TABLES_MAX: usize = 20;
 
@@ -42,7 +41,7 @@ const STATISTICS: &str = "Also run ANALYZE on the subscriber's table, because st
 pub struct TableSlowness {
     /// `schema.table`.
     pub table: String,
-    /// The average time for a change, in its slowest kind of statement.
+    /// The average time per change, for the table's slowest kind of statement.
     pub change_us: u64,
     /// The likely cause, or `None` if the catalog shows none.
     pub cause: Option<&'static str>,
@@ -58,13 +57,12 @@ struct StatementKind {
     finds_rows: bool,
 }
 
-/// The measured statements of one kind.
 #[derive(Debug, Default)]
 struct TimeSum {
     samples: u32,
     took_us: u64,
     changes: u64,
-    /// The time and changes of the longest. It is left out, as it may have been planned or blocked.
+    /// The longest sample (time, changes). The sums omit it: it may include planning or lock waits.
     longest: (u64, u64),
 }
 
@@ -102,7 +100,7 @@ impl TimedTable {
         }
         let (cause, remedy) = find_cause(&self.mapped, kind).unzip();
         let mut remedy = remedy.unwrap_or_else(|| OTHER.to_owned());
-        // Plans are not checked for some keys, such as arrays, nor for many partitions.
+        // Statistics matter here: plans go unchecked for many partitions and keys such as arrays.
         if kind.operation != Some(CountedOperation::Insert)
             && matches!(self.mapped.lookup(), Lookup::Unique(_))
         {
@@ -118,15 +116,14 @@ impl TimedTable {
     }
 }
 
-/// The measurements of a lane, by the relation's OID.
+/// The measurements of a lane's tables, by relation OID.
 #[derive(Debug, Default)]
 pub(super) struct TableTimes(HashMap<u32, TimedTable>);
 
 impl TableTimes {
-    /// Records a statement whose reply had the count `counted`.
-    pub(super) fn record_reply(&mut self, step: &ExpectedReply, counted: u64, took_us: u64) {
-        let (mapped, operation, finds_rows, changes) = match step {
-            ExpectedReply::Find { mapped, .. } => (mapped, None, true, 1),
+    pub(super) fn record_reply(&mut self, reply: &ExpectedReply, counted: u64, took_us: u64) {
+        let (mapped, operation, finds_rows, changes) = match reply {
+            ExpectedReply::Locate { mapped, .. } => (mapped, None, true, 1),
             ExpectedReply::Change {
                 mapped: Some(mapped),
                 operation,
@@ -178,7 +175,6 @@ impl TableTimes {
         table.sums[place].1.add_sample(sample);
     }
 
-    /// The slow tables, the slowest first.
     pub(super) fn list_slow(&self) -> Vec<TableSlowness> {
         let mut slow: Vec<TableSlowness> = Vec::new();
         for table in self.0.values() {
@@ -192,7 +188,6 @@ impl TableTimes {
     }
 }
 
-/// The name and the remedy of the likeliest cause.
 fn find_cause(mapped: &Mapped, kind: StatementKind) -> Option<(&'static str, String)> {
     let relation = mapped.relation();
     let lacks_key = kind.finds_rows && matches!(mapped.lookup(), Lookup::Row(_));
@@ -228,7 +223,7 @@ fn find_cause(mapped: &Mapped, kind: StatementKind) -> Option<(&'static str, Str
         return Some(("function", remedy));
     }
     let hindrances = relation.hindrances;
-    // A foreign key's triggers are not in `fires`, which is not read for a single worker either.
+    // `fires` omits the triggers of foreign keys, and is not read at all for a single worker.
     let has_trigger = hindrances.trigger && relation.keys.fires.is_empty();
     let causes = [
         (lacks_key, "no_key", NO_KEY),

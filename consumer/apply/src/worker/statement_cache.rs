@@ -10,7 +10,7 @@ use super::pending::StatementOutput;
 use super::sink::{Prepared, Sink};
 use crate::sql::statement::Statement;
 
-/// The estimated memory of a session's plans. It holds all statements of 800 narrow tables.
+/// The limit for the estimated memory of a session's plans: enough for 800 narrow tables.
 const PLANS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// A plan's memory on the server is about this, plus [`PLAN_BYTES_PER_SQL_BYTE`] for its text.
@@ -20,11 +20,11 @@ const PLAN_BYTES_PER_SQL_BYTE: usize = 64;
 #[derive(Debug)]
 struct StatementEntry {
     name: String,
-    used: u64,
+    last_used: u64,
     plan_bytes: usize,
 }
 
-/// All statements of a session but those that frame a unit.
+/// A session's prepared statements, except fixed ones such as BEGIN, COMMIT and the progress row's.
 #[derive(Debug, Default)]
 pub(super) struct StatementCache {
     by_id: HashMap<u64, StatementEntry>,
@@ -33,7 +33,6 @@ pub(super) struct StatementCache {
 }
 
 impl StatementCache {
-    /// Prepares the statement unless the session already has it.
     pub(super) fn prepare<'a>(
         &'a mut self,
         statement: &'a Statement,
@@ -53,12 +52,12 @@ impl StatementCache {
             self.plans_bytes += plan_bytes;
             StatementEntry {
                 name,
-                used: 0,
+                last_used: 0,
                 plan_bytes,
             }
         });
         self.clock += 1;
-        entry.used = self.clock;
+        entry.last_used = self.clock;
         Prepared {
             name: &entry.name,
             statement,
@@ -67,7 +66,7 @@ impl StatementCache {
 
     fn evict(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         let entries = self.by_id.iter();
-        let mut ages: Vec<(u64, u64)> = entries.map(|(id, entry)| (entry.used, *id)).collect();
+        let mut ages: Vec<(u64, u64)> = entries.map(|(id, entry)| (entry.last_used, *id)).collect();
         ages.sort_unstable();
         for (_, id) in ages {
             if self.plans_bytes <= PLANS_BYTES_MAX / 8 * 7 {
@@ -77,7 +76,7 @@ impl StatementCache {
         }
     }
 
-    /// Forgets a statement and returns the name to close.
+    /// Removes a statement from the cache, and returns its name so that the caller can close it.
     pub(super) fn forget(&mut self, id: u64) -> String {
         if let Some(entry) = self.by_id.remove(&id) {
             self.plans_bytes -= entry.plan_bytes;
@@ -86,7 +85,7 @@ impl StatementCache {
     }
 }
 
-/// tokio-postgres, which may share the session, names its statements `s` and a number.
+/// The prefix `w` avoids the names `s1`, `s2`, ... of tokio-postgres, which may share the session.
 fn name_of(id: u64) -> String {
     format!("w{id}")
 }

@@ -1,11 +1,10 @@
-//! The calls that a unit makes to the store of prepared transactions, in its own transaction.
+//! Writes a unit's calls to the store of prepared transactions. They run in the unit's transaction.
 //!
 //! The publisher reuses a gid only after the earlier transaction has ended. So a PREPARE first
 //! rolls back an unapplied transaction that is still stored under its gid, and acknowledges an
-//! applied one. The acknowledgement comes last, because it locks the marker until COMMIT.
+//! applied one. The acknowledgement comes last, because it locks the commit marker until COMMIT.
 //!
-//! A replay never gets here: progress commits in the same transaction, and the reader drops
-//! everything at or below it.
+//! No call commits twice: progress commits with it, and the reader drops records up to there.
 
 use std::sync::Arc;
 
@@ -14,24 +13,21 @@ use super::sink::{Sink, StoreRequest};
 use crate::transaction::store_call::{StoreAct, StoredRecord};
 use crate::transaction::unit::Ending;
 
-/// Writes store calls for a session with this `statement_timeout`.
 #[derive(Debug)]
 pub(super) struct StoreWriter {
     pub(super) statement_timeout_ms: u64,
 }
 
 impl StoreWriter {
-    /// Stores one record of a prepared transaction.
     pub(super) fn add(&self, record: &StoredRecord, out: &mut StatementOutput<'_, impl Sink>) {
         if record.number == 0 {
             let request = StoreRequest::RollbackOrphan(&record.gid, record.prepare_lsn);
-            self.remove(request, ExpectedReply::Former(Arc::clone(&record.gid)), out);
+            self.remove(request, ExpectedReply::Orphan(Arc::clone(&record.gid)), out);
         }
         out.expecting(ExpectedReply::Control)
             .store(StoreRequest::AddRecord(record));
     }
 
-    /// Writes the call that ends the unit, if it has one.
     pub(super) fn finish(&self, ending: &Ending, out: &mut StatementOutput<'_, impl Sink>) {
         let Some(call) = &ending.store else { return };
         let request = StoreRequest::Finish(call, ending);
@@ -52,17 +48,17 @@ impl StoreWriter {
     fn remove(
         &self,
         request: StoreRequest<'_>,
-        step: ExpectedReply,
+        reply: ExpectedReply,
         out: &mut StatementOutput<'_, impl Sink>,
     ) {
         const SETTING: &str = "statement_timeout";
         let limit_ms = self.statement_timeout_ms;
         if limit_ms == 0 {
-            return out.expecting(step).store(request);
+            return out.expecting(reply).store(request);
         }
         out.expecting(ExpectedReply::Control)
             .set_timeout(SETTING, 0);
-        out.expecting(step).store(request);
+        out.expecting(reply).store(request);
         out.expecting(ExpectedReply::Control)
             .set_timeout(SETTING, limit_ms);
     }

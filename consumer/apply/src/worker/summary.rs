@@ -1,4 +1,4 @@
-//! What a unit did, for metrics and the log. It is reported only once the unit has committed.
+//! The results of a unit, for metrics and the log. They are reported only after its commit.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub struct Summary {
     pub orphan: Option<Arc<str>>,
 }
 
-/// A publisher's transaction.
+/// Identifies one of the publisher's transactions in a unit.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct SourceCommit {
@@ -37,7 +37,7 @@ pub struct SourceCommit {
     pub xid: u32,
     /// LSN of its commit record.
     pub commit_lsn: Lsn,
-    /// µs since 1970-01-01 UTC; none where it has none of its own, or has not ended yet.
+    /// Microseconds since 1970 UTC. `None` for a standalone message or an unfinished transaction.
     pub commit_time_us: Option<i64>,
 }
 
@@ -54,7 +54,6 @@ impl SourceCommit {
     }
 }
 
-/// What a change was, for counting.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum CountedOperation {
     Insert,
@@ -79,7 +78,7 @@ pub struct Counts {
     pub missing_updates: u64,
     /// DELETEs that found no row.
     pub missing_deletes: u64,
-    /// Of the rows written, those that shared a statement.
+    /// The number of written rows that shared a statement with other rows.
     pub batched: u64,
 }
 

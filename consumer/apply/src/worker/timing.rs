@@ -5,19 +5,19 @@
 
 use std::collections::VecDeque;
 
-/// One statement is timed in each such interval. Unused intervals are saved up to a limit.
+/// One statement is timed per interval. Unused intervals accumulate, up to `SAVED_MAX_US`.
 const INTERVAL_US: u64 = 10_000;
-const SAVED_US: u64 = 2_000_000;
-/// Those are the first statements of a burst, so one in this many is timed too. A prime does not
-/// coincide with the length of a transaction.
+const SAVED_MAX_US: u64 = 2_000_000;
+/// The intervals select the first statements of a burst, so one statement in this many is timed
+/// too. It is a prime, so that it does not keep hitting the same statement of a transaction.
 const STRIDE_STATEMENTS: u64 = 251;
 
-/// Chooses and times statements, which are numbered by the replies before them.
+/// Chooses and times statements. A statement's number is the count of statements before it.
 #[derive(Debug, Default)]
 pub(super) struct StatementTimer {
     pub(super) is_enabled: bool,
     now_us: u64,
-    /// The used intervals that have not passed yet.
+    /// The intervals that timed statements have used up, less the time that has passed since.
     owed_us: u64,
     replied_us: u64,
     timed: VecDeque<u64>,
@@ -33,17 +33,16 @@ impl StatementTimer {
     /// Decides whether to time the next statement. Returns whether a Flush must precede it.
     pub(super) fn add_statement(&mut self, number: u64, is_candidate: bool) -> bool {
         let follows_timed = self.timed.back().is_some_and(|last| last + 1 == number);
-        let has_interval = self.owed_us + INTERVAL_US <= SAVED_US;
+        let has_interval = self.owed_us + INTERVAL_US <= SAVED_MAX_US;
         let is_due = has_interval || number.is_multiple_of(STRIDE_STATEMENTS);
         let is_timed = self.is_enabled && is_candidate && is_due;
         if is_timed {
-            self.owed_us = (self.owed_us + INTERVAL_US).min(SAVED_US);
+            self.owed_us = (self.owed_us + INTERVAL_US).min(SAVED_MAX_US);
             self.timed.push_back(number);
         }
         is_timed || follows_timed
     }
 
-    /// The time of the statement that has just completed, if it was timed.
     pub(super) fn complete_statement(&mut self, number: u64, now_us: u64) -> Option<u64> {
         let began_us = std::mem::replace(&mut self.replied_us, now_us);
         if self.timed.front() != Some(&number) {

@@ -1,7 +1,7 @@
 //! Writes one unit at a time: BEGIN, its changes, the progress row, COMMIT.
 //!
 //! The writer never waits for a reply. It pauses when the sink is full and resumes at the same
-//! change. Progress comes last because only the last record of a transaction says where it ends.
+//! change. Progress comes last because only a transaction's last record has its end position.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,12 +23,9 @@ use crate::schedule::commit_order::Commit;
 use crate::sql::batch_form::BatchReach;
 use crate::transaction::unit::{Ending, Extension, Piece, Unit, UnitId};
 
-/// How far the current unit has been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteStage {
-    /// There is no current unit.
     Idle,
-    /// Changes remain to be written.
     Writing,
     /// The unit's next piece has not arrived.
     Open,
@@ -40,18 +37,16 @@ pub(super) enum WriteStage {
     Held,
 }
 
-/// The changes that remain to be written.
 #[derive(Debug, Default)]
 struct ChangeCursor {
-    /// Each piece with the place of its first change.
+    /// The remaining pieces, each with the place of its first change.
     pieces: VecDeque<(Place, Arc<Piece>)>,
-    /// Changes of the first piece that are written.
+    /// The number of changes of the first piece that have been written.
     written: usize,
-    /// Changes of the newest transaction that were queued.
+    /// The number of changes of the newest transaction that have been added to `pieces`.
     queued: usize,
 }
 
-/// The writing half of a worker.
 #[derive(Debug)]
 pub(super) struct UnitWriter {
     encoder: ChangeEncoder,
@@ -91,7 +86,7 @@ impl UnitWriter {
         self.encoder.is_distant = is_distant;
     }
 
-    /// Reports a failed statement. `batched` is its relation if it was part of a batch or a fold.
+    /// Records a failure. `batched` is the statement's relation OID, if it was a batch or a fold.
     pub(super) fn statement_failed(&mut self, batched: Option<u32>, failure: &Failure) {
         if let Some(relation) = batched {
             self.encoder.fallbacks.record(relation, failure);
@@ -103,7 +98,6 @@ impl UnitWriter {
         self.stage
     }
 
-    /// Begins a unit after so many consecutive lock timeouts in the lane.
     pub(super) fn begin(
         &mut self,
         unit: &Unit,
@@ -129,7 +123,6 @@ impl UnitWriter {
         }
     }
 
-    /// Continues the open unit, which began `age_ms` ago.
     pub(super) fn extend(
         &mut self,
         unit: UnitId,
@@ -183,7 +176,7 @@ impl UnitWriter {
                     .map_err(|error| Box::new(Failure::Build { error, place }))?;
                 self.cursor.written += 1;
             }
-            // An extension counts as held until its statements have left a full sink.
+            // Do not report an extension as consumed while its statements still fill the sink.
             if out.sink.is_full() {
                 return Ok(());
             }
@@ -193,7 +186,7 @@ impl UnitWriter {
             self.cursor.pieces.pop_front();
             self.cursor.written = 0;
         }
-        self.encoder.finish(out);
+        self.encoder.write_held(out);
         if let Some(failure) = self.encoder.folding.failure.take() {
             return Err(failure);
         }
@@ -208,8 +201,8 @@ impl UnitWriter {
         Ok(())
     }
 
-    /// Writes the progress row and COMMIT together, so that a unit that waits for its turn, and may
-    /// still be rolled back, has not touched its replication origin.
+    /// Writes the progress row together with COMMIT. A unit that waits for its turn may still be
+    /// rolled back, so it must not have advanced its replication origin yet.
     pub(super) fn commit(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         self.stage = WriteStage::Idle;
         if let Some(ending) = self.ending.take() {
@@ -219,7 +212,7 @@ impl UnitWriter {
         }
     }
 
-    /// Drops the current unit and forgets the `unconfirmed` statements. Returns their names.
+    /// Drops the current unit. Forgets the `unconfirmed` statements, and returns their names.
     pub(super) fn reset(
         &mut self,
         unconfirmed: impl Iterator<Item = u64>,
@@ -258,7 +251,7 @@ fn needs_custom_plans(piece: &Piece, encoder: &ChangeEncoder) -> bool {
     let may_search = |change: &Change| {
         table_of(change, piece.targets()).is_some_and(|mapped| {
             let is_routed =
-                matches!(change, Change::Insert { .. }) && !encoder.guards.apply_to(mapped);
+                matches!(change, Change::Insert { .. }) && !encoder.guards.may_guard(mapped);
             mapped.reach() == BatchReach::Anything
                 || mapped.relation().hindrances.many_partitions && !is_routed
         })

@@ -9,12 +9,11 @@ use std::collections::HashMap;
 use crate::change::failure::Failure;
 
 /// The number of large units for which a fallback lasts.
-const UNITS: u32 = 32;
+const FALLBACK_UNITS: u32 = 32;
 
-/// unique_violation and exclusion_violation.
+/// `unique_violation` and `exclusion_violation`.
 const COLLISIONS: [&str; 2] = ["23505", "23P01"];
 
-/// How a table is applied after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TableFallback {
     /// Folded, but every UPDATE is kept, in its order.
@@ -23,13 +22,12 @@ pub(super) enum TableFallback {
     Unfolded,
 }
 
-/// The fallbacks of one worker, by relation OID, each with the units that it still lasts.
+/// One worker's fallbacks by relation OID, each with the number of large units until it expires.
 #[derive(Debug, Default)]
 pub(in crate::worker) struct Fallbacks(HashMap<u32, (TableFallback, u32)>);
 
 impl Fallbacks {
-    /// Records the failure of a statement on this relation. Errors that batching does not cause
-    /// are ignored.
+    /// Records a failed statement on this relation. Ignores errors that batching does not cause.
     pub(in crate::worker) fn record(&mut self, relation: u32, failure: &Failure) {
         let Failure::Batch { error, .. } = failure else {
             return;
@@ -39,15 +37,14 @@ impl Fallbacks {
             Some(_) if !self.0.contains_key(&relation) => TableFallback::Ordered,
             _ => TableFallback::Unfolded,
         };
-        self.0.insert(relation, (fallback, UNITS));
+        self.0.insert(relation, (fallback, FALLBACK_UNITS));
     }
 
     pub(super) fn get(&self, relation: u32) -> Option<TableFallback> {
         self.0.get(&relation).map(|(fallback, _)| *fallback)
     }
 
-    /// Counts a large unit.
-    pub(super) fn age(&mut self) {
+    pub(super) fn count_large_unit(&mut self) {
         self.0.retain(|_, (_, units)| {
             *units -= 1;
             *units > 0
@@ -84,12 +81,12 @@ mod tests {
             fallbacks.record(relation, &failure(sqlstate));
         }
         let (ordered, unfolded) = (Some(TableFallback::Ordered), Some(TableFallback::Unfolded));
-        (1..UNITS).for_each(|_| fallbacks.age());
+        (1..FALLBACK_UNITS).for_each(|_| fallbacks.count_large_unit());
         assert_eq!(
             [1, 2, 3, 4].map(|relation| fallbacks.get(relation)),
             [None, ordered, unfolded, unfolded]
         );
-        fallbacks.age();
+        fallbacks.count_large_unit();
         assert!(fallbacks.0.is_empty());
     }
 }

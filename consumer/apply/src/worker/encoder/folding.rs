@@ -1,6 +1,6 @@
-//! Holds changes back to fold them, and writes the net changes.
+//! Holds changes back to fold them into one net change for each row, and writes the net changes.
 //!
-//! Invariant: no fold waits together with another fold or batch whose order to it matters.
+//! Invariant: the folds and batches that are held back at one time may be written in any order.
 
 use std::sync::Arc;
 
@@ -16,10 +16,9 @@ use crate::sql::count_check::{ExpectedCount, check_no_reader};
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
-/// Bytes after which all folds are written. It bounds what enters the sink at once.
+/// All folds are written when they reach this size, which bounds what enters the sink at once.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The folds of the current unit.
 #[derive(Debug, Default)]
 pub(in crate::worker) struct Folding {
     is_enabled: bool,
@@ -40,7 +39,7 @@ impl Folding {
 }
 
 impl ChangeEncoder {
-    /// Folds the change and returns true, or writes the folds that must precede it.
+    /// Returns true if it folded the change. Otherwise writes the folds that must precede it.
     pub(super) fn fold(
         &mut self,
         change: &Change,
@@ -60,7 +59,7 @@ impl ChangeEncoder {
             self.write_folds(None, out);
         }
         let is_known = self.folding.tables.get_mut(mapped).is_some();
-        let is_guarded = self.guards.apply_to(mapped);
+        let is_guarded = self.guards.may_guard(mapped);
         let can_guard = || self.group.is_active() && self.guards.can_fold(mapped);
         if !mapped.batch().allowed.fold
             || mapped.has_reader()
@@ -88,7 +87,7 @@ impl ChangeEncoder {
         added.is_some()
     }
 
-    /// Writes and forgets the folds that must precede a change of `before`, or all folds.
+    /// Writes the folds that must precede a change of the table `before`, or all folds if `None`.
     pub(super) fn write_folds(
         &mut self,
         before: Option<&Mapped>,
@@ -116,13 +115,13 @@ impl ChangeEncoder {
         if let Some(condition) = &mapped.reader_condition
             && !std::mem::replace(&mut self.folding.has_checked_readers, true)
         {
-            let step = ExpectedReply::Net {
+            let reply = ExpectedReply::Net {
                 rows: 0,
                 is_checked: true,
                 folded: FoldedCounts::default(),
                 mapped: Arc::clone(&mapped),
             };
-            out.expecting(step)
+            out.expecting(reply)
                 .execute_once(&check_no_reader(condition));
         }
         let statements = runs.iter().map(NetRun::statement_count);
@@ -133,18 +132,18 @@ impl ChangeEncoder {
             guarded,
         } in runs
         {
-            self.review_waiters(out);
+            self.check_waiters(out);
             if let Some(statement) =
                 guarded.and_then(|verb| self.guards.fold_statement(&mapped, verb))
             {
                 let prepared = self.cache.prepare(&statement, out);
-                let step = ExpectedReply::Net {
+                let reply = ExpectedReply::Net {
                     rows: run.rows().len() as u64,
                     is_checked: true,
                     folded: std::mem::take(&mut folded),
                     mapped: Arc::clone(&mapped),
                 };
-                out.expecting(step).batch(prepared, &run);
+                out.expecting(reply).batch(prepared, &run);
                 continue;
             }
             if expects_no_rows {
@@ -164,18 +163,18 @@ impl ChangeEncoder {
                     self.choose_check(batch.as_ref().unwrap_or(run.single()), run.form(), expected)
                 };
             let prepared = self.cache.prepare(statement, out);
-            let mut step = |rows: usize| ExpectedReply::Net {
+            let mut reply = |rows: usize| ExpectedReply::Net {
                 rows: if expects_no_rows { 0 } else { rows as u64 },
                 is_checked,
                 folded: std::mem::take(&mut folded),
                 mapped: Arc::clone(&mapped),
             };
             if batch.is_some() {
-                out.expecting(step(run.rows().len())).batch(prepared, &run);
+                out.expecting(reply(run.rows().len())).batch(prepared, &run);
                 continue;
             }
             for (row, &place) in run.rows().rows().zip(run.places()) {
-                out.expecting(step(1)).text_change(prepared, row, place);
+                out.expecting(reply(1)).text_change(prepared, row, place);
             }
         }
     }

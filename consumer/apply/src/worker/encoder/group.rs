@@ -1,5 +1,5 @@
-//! Writes the statements that make a guarded group safe. `version_6/groups.sql` in the subscriber's
-//! schema explains them.
+//! Writes the statements that protect a *guarded group*: a unit with several transactions of a
+//! stream that compares commit times. The subscriber's `version_6/groups.sql` explains them.
 
 use std::sync::{Arc, LazyLock};
 
@@ -12,18 +12,17 @@ use crate::transaction::unit::Unit;
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
-/// A group looks for waiting sessions after so many changes that were not folded.
-const REVIEW_CHANGES: u32 = 64;
+/// After this many unfolded changes, a group checks whether other sessions wait for its locks.
+const WAITER_CHECK_CHANGES: u32 = 64;
 
 static AWAIT_COMMITS: LazyLock<Statement> = LazyLock::new(await_commits);
 static YIELD_TO_WAITERS: LazyLock<Statement> = LazyLock::new(yield_to_waiters);
 
-/// An encoder's state for guarded groups.
 #[derive(Debug, Default)]
 pub(super) struct GroupGuard {
     /// The transaction with the latest commit time, if the unit is a guarded group.
     latest: Option<TransactionSource>,
-    unreviewed_changes: u32,
+    changes_since_check: u32,
     /// The statement that begins a group, with the clock skew that it allows.
     begin: Option<(u64, Arc<Statement>)>,
 }
@@ -35,7 +34,7 @@ impl GroupGuard {
 }
 
 impl ChangeEncoder {
-    /// Follows BEGIN. Writes nothing unless the unit is a guarded group.
+    /// Call after BEGIN. Writes nothing unless the unit is a guarded group.
     pub(in crate::worker) fn begin_group(
         &mut self,
         unit: &Unit,
@@ -47,36 +46,34 @@ impl ChangeEncoder {
         };
         let sources = self.guards.sources.iter().copied();
         self.group.latest = sources.max_by_key(|(.., time_us)| *time_us);
-        self.group.unreviewed_changes = 0;
+        self.group.changes_since_check = 0;
         let begin = &mut self.group.begin;
         begin.take_if(|(known_ms, _)| *known_ms != skew_ms);
         let (_, statement) = begin.get_or_insert_with(|| (skew_ms, Arc::new(begin_group(skew_ms))));
         let statement = Arc::clone(statement);
-        self.call_in_group(&statement, out);
+        self.call_if_group(&statement, out);
     }
 
-    /// Counts a change that was not folded.
-    pub(super) fn count_group_change(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+    pub(super) fn count_unfolded_change(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         if self.group.is_active() {
-            self.group.unreviewed_changes += 1;
-            if self.group.unreviewed_changes >= REVIEW_CHANGES {
-                self.review_waiters(out);
+            self.group.changes_since_check += 1;
+            if self.group.changes_since_check >= WAITER_CHECK_CHANGES {
+                self.check_waiters(out);
             }
         }
     }
 
-    pub(super) fn review_waiters(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
-        self.group.unreviewed_changes = 0;
-        self.call_in_group(&YIELD_TO_WAITERS, out);
+    pub(super) fn check_waiters(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+        self.group.changes_since_check = 0;
+        self.call_if_group(&YIELD_TO_WAITERS, out);
     }
 
     /// Lets the next statement see every local row that is older than the group.
     pub(super) fn await_local_commits(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
-        self.call_in_group(&AWAIT_COMMITS, out);
+        self.call_if_group(&AWAIT_COMMITS, out);
     }
 
-    /// Writes nothing outside a guarded group.
-    fn call_in_group(&mut self, statement: &Statement, out: &mut StatementOutput<'_, impl Sink>) {
+    fn call_if_group(&mut self, statement: &Statement, out: &mut StatementOutput<'_, impl Sink>) {
         let Some((xid, commit_lsn, commit_time_us)) = self.group.latest else {
             return;
         };

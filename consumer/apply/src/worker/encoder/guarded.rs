@@ -1,4 +1,4 @@
-//! Writes the changes that need conflict detection, and those of a skipped transaction.
+//! Writes the changes that need conflict detection, and stores those of a skipped transaction.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
@@ -25,42 +25,39 @@ use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 use crate::worker::summary::CountedOperation;
 
-/// Beyond this many guarded statements, all are generated again.
+/// Each cache of generated statements is emptied when it reaches this size.
 const STATEMENTS_MAX: usize = 2_500;
 
-/// After a rerun, so many units expect further conflicts.
+/// After a rerun, this many units resolve conflicts in place instead of requesting another rerun.
 const CAUTIOUS_UNITS: u32 = 1_000;
 
-/// After a rerun, so many units check each INSERT instead of all at their end.
+/// After a rerun, this many units check each INSERT, instead of all INSERTs at the unit's end.
 const ROW_CHECK_UNITS: u32 = 10_000;
 
 static STORE_SKIPPED: LazyLock<Statement> = LazyLock::new(store_skipped);
 static NOTE_JOINED: LazyLock<Statement> = LazyLock::new(note_joined);
 
-/// An encoder's state for guarded statements.
 #[derive(Debug, Default)]
 pub(in crate::worker) struct Guards {
     statements: HashMap<(u64, GuardedShape), Arc<Statement>>,
-    /// The statements for net changes.
     folds: HashMap<(u64, ChangeVerb), Arc<Statement>>,
-    /// One for each transaction of the unit.
     pub(super) sources: Vec<TransactionSource>,
     /// The OIDs of the tables that the unit has marked as `joined`.
     joined_tables: HashSet<u32>,
     /// Up to this commit LSN, every change that can violate a unique index is guarded.
     pub(in crate::worker) examine_until: Lsn,
     examines: bool,
-    /// The deferred checks, by their tables.
+    /// The statements that check a unit's INSERTs at its end, by the tables that they cover.
     checks: HashMap<Vec<TableShape>, Statement>,
-    /// Units until UPDATEs and DELETEs are optimistic again.
+    /// The number of units until UPDATEs and DELETEs are optimistic again (see `is_optimistic`).
     cautious_lookup_units: u32,
-    /// Units until INSERTs are optimistic again.
+    /// The number of units until INSERTs are optimistic again.
     cautious_units: u32,
-    /// Units until the check of INSERTs is deferred again.
+    /// The number of units until `defers_check` may be set again.
     row_check_units: u32,
     /// The unit's INSERTs are plain, and one statement checks them at its end.
     defers_check: bool,
-    /// The tables that have received such INSERTs.
+    /// The tables with plain INSERTs that the statement at the unit's end must check.
     unchecked: Vec<Arc<Mapped>>,
 }
 
@@ -75,7 +72,7 @@ impl Guards {
             .sources
             .first()
             .is_some_and(|(_, lsn, _)| *lsn <= self.examine_until);
-        // A first rerun is attributed to an UPDATE or DELETE, and one soon after it to an INSERT.
+        // Blame a first rerun on an UPDATE or DELETE, and a second one soon after on an INSERT.
         let suspects_insert =
             self.examines && (self.cautious_lookup_units > 0 || self.row_check_units > 0);
         for (units, restarts, full) in [
@@ -111,14 +108,13 @@ impl Guards {
         }
     }
 
-    /// Whether some change of this table may need a guarded statement.
-    pub(in crate::worker) fn apply_to(&self, mapped: &Mapped) -> bool {
+    pub(in crate::worker) fn may_guard(&self, mapped: &Mapped) -> bool {
         mapped.handling().is_some_and(|handling| {
             self.examines || handling.guards_inserts || handling.guards_lookups
         })
     }
 
-    /// Whether a guarded group can fold this table, provided that any unit could.
+    /// Whether a guarded group can fold this table, if the table can be folded at all.
     pub(super) fn can_fold(&self, mapped: &Mapped) -> bool {
         let can_guard = |handling| can_guard_folds(mapped.column_map(), handling);
         // A guarded join needs a key, and would lock every partition.
@@ -128,7 +124,7 @@ impl Guards {
             && mapped.handling().is_some_and(can_guard)
     }
 
-    /// The statement for net changes of a guarded fold. `None` if the table has no handling.
+    /// The statement for a guarded fold's net changes. `None` if the table has no conflict rules.
     pub(super) fn fold_statement(
         &mut self,
         mapped: &Mapped,
@@ -152,7 +148,7 @@ impl Guards {
 }
 
 impl ChangeEncoder {
-    /// Marks the table if the change at `place` is older than its stream's setup.
+    /// Marks the table as out of sync if the change committed before the stream was set up.
     pub(super) fn mark_if_older_than_stream(
         &mut self,
         mapped: &Mapped,
@@ -173,7 +169,7 @@ impl ChangeEncoder {
         self.builder.forget_parameters();
     }
 
-    /// Writes the change unless a plain statement is enough, and returns whether it did.
+    /// Returns true if it has handled the change, and false if a plain statement is enough.
     pub(super) fn write_guarded(
         &mut self,
         change: &Change,
@@ -228,13 +224,13 @@ impl ChangeEncoder {
             return Ok(false);
         }
         if self.group.is_active() {
-            // The folds that must precede the change are written. The others may go on growing.
+            // `fold` has written the folds that must precede this change. The others may grow.
             self.gathering.make_way(change, targets);
             self.write_ready(out);
         } else {
-            self.finish(out);
+            self.write_held(out);
         }
-        // Fails for the same changes as without detection.
+        // Build the plain statement too, so that the same changes fail as without detection.
         self.builder.build(change, targets)?;
         let shape = GuardedShape {
             verb,
@@ -264,7 +260,7 @@ impl ChangeEncoder {
         Ok(true)
     }
 
-    /// Writes the deferred check of the unit's INSERTs, all of which must have been written.
+    /// Writes the deferred check of the unit's INSERTs. Call it after all INSERTs are written.
     pub(in crate::worker) fn write_insert_check(
         &mut self,
         out: &mut StatementOutput<'_, impl Sink>,
@@ -310,7 +306,7 @@ impl ChangeEncoder {
             self.mark_if_older_than_stream(mapped, place, out);
         }
         for sql in tables.iter().filter_map(|mapped| mapped.truncate_guard()) {
-            self.finish(out);
+            self.write_held(out);
             let guard = Statement::new(StatementText::new(sql), Expect::Anything);
             out.expecting(ExpectedReply::Control).execute_once(&guard);
         }
@@ -319,7 +315,7 @@ impl ChangeEncoder {
             let first = tables.first();
             return first.is_some_and(|one| self.write_skipped(change, one, targets, place, out));
         }
-        self.finish(out);
+        self.write_held(out);
         self.builder.forget_parameters();
         for mapped in tables.into_iter().filter(|mapped| !mapped.is_parking()) {
             let statement = Arc::new(guarded_truncate(mapped.column_map(), mapped.handling()));
@@ -328,7 +324,7 @@ impl ChangeEncoder {
         true
     }
 
-    /// Stores the change if its transaction is skipped, and returns whether it is.
+    /// If the change's transaction is skipped, stores the change instead and returns true.
     fn write_skipped(
         &mut self,
         change: &Change,
@@ -353,7 +349,7 @@ impl ChangeEncoder {
         true
     }
 
-    /// Executes a statement whose row parameters are bound.
+    /// Writes a guarded statement. The caller must have bound the row's parameters.
     fn execute(
         &mut self,
         statement: &Arc<Statement>,
@@ -364,18 +360,18 @@ impl ChangeEncoder {
     ) {
         let (xid, commit_lsn, commit_time_us) = self.guards.source(place);
         self.builder.bind_source(xid, commit_lsn, commit_time_us);
-        let reruns = statement.expect() != Expect::Anything;
-        self.needs_counts |= reruns;
-        let step = ExpectedReply::Change {
+        let may_rerun = statement.expect() != Expect::Anything;
+        self.needs_counts |= may_rerun;
+        let reply = ExpectedReply::Change {
             place,
             operation,
             statement: Arc::clone(statement),
             mapped: Some(Arc::clone(mapped)),
-            uproots: false,
-            reruns,
+            removes_key: false,
+            may_rerun,
         };
         let prepared = self.cache.prepare(statement, out);
-        out.expecting(step)
+        out.expecting(reply)
             .change(prepared, self.builder.parameters(), place);
         self.builder.forget_parameters();
     }

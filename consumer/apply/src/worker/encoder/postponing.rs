@@ -1,12 +1,12 @@
 //! Postpones the changes that call a function, so that they do not end other tables' batches.
 //!
 //! A function in a CHECK or a default may read and write any table, but few do. Postponed changes
-//! keep their order, and have one statement each. The server then proves that they used none of the
-//! unit's other tables, so they would have done the same in their original places. Otherwise, and
-//! after any error, the unit is rerun row by row.
+//! keep their order, and have one statement each. A *proof* on the server then checks that they
+//! used none of the unit's other tables, so postponing them did not alter their effect. If the
+//! proof or any of their statements fails, the unit is rerun row by row.
 //!
-//! Invariant: only batches and folds pass a postponed change. Other statements may fire triggers,
-//! and their errors cause no rerun.
+//! Invariant: only batches and folds overtake a postponed change. Other statements may fire
+//! triggers, and their errors cause no rerun.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -24,13 +24,12 @@ use crate::sql::statement::Statement;
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
-/// The size of the rows after which they are written.
-const BYTES_MAX: usize = 1024 * 1024;
-/// After so many changes in succession, there are no batches worth keeping.
+const QUEUE_BYTES_MAX: usize = 1024 * 1024;
+/// Postponing stops after this many consecutive changes, as no batch is then worth keeping open.
 const SUCCESSIVE_CHANGES_MAX: u32 = 64;
-/// A unit that needs more proofs is interrupted too often to gain from them.
+/// The limit of proofs for one unit. A unit that needs more gains nothing from postponing.
 const PROOFS_MAX: u32 = 8;
-/// After a failure, nothing is postponed for so many large units.
+/// After a failure, nothing is postponed for this many large units.
 const PAUSE_UNITS: u32 = 256;
 
 static NOTE_ACCESSES: LazyLock<Statement> = LazyLock::new(note_accesses);
@@ -44,13 +43,12 @@ struct PostponedChange {
     place: Place,
 }
 
-/// An encoder's postponed changes.
 #[derive(Debug, Default)]
 pub(in crate::worker) struct PostponedQueue {
     changes: Vec<PostponedChange>,
     /// The parameters of `changes`.
     rows: Rows,
-    /// The OIDs of the unit's tables whose changes may pass them, or be passed.
+    /// The OIDs of the unit's batched tables. The postponed changes must not use these tables.
     other_tables: BTreeSet<u32>,
     successive_left: u32,
     proofs_left: u32,
@@ -79,7 +77,7 @@ impl PostponedQueue {
 }
 
 impl ChangeEncoder {
-    /// Postpones the change and returns true, or writes the postponed changes if it may meet them.
+    /// Returns true if it postponed the change. Writes the queue if the change cannot overtake it.
     pub(super) fn postpone(
         &mut self,
         change: &Change,
@@ -93,7 +91,7 @@ impl ChangeEncoder {
         }
         if let Some(mapped) = table_of(change, targets)
             && mapped.skipped_in().is_none()
-            && !self.guards.apply_to(mapped)
+            && !self.guards.may_guard(mapped)
         {
             if mapped.reach() != BatchReach::Anything {
                 // This change also ends any batch of a table that could be postponed.
@@ -123,7 +121,7 @@ impl ChangeEncoder {
         place: Place,
     ) -> Option<()> {
         let queue = &mut self.postponed;
-        let is_full = queue.successive_left == 0 || queue.rows.size_bytes() >= BYTES_MAX;
+        let is_full = queue.successive_left == 0 || queue.rows.size_bytes() >= QUEUE_BYTES_MAX;
         if is_full || !mapped.batch().allowed.postpone {
             return None;
         }
@@ -155,7 +153,7 @@ impl ChangeEncoder {
         Some(())
     }
 
-    /// Writes the postponed changes with their proof. It overwrites the builder's parameters.
+    /// Writes the postponed changes and their proof. Overwrites the builder's parameters.
     pub(super) fn write_postponed(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         let changes = std::mem::take(&mut self.postponed.changes);
         let Some(first) = changes.first() else {
@@ -170,13 +168,13 @@ impl ChangeEncoder {
         for (change, row) in changes.iter().zip(rows.rows()) {
             self.needs_counts |= change.counts.inserts == 0;
             let prepared = self.cache.prepare(&change.statement, out);
-            let step = ExpectedReply::Net {
+            let due = ExpectedReply::Net {
                 rows: 1,
                 is_checked: false,
                 folded: change.counts,
                 mapped: Arc::clone(&change.mapped),
             };
-            out.expecting(step).text_change(prepared, row, change.place);
+            out.expecting(due).text_change(prepared, row, change.place);
         }
         self.write_proof(&CHECK_ACCESSES, first, out);
         self.builder.forget_parameters();
@@ -189,13 +187,13 @@ impl ChangeEncoder {
         out: &mut StatementOutput<'_, impl Sink>,
     ) {
         let prepared = self.cache.prepare(statement, out);
-        let step = ExpectedReply::Net {
+        let due = ExpectedReply::Net {
             rows: 0,
             is_checked: true,
             folded: FoldedCounts::default(),
             mapped: Arc::clone(&first.mapped),
         };
-        out.expecting(step)
+        out.expecting(due)
             .change(prepared, self.builder.parameters(), first.place);
     }
 }
