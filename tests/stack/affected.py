@@ -78,12 +78,11 @@ TABLE: dict[str, tuple[str, ...]] = {
     **{f"admin/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     "admin/src/command/cutover/obstacle": _scenarios("cutover promotion"),
-    "admin/src/command/cutover/sequence_writer": _scenarios("cutover promotion sequences/migrations"),
-    "admin/src/stream/pending_clone": _scenarios("clone"),
+    "admin/src/command/cutover/sequence_writer":
+        _scenarios("cutover promotion sequences/migrations"),
     "admin/src/command/setup/relocation": _scenarios("setup retention export/other_cluster"),
     "admin/src/command/status/failover": _faults("failover_slot standby"),
     "admin/src/command/status/retention": _scenarios("retention"),
-    "admin/src/schema/writers": _scenarios("shared_tables table_sync/other_writers"),
     "cli/src/command/dag": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/explain": _scenarios("dependence dependency_order") + _INTERFACE,
     "cli/src/command/export": _export("again services"),
@@ -118,6 +117,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     **_map_modules("admin/src/stream", {
         "export": "export.rs export/again export/services",
         "kafka_needs": "check kafka_list tutorials/platform_kafka",
+        "pending_clone": "clone",
         "recovery": "recovery.rs recovery/schema",
         "stream_state": "commands check split fault:topic cli:agreement.rs",
         "lifecycle": "lifecycle clone unfinished_switch compatibility:stream_ends.rs "
@@ -131,6 +131,7 @@ TABLE: dict[str, tuple[str, ...]] = {
                        "schema_changes/scope create_schema pending",
         "schema_map": "schema_map/commands schema_map/comparison schema_map/installation "
                       "schema_map/refusals",
+        "writers": "shared_tables table_sync/other_writers",
     }),
     **_map_modules("catalog/src", {
         ".": "schema_changes.rs schema_changes/random schema_changes/owners create_schema ddl.rs",
@@ -337,8 +338,8 @@ TABLE: dict[str, tuple[str, ...]] = {
         "tests/quick.txt", "tests/soak.txt", "tests/stack/cpu.py", "tests/stack/runner.py",
         "tests/stack/suites.py", "tests/stack/targets.py",
         # These only list their modules.
-        "admin/src/command.rs", "admin/src/servers.rs", "admin/src/stream.rs", "admin/src/schema.rs",
-        "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
+        "admin/src/command.rs", "admin/src/servers.rs", "admin/src/stream.rs",
+        "admin/src/schema.rs", "tests/tests/fault/main.rs", "tests/tests/scenario/main.rs"), ()),
 }
 
 

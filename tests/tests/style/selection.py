@@ -162,7 +162,8 @@ class Order(unittest.TestCase):
         history.tests = {EXECUTABLE.label(test): TestRecord(test != "promotion", 1, 1)
                          for test in expected if test != "debezium"}
         history.save()
-        ranks = affected.rank([f"{SCENARIOS}export.rs", "admin/src/command/verify.rs", "Cargo.lock"], FILES)
+        changed = [f"{SCENARIOS}export.rs", "admin/src/command/verify.rs", "Cargo.lock"]
+        ranks = affected.rank(changed, FILES)
         jobs = runner.order_jobs(
             runner.plan_jobs({EXECUTABLE: sorted(expected)}, False), History(history.path),
             lambda _, test: ranks[f"{SCENARIOS}{test}.rs"], lambda _: False)

@@ -33,7 +33,7 @@ pub(crate) const OWN_SLOTS: &str =
     "SELECT FROM pg_replication_slots WHERE database = current_database()";
 
 /// A block that drops the publications that the scripts of `init` have created for any stream, as
-/// far as the role may. The hashes are those of `init/undo/additions.sql`.
+/// far as the role may. The hashes are those of `command/init/undo/additions.sql`.
 pub(crate) fn drop_publications() -> String {
     format!(
         "DECLARE next_drop text;

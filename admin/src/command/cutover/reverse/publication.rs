@@ -16,9 +16,9 @@ use crate::servers::publisher::{capture, keyless};
 use crate::servers::script::locks;
 use crate::servers::session::{OrStop, Session};
 
-pub(in crate::command::cutover) const ASK_ADMINISTRATOR: &str = "Have each server's administrator run the \
-    output of `walbraid init --goal migration --print-sql SERVER`, for the publisher and the \
-    subscriber.";
+pub(in crate::command::cutover) const ASK_ADMINISTRATOR: &str = "Have each server's \
+    administrator run the output of `walbraid init --goal migration --print-sql SERVER`, for the \
+    publisher and the subscriber.";
 
 /// The publication of a configuration that has the reverse stream's name and role.
 pub(in crate::command::cutover) struct ReversePublication<'a> {
