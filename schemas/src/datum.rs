@@ -2,7 +2,7 @@
 //!
 //! The reader never panics, and does not trust a length or a count.
 
-use crate::Lsn;
+use crate::lsn::Lsn;
 use crate::varint;
 
 /// The most items for which an array reserves memory before it has read them.

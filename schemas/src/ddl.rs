@@ -18,15 +18,14 @@ pub use self::access::{
     AccessChange, AccessRules, ObjectComment, ObjectPart, RoleGrant, RuleChange,
 };
 pub use self::coverage::{PublicationCoverage, PublicationMove};
+use crate::envelope::{Change, LinkKind, Part};
 use crate::inventory::TableName;
+use crate::notice::{Stop, StopKind};
 use crate::schema_map::OnPublisher;
-use crate::{Change, LinkKind, Part, Stop, StopKind};
+pub use crate::sql_names::CAPTURE_SCHEMA;
 
 /// The prefix of the logical message.
 pub const PREFIX: &str = "walbraid.ddl";
-
-/// The publisher's schema that holds the capture.
-pub const CAPTURE_SCHEMA: &str = "walbraid_ddl";
 
 /// The version of the document that this build reads.
 pub const FORMAT: u32 = 1;

@@ -27,7 +27,9 @@ pub use codec::{
 pub use version::{Version, decode};
 
 pub use crate::datum::DecodeError;
-use crate::{Incarnation, Lsn, Notice};
+use crate::incarnation::Incarnation;
+use crate::lsn::Lsn;
+use crate::notice::Notice;
 
 /// `claim_offset` of a record that was written under no claim (setup's first heartbeat), and of
 /// a claim itself, whose own offset is not known when it is written.

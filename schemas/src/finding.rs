@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::Stop;
+use crate::notice::Stop;
 
 /// The outcome of a check.
 #[derive(Debug, Clone, PartialEq, Eq)]

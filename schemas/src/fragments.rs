@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
 
-use crate::{Carrier, Change, Table, row, varint};
+use crate::envelope::Change;
+use crate::table::{Carrier, Table};
+use crate::{row, varint};
 
 /// The longest value that [`FragmentList::abridge`] keeps.
 const KEPT_VALUE_BYTES_MAX: usize = 1_024;

@@ -4,7 +4,9 @@
 //! Avro, and a seek can use them. The envelope is authoritative: a reader of the chain never needs
 //! a header.
 
-use crate::{Body, Envelope, Incarnation, Lsn};
+use crate::envelope::{Body, Envelope};
+use crate::incarnation::Incarnation;
+use crate::lsn::Lsn;
 
 /// `claim`, `heartbeat`, `notice`, `part`: see [`kind_of`].
 pub const KIND: &str = "walbraid.kind";

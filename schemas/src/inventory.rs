@@ -12,8 +12,6 @@ mod delta;
 mod difference;
 mod trail;
 
-use std::fmt;
-
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use chunk::{HEADER, InventoryUpdate, Reassembler, chunks};
@@ -22,6 +20,9 @@ pub use delta::{InventoryDelta, InventoryScope};
 pub use difference::{Difference, Remedy, differences};
 #[doc(hidden)]
 pub use trail::TableTrail;
+
+use crate::schema_map::StreamNames;
+pub use crate::sql_names::TableName;
 
 /// A subquery: the rows of `pg_publication_tables` for the publications in `$1`, with the table's
 /// OID as `relid`, and as `target` the OID of the table under whose name pgoutput sends it.
@@ -46,32 +47,6 @@ pub const PUBLICATION_TABLES: &str = "(
         WHERE (a.relid::pg_catalog.oid IN (SELECT relid FROM listed)) IS TRUE
         ORDER BY a.level DESC LIMIT 1), l.relid) AS target
     FROM listed l)";
-
-/// A schema-qualified table name, unquoted.
-#[derive(Clone, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
-#[non_exhaustive]
-pub struct TableName {
-    /// The schema.
-    pub schema: String,
-    /// The name within the schema.
-    pub name: String,
-}
-
-impl TableName {
-    /// The table `name` in `schema`.
-    pub fn new(schema: impl Into<String>, name: impl Into<String>) -> Self {
-        Self {
-            schema: schema.into(),
-            name: name.into(),
-        }
-    }
-}
-
-impl fmt::Display for TableName {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}.{}", self.schema, self.name)
-    }
-}
 
 /// The published tables in one snapshot of the publisher's catalog.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -306,4 +281,29 @@ pub enum Storage {
     #[default]
     #[serde(other)]
     Other,
+}
+
+/// The hashes are compared only with the publisher's own, and a row filter can name only columns
+/// and built-in objects.
+impl StreamNames for Inventory {
+    fn visit_schemas(&mut self, visit: &mut dyn FnMut(&mut String)) {
+        let members = self.members.iter_mut();
+        let names = members.flat_map(|one| std::iter::once(&mut one.table).chain(&mut one.root));
+        let displaced = self.displaced.iter_mut().map(|(_, table)| table);
+        for table in names.chain(displaced).chain(&mut self.bare_roots) {
+            table.visit_schemas(visit);
+        }
+    }
+}
+
+impl StreamNames for InventoryUpdate {
+    fn visit_schemas(&mut self, visit: &mut dyn FnMut(&mut String)) {
+        match self {
+            Self::Whole(inventory) => inventory.visit_schemas(visit),
+            Self::Delta(delta) => {
+                delta.before.visit_schemas(visit);
+                delta.after.visit_schemas(visit);
+            }
+        }
+    }
 }

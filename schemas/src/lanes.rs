@@ -10,7 +10,8 @@ pub(crate) mod codec;
 
 use std::collections::BTreeMap;
 
-use crate::{Lsn, fingerprint};
+use crate::fingerprint;
+use crate::lsn::Lsn;
 
 /// The largest number of lanes in a stream.
 pub const LANES_MAX: u32 = 64;

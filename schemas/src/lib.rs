@@ -43,11 +43,12 @@ pub mod schema_map;
 pub mod sequences;
 pub mod snapshot;
 pub mod snapshot_settings;
+mod sql_names;
 #[doc(hidden)]
 pub mod stop_text;
 pub mod table;
 pub mod text;
-
+mod value;
 mod varint;
 
 pub use envelope::{

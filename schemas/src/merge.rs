@@ -11,8 +11,10 @@
 //! Inputs may start at different positions. Each delivers only the links above its own.
 
 use crate::chain::{Position, Reader, Start, Verdict};
-use crate::envelope::NO_CLAIM;
-use crate::{Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Notice, Part, Stop};
+use crate::envelope::{Body, Claim, Envelope, Heartbeat, NO_CLAIM, Part};
+use crate::incarnation::Incarnation;
+use crate::lsn::Lsn;
+use crate::notice::{Notice, Stop};
 
 /// A record of the merged chain.
 #[derive(Clone, Debug)]

@@ -275,14 +275,6 @@ impl Remedy {
             Self::Other
         }
     }
-
-    /// The remedy of a notice, given that header. Older producers do not write it.
-    pub fn of_notice(notice: &Notice, header: Option<&[u8]>) -> Self {
-        match header {
-            Some(name) => Self::from_name(name),
-            None => crate::stop_text::read_remedy(notice.hint.as_deref()),
-        }
-    }
 }
 
 #[cfg(test)]

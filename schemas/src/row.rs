@@ -10,38 +10,16 @@
 
 use bytes::BufMut;
 
+use crate::table::{Carrier, Column, Table};
 use crate::text::{self, TextError};
+pub use crate::value::Value;
 use crate::varint;
-use crate::{Carrier, Column, Table};
 
 pub(crate) const NULL_BRANCH: i64 = 0;
 pub(crate) const VALUE_BRANCH: i64 = 1;
 const ABSENT_BRANCH: i64 = 2;
 const UNCHANGED_TOAST: i64 = 0;
 const NOT_SENT: i64 = 1;
-
-/// A column's value in a row.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Value<'a> {
-    /// SQL's NULL.
-    Null,
-    /// A toasted value that the UPDATE did not change; its bytes are not in the log.
-    Unchanged,
-    /// The tuple does not have this column. Not NULL.
-    NotSent,
-    /// [`Carrier::Bool`].
-    Bool(bool),
-    /// [`Carrier::Int2`], [`Carrier::Int4`], [`Carrier::Int8`].
-    Int(i64),
-    /// [`Carrier::Float4`].
-    Float4(f32),
-    /// [`Carrier::Float8`].
-    Float8(f64),
-    /// [`Carrier::Text`], and PostgreSQL's text form for [`Carrier::Other`].
-    Text(&'a str),
-    /// [`Carrier::Bytea`].
-    Bytes(&'a [u8]),
-}
 
 /// A value cannot be written under this carrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,8 +14,8 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use self::stream_names::StreamNames;
-use crate::inventory::TableName;
-use crate::{Stop, StopKind};
+use crate::notice::{Stop, StopKind};
+use crate::sql_names::{CAPTURE_SCHEMA, TableName};
 
 /// The longest name that PostgreSQL keeps whole.
 const NAME_BYTES_MAX: usize = 63;
@@ -175,7 +175,7 @@ impl fmt::Display for SchemaMap {
 }
 
 fn check_name(name: &str) -> Result<(), SchemaMapError> {
-    let reserved = ["information_schema", "walbraid", crate::ddl::CAPTURE_SCHEMA];
+    let reserved = ["information_schema", "walbraid", CAPTURE_SCHEMA];
     if name.len() > NAME_BYTES_MAX {
         Err(SchemaMapError::TooLong(name.to_owned()))
     } else if name.starts_with("pg_") || reserved.contains(&name) {

@@ -6,8 +6,8 @@
 //!
 //! [`render_hint`] adapts a hint to the process that shows it. This module is internal.
 
-use crate::Lsn;
-use crate::notice::{FailedTransaction, Remedy};
+use crate::lsn::Lsn;
+use crate::notice::{FailedTransaction, Notice, Remedy};
 
 /// Precedes the DETAIL in a lane's row.
 pub const BEFORE_DETAIL: &str = "\nDETAIL:  ";
@@ -108,6 +108,16 @@ pub fn read_remedy(hint: Option<&str>) -> Remedy {
     match hint {
         Some(hint) if hint.contains("walbraid resync --all") => Remedy::RecreateStream,
         _ => Remedy::Other,
+    }
+}
+
+impl Remedy {
+    /// The remedy of a notice, given that header. Older producers do not write it.
+    pub fn of_notice(notice: &Notice, header: Option<&[u8]>) -> Self {
+        match header {
+            Some(name) => Self::from_name(name),
+            None => read_remedy(notice.hint.as_deref()),
+        }
     }
 }
 

@@ -23,7 +23,7 @@ use std::str::FromStr;
 
 use bytes::BufMut;
 
-use crate::Value;
+use crate::value::Value;
 
 /// The text is not what PostgreSQL writes for this type. Holds no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,7 +11,8 @@
 use std::collections::VecDeque;
 
 use super::Position;
-use crate::{Claim, Envelope, Lsn};
+use crate::envelope::{Claim, Envelope};
+use crate::lsn::Lsn;
 
 /// How many claim records a reader remembers.
 const REMEMBERED_MAX: usize = 256;

@@ -4,7 +4,8 @@
 //! that range and fill it with new transactions. Nothing was applied from it, so the reader can
 //! uncover it and lose nothing (hazard 17).
 
-use crate::{Envelope, Lsn};
+use crate::envelope::Envelope;
+use crate::lsn::Lsn;
 
 /// How far the WAL is known without a gap.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,10 @@
 //! not move at claims, only at links: so a reader that starts from it comes by the claims again.
 
 use super::refusal;
-use crate::envelope::NO_CLAIM;
-use crate::{Body, Envelope, Incarnation, Lsn, Stop};
+use crate::envelope::{Body, Envelope, NO_CLAIM};
+use crate::incarnation::Incarnation;
+use crate::lsn::Lsn;
+use crate::notice::Stop;
 
 /// Where a reader stands: behind the last link it took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

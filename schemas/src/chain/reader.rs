@@ -7,8 +7,9 @@ use super::claims::{Claims, Current};
 use super::coverage::Coverage;
 use super::refusal::{self, Refusal};
 use super::{Nothing, Position, Side, Start, Step, Verdict};
-use crate::envelope::NO_CLAIM;
-use crate::{Body, Claim, Envelope, LinkKind, Lsn, Part, Stop};
+use crate::envelope::{Body, Claim, Envelope, LinkKind, NO_CLAIM, Part};
+use crate::lsn::Lsn;
+use crate::notice::Stop;
 
 /// Reads a lane: records in, links out.
 #[derive(Clone, Debug)]

@@ -1,8 +1,10 @@
 //! Why a reader does not go on, and how it says so.
 
 use super::Position;
-use crate::notice::RECREATE_STREAM;
-use crate::{Envelope, Incarnation, Lsn, Part, Stop, StopKind};
+use crate::envelope::{Envelope, Part};
+use crate::incarnation::Incarnation;
+use crate::lsn::Lsn;
+use crate::notice::{RECREATE_STREAM, Stop, StopKind};
 
 /// A reader does not go on.
 pub(super) enum Refusal {

@@ -10,7 +10,9 @@
 //! names lies at or below C, and C at or below what every reader has covered, so it can never
 //! look like a gap; and readers take a new claim's word for where it begins (rule 5).
 
-use crate::{Body, Envelope, Incarnation, Lsn};
+use crate::envelope::{Body, Envelope};
+use crate::incarnation::Incarnation;
+use crate::lsn::Lsn;
 
 /// Goes back through the log, from the newest record to the oldest.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,8 @@
 //! Where a reader starts, and its answer to each record.
 
 use super::Position;
-use crate::{Lsn, Stop};
+use crate::lsn::Lsn;
+use crate::notice::Stop;
 
 /// Where a reader is put before its first record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,8 @@ use super::{
     Origin, Part, TableRef,
 };
 use crate::datum::DatumReader;
-use crate::{Incarnation, Notice};
+use crate::incarnation::Incarnation;
+use crate::notice::Notice;
 
 /// In the order of the Avro enum.
 const LINK_KINDS: &[LinkKind] = &[

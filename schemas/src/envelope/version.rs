@@ -17,7 +17,7 @@ use apache_avro::Schema;
 use bytes::Bytes;
 
 use super::{DecodeError, Envelope, codec};
-use crate::{Stop, StopKind};
+use crate::notice::{Stop, StopKind};
 
 /// A version of the envelope that this build can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::{Body, Change, Claim, Envelope, OldTuple, Part};
 use crate::datum::{write_array, write_bytes, write_longs, write_optional, write_string};
-use crate::{Notice, varint};
+use crate::notice::Notice;
+use crate::varint;
 
 pub(super) fn write_envelope(envelope: &Envelope, out: &mut Vec<u8>) {
     out.extend_from_slice(&envelope.incarnation.0);

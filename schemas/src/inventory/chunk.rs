@@ -6,7 +6,8 @@
 use std::collections::VecDeque;
 
 use super::{Inventory, InventoryDelta};
-use crate::{Incarnation, fingerprint};
+use crate::fingerprint;
+use crate::incarnation::Incarnation;
 
 /// The header of a heartbeat that carries a chunk.
 pub const HEADER: &str = "walbraid.inventory";

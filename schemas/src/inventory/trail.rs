@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::column::pairs;
 use super::{ALTERED, Difference, Inventory, Member, MemberColumn, Storage};
-use crate::Lsn;
+use crate::lsn::Lsn;
 
 /// The capture's account of one table.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]

@@ -1,7 +1,7 @@
 //! A [`Stop`] with the facts that commands act on, so that no decision depends on its wording.
 
 use super::{Remedy, Stop, StopKind};
-use crate::Lsn;
+use crate::lsn::Lsn;
 
 /// The transaction that a lane cannot apply.
 #[derive(Clone, Debug, Eq, PartialEq)]

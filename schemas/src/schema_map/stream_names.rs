@@ -12,9 +12,11 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::{NAME_BYTES_MAX, OnPublisher, SchemaMap};
-use crate::inventory::{Inventory, InventoryUpdate, TableName};
+use crate::notice::{Stop, StopKind};
 use crate::sequences::{SequenceBatch, SequenceName};
-use crate::{Stop, StopKind, Table, fingerprint, quote};
+use crate::sql_names::TableName;
+use crate::table::Table;
+use crate::{fingerprint, quote};
 
 /// PostgreSQL refuses to create a schema whose name starts with `pg_`.
 const STAND_IN_PREFIX: &str = "pg_unmapped_";
@@ -116,31 +118,6 @@ impl StreamNames for Table {
 impl<T: Clone + StreamNames> StreamNames for Arc<T> {
     fn visit_schemas(&mut self, visit: &mut dyn FnMut(&mut String)) {
         Arc::make_mut(self).visit_schemas(visit);
-    }
-}
-
-/// The hashes are compared only with the publisher's own, and a row filter can name only columns
-/// and built-in objects.
-impl StreamNames for Inventory {
-    fn visit_schemas(&mut self, visit: &mut dyn FnMut(&mut String)) {
-        let members = self.members.iter_mut();
-        let names = members.flat_map(|one| std::iter::once(&mut one.table).chain(&mut one.root));
-        let displaced = self.displaced.iter_mut().map(|(_, table)| table);
-        for table in names.chain(displaced).chain(&mut self.bare_roots) {
-            table.visit_schemas(visit);
-        }
-    }
-}
-
-impl StreamNames for InventoryUpdate {
-    fn visit_schemas(&mut self, visit: &mut dyn FnMut(&mut String)) {
-        match self {
-            Self::Whole(inventory) => inventory.visit_schemas(visit),
-            Self::Delta(delta) => {
-                delta.before.visit_schemas(visit);
-                delta.after.visit_schemas(visit);
-            }
-        }
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Column, Table};
+use crate::table::{Column, Table};
 
 /// The signature, no flags and no extension.
 pub const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";

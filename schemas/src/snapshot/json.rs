@@ -26,7 +26,7 @@ pub(super) mod text {
 pub(super) mod definition {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use crate::{Carrier, Column, Identity, Table};
+    use crate::table::{Carrier, Column, Identity, Table};
 
     #[derive(Deserialize, Serialize)]
     #[serde(remote = "Identity", rename_all = "snake_case")]

@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::binary::ColumnTypes;
 use super::chunk::ChunkHeader;
 use super::json::{definition, text};
-use crate::incarnation::ParseIncarnationError;
+use crate::incarnation::{Incarnation, ParseIncarnationError};
 use crate::inventory::TableName;
+use crate::lsn::Lsn;
 use crate::stop_text::is_copy_stopped;
+use crate::table::Table;
 use crate::table::facts::TableFacts;
-use crate::{Incarnation, Lsn, Table};
 
 /// Identifies a request or a copy. The caller supplies random bytes; the text form is a UUID.
 #[derive(Clone, Copy, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]

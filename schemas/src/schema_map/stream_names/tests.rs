@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::inventory::{InventoryDelta, Member};
+use crate::inventory::{Inventory, InventoryDelta, InventoryUpdate, Member};
 use crate::pattern::Pattern;
 
 /// A swap, and a chain that ends in `z`.
