@@ -5,11 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::object::{COLUMN_ORDER, CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 use crate::plan::statements;
-
-/// The name of the fact.
-pub(crate) const COLUMN_ORDER: &str = "column order";
 
 /// The columns of each table, in order.
 fn list_columns(schema: &CatalogSchema) -> BTreeMap<&ObjectId, Vec<&CatalogObject>> {

@@ -28,7 +28,7 @@ use walbraid_schemas::quote::{identifier, qualified, readable};
 pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName, RestrictionStep};
 pub use self::label::ObjectLabel;
 use crate::deferred::DeferredStatement;
-use crate::name::{split_identifier, unquote_table};
+use crate::name::{former_name, split_identifier, unquote_table};
 use crate::object::{CatalogObject, ObjectId, ObjectKind};
 
 /// The subscriber's version, apply role and trust settings.
@@ -230,12 +230,6 @@ pub fn omit_tables(change: &mut SchemaChange, is_skipped: impl Fn(&TableName) ->
     if let Some(access) = &mut change.access {
         access.retain(|one| !(one.subject.is_table() && is_skipped(&one.subject.table_name())));
     }
-}
-
-/// The name that the subject had before the command, if it was renamed or moved.
-pub fn former_name(subject: &ChangeSubject) -> Option<TableName> {
-    let mut renames = subject.renames.iter();
-    renames.find_map(|one| Some(TableName::new(one.schema.as_deref()?, one.from.as_str())))
 }
 
 /// The subject as a message names it.

@@ -12,8 +12,7 @@ use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::{identifier, qualified};
 
-use crate::command::former_name;
-use crate::name::{find_qualified, unquote_table};
+use crate::name::{find_qualified, former_name, unquote_table};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::{MigrationStep, StepAction};
 

@@ -1,5 +1,6 @@
-//! Reads the names that PostgreSQL prints, such as `"Shop".orders`.
+//! Reads the names that PostgreSQL prints, such as `"Shop".orders`, and those that DDL replaced.
 
+use walbraid_schemas::ddl::ChangeSubject;
 use walbraid_schemas::inventory::TableName;
 
 /// Splits a quoted identifier off the start of `text`.
@@ -56,6 +57,12 @@ pub(crate) fn find_qualified(mut text: &str) -> Option<(TableName, &str)> {
 /// The schema and name in an object's name. For a column or constraint, these are its table's.
 pub(crate) fn unquote_table(text: &str) -> Option<TableName> {
     find_qualified(text).map(|(name, _)| name)
+}
+
+/// The name that the subject had before the command, if it was renamed or moved.
+pub fn former_name(subject: &ChangeSubject) -> Option<TableName> {
+    let mut renames = subject.renames.iter();
+    renames.find_map(|one| Some(TableName::new(one.schema.as_deref()?, one.from.as_str())))
 }
 
 #[cfg(test)]

@@ -5,6 +5,9 @@ use std::fmt;
 
 use walbraid_schemas::inventory::TableName;
 
+/// The name of the fact that holds the order of a table's columns.
+pub(crate) const COLUMN_ORDER: &str = "column order";
+
 /// The kind of an object. Objects that do not need each other are created in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]

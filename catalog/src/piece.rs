@@ -2,27 +2,12 @@
 //!
 //! A piece holds some objects and everything that they need. A few decisions of [`SchemaScope`]
 //! depend on the opposite direction, such as whether any replicated table needs a function. Each
-//! piece contributes to those, and is given the sum as [`SharedFacts`].
-
-use std::collections::BTreeSet;
+//! piece contributes to those, and is given the sum as [`SharedFacts`](crate::SharedFacts).
 
 use crate::column_order::find_stored_types;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 use crate::query::{objects_without_queries, restrict_to_list};
 use crate::scope::SchemaScope;
-
-/// The facts about the whole schema that one piece cannot show.
-#[derive(Clone, Debug, Default)]
-pub struct SharedFacts {
-    /// The objects that are compared only because others need them.
-    pub needed: BTreeSet<ObjectId>,
-    /// The tables whose row type a column stores.
-    pub stored: BTreeSet<ObjectId>,
-    /// The owners of the compared objects.
-    pub owners: BTreeSet<String>,
-    /// Whether walbraid's role on the publisher has more than read privileges on one of them.
-    pub reader_writes: bool,
-}
 
 /// Like [`objects_without_queries`], for the objects whose OIDs are in `$2`. Of those that are also
 /// in `$3`, it leaves out the parts. `$2` must hold no member of an extension.

@@ -6,7 +6,6 @@ use walbraid_schemas::inventory::TableName;
 
 use crate::column_order::compare_stored_orders;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
-use crate::piece::SharedFacts;
 use crate::plan::grants::REVOKED_FROM_OWNER;
 
 /// How a table is published.
@@ -38,6 +37,19 @@ pub struct SchemaScope {
     /// Present if the descriptions hold only a piece of the schemas.
     #[doc(hidden)]
     pub shared: Option<SharedFacts>,
+}
+
+/// The facts about the whole schema that one piece cannot show.
+#[derive(Clone, Debug, Default)]
+pub struct SharedFacts {
+    /// The objects that are compared only because others need them.
+    pub needed: BTreeSet<ObjectId>,
+    /// The tables whose row type a column stores.
+    pub stored: BTreeSet<ObjectId>,
+    /// The owners of the compared objects.
+    pub owners: BTreeSet<String>,
+    /// Whether walbraid's role on the publisher has more than read privileges on one of them.
+    pub reader_writes: bool,
 }
 
 impl SchemaScope {

@@ -19,10 +19,9 @@ use walbraid_schemas::{Stop, StopKind};
 
 pub(super) use self::holder::DEFAULT_PRIVILEGES;
 pub use self::holder::{AccessHolder, AccessHolders, HolderName};
-use super::{
-    CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, former_name, is_carried,
-};
+use super::{CommandPlan, CommandPlanner, CommandStep, ObjectLabel, StepFailure, is_carried};
 use crate::builder::CatalogAddress;
+use crate::name::former_name;
 use crate::object::CatalogObject;
 
 /// A step that takes access away.

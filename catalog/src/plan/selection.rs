@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::statements::{self, FactRemedy};
-use crate::column_order::COLUMN_ORDER;
 use crate::difference::{DifferenceKind, SchemaDifference, compare, is_compared};
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::object::{COLUMN_ORDER, CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 
 /// The objects to create, alter and drop. An object that is both dropped and created is rebuilt.
 #[derive(Default)]
