@@ -9,6 +9,7 @@ use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::snapshot::Message;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
+use crate::clock::read_clock_us;
 use crate::config::ExportConfig;
 use crate::handover::{remove_predecessor, remove_state_topic};
 use crate::listing::has_followed;
@@ -20,7 +21,6 @@ use crate::state_topic::{StateReader, write_records};
 use crate::table_topics::list_former_tables;
 use crate::takeover::open_successor;
 use crate::topics::TopicAdmin;
-use crate::writer::read_clock_us;
 
 /// The committed state of an export.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +73,7 @@ pub struct ExportedTable {
 
 /// Follows the state of an export.
 pub struct ExportWatch {
-    pub(crate) reader: StateReader,
+    reader: StateReader,
     state: ExportState,
     group: String,
     config: ExportConfig,
@@ -134,6 +134,13 @@ impl ExportWatch {
             tables: tables.collect(),
             former_tables: former.collect(),
         })
+    }
+
+    /// How long the export has shown no progress, as of the last [`Self::read_status`].
+    #[doc(hidden)]
+    pub fn measure_quiet_time(&self) -> Option<Duration> {
+        let quiet_ms = (read_clock_us() / 1_000).saturating_sub(self.reader.active_at_ms?);
+        Some(Duration::from_millis(quiet_ms.max(0).unsigned_abs()))
     }
 
     /// Whether the topic holds no state. An administrator may have created it, or a teardown may

@@ -10,13 +10,11 @@ use rdkafka::ClientConfig;
 use walbraid_debezium::EventSettings;
 use walbraid_kafka::client;
 use walbraid_kafka::snapshot::SideTopics;
+use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Identity, Lsn, Table};
-
-use crate::listing::is_skipped_work_table;
-use crate::topics::fold_name;
 
 /// Everything that one export is told. Start from [`ExportConfig::new`] and set fields.
 #[derive(Clone, Debug)]
@@ -204,4 +202,20 @@ impl ExportConfig {
             .set("auto.offset.reset", "earliest");
         config
     }
+}
+
+/// Whether this is a work table of a maintenance tool, and not included by its exact name. Such a
+/// table holds another table's rows, which the column filters would not match.
+pub(crate) fn is_skipped_work_table(config: &ExportConfig, table: &TableName) -> bool {
+    // pg-osc gives this prefix to the original table after the swap.
+    let is_work = is_work_table(&table.schema, &table.name) || table.name.starts_with("pgosc_op_");
+    let names_it = |pattern: &Pattern| {
+        pattern.matches_table(&table.schema, &table.name) && pattern.is_table_name()
+    };
+    is_work && !config.include_tables.iter().any(names_it)
+}
+
+/// The form in which Kafka compares a topic's name.
+pub(crate) fn fold_name(topic: &str) -> String {
+    topic.replace('.', "_")
 }

@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
+mod clock;
 mod config;
 mod context;
 mod copies;
@@ -41,5 +42,6 @@ pub use handover::{end_export, hand_over_export, record_export_baseline};
 pub use listing::MARK_HINT;
 pub use pipeline::{run, run_with_readiness};
 pub use state::{ExportEnd, ExportRequest, ExportStop};
+pub use state_topic::compaction::check_state_topic;
 pub use table_topics::check_topic_names;
-pub use topics::{check_state_topic, check_topic_collisions};
+pub use topics::check_topic_collisions;

@@ -20,10 +20,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use walbraid_reader::config::is_work_table;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{Inventory, TableName};
-use walbraid_schemas::pattern::Pattern;
 
 pub(crate) use self::arrival::{InventoryQueue, has_followed};
 pub(crate) use self::changes::{find_known_key, follow_row, follow_schema_change, follow_truncate};
@@ -39,7 +37,7 @@ use self::repair::TableRepair;
 use self::root_exclusions::note_root_exclusions;
 pub(crate) use self::root_exclusions::trace_root_exclusions;
 use crate::config::ExportConfig;
-use crate::state::{CopyState, ExportState, MarkKind, TableListing, TableMark};
+use crate::state::{CopyState, ExportRequest, ExportState, MarkKind, TableListing, TableMark};
 
 /// The hint for a marked table.
 pub const MARK_HINT: &str = "Empty the table in the systems that read its topic, then run \
@@ -49,17 +47,6 @@ pub const MARK_HINT: &str = "Empty the table in the systems that read its topic,
 const LATE_ROWS: &str = "it has no key, and its existing rows follow some of its changes";
 const LEFT_ROWS: &str = "it has gone, and a shared topic still has its rows";
 const REPLACED: &str = "it was replaced by another table";
-
-/// Whether this is a work table of a maintenance tool, and not included by its exact name. Such a
-/// table holds another table's rows, which the column filters would not match.
-pub(crate) fn is_skipped_work_table(config: &ExportConfig, table: &TableName) -> bool {
-    // pg-osc gives this prefix to the original table after the swap.
-    let is_work = is_work_table(&table.schema, &table.name) || table.name.starts_with("pgosc_op_");
-    let names_it = |pattern: &Pattern| {
-        pattern.matches_table(&table.schema, &table.name) && pattern.is_table_name()
-    };
-    is_work && !config.include_tables.iter().any(names_it)
-}
 
 /// Brings the tables in line with the filters, and with `new` if that is later than the last one.
 pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, new: Inventory) {
@@ -243,6 +230,42 @@ pub(crate) fn reset_state(state: &mut ExportState) {
                 &table,
                 "the export was reset, so changes may be missing",
             );
+        }
+    }
+}
+
+/// Carries out the requests. After a reset, the state has no progress.
+pub(crate) fn follow_requests(state: &mut ExportState) {
+    for request in state.take_requests() {
+        let is_current = |table| {
+            let entry = state.tables().get(table);
+            entry.is_some_and(|entry| entry.listing != TableListing::Gone)
+        };
+        match &request {
+            ExportRequest::Again { table } if is_current(table) => {
+                let entry = state.change_table(table);
+                entry.request_rows();
+                // The hint of a mark has readers empty the table before this request.
+                let is_repair = entry.mark.take().is_some();
+                let repair = entry.copy.as_ref().filter(|_| is_repair);
+                entry.schemas.repair_request = repair.map(|copy| copy.request.clone());
+            }
+            ExportRequest::ClearMark { table } if state.tables().contains_key(table) => {
+                state.change_table(table).mark = None;
+            }
+            ExportRequest::Again { .. } | ExportRequest::ClearMark { .. } => {}
+            ExportRequest::AcceptSchema { table, subjects } => {
+                state
+                    .change_table(table)
+                    .schemas
+                    .accepted
+                    .clone_from(subjects);
+            }
+            ExportRequest::Mark { table, reason } => match table {
+                Some(table) => mark_table(state, table, reason),
+                None => mark_messages(state, reason),
+            },
+            ExportRequest::Reset => reset_state(state),
         }
     }
 }

@@ -13,10 +13,9 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::config::ExportConfig;
+use crate::config::{ExportConfig, fold_name};
 use crate::encoders::EncoderFactory;
 use crate::state::ExportState;
-use crate::topics::fold_name;
 
 /// The header in which a record of the fallback topic has its routing value.
 const ROUTE_HEADER: &str = "walbraid.route";

@@ -13,9 +13,11 @@ use walbraid_schemas::inventory::Inventory;
 use crate::context::SessionContext;
 use crate::copies::CopyExporter;
 use crate::links::{LinkExporter, LinkStep, NO_LIMIT, choose_pause};
-use crate::listing::{InventoryQueue, follow_inventory, settle_renames, settle_unlisted};
+use crate::listing::{
+    InventoryQueue, follow_inventory, follow_requests, settle_renames, settle_unlisted,
+};
 use crate::replay::{TURN_TIME, TableReplay};
-use crate::state::{ExportRequest, follow_requests};
+use crate::state::ExportRequest;
 use crate::state_topic::StateReader;
 use crate::writer::ExportWriter;
 

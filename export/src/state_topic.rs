@@ -1,5 +1,7 @@
 //! Reads the committed records of the state topic, and writes those that need no transaction.
 
+pub(crate) mod compaction;
+
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,14 +17,12 @@ use walbraid_kafka::error::classify_call;
 use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION};
 use walbraid_reader::error::Failure;
 
-use crate::admin::ExportWatch;
 use crate::config::ExportConfig;
 use crate::producer::TransactionalProducer;
 use crate::state::{
     ExportState, ExportStop, OWNER_KEY, PROGRESS_KEY, REQUEST_PREFIX, STOP_KEY, StateRecord,
 };
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
-use crate::writer::read_clock_us;
 
 /// Reading fails after this long without a record.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ pub(crate) struct StateReader {
     topic: String,
     settings: ClientConfig,
     /// The time of the last record that showed progress, in milliseconds since 1970.
-    active_at_ms: Option<i64>,
+    pub(crate) active_at_ms: Option<i64>,
 }
 
 impl StateReader {
@@ -160,15 +160,6 @@ impl StateReader {
     }
 }
 
-impl ExportWatch {
-    /// How long the export has shown no progress, as of the last [`Self::read_status`].
-    #[doc(hidden)]
-    pub fn measure_quiet_time(&self) -> Option<Duration> {
-        let quiet_ms = (read_clock_us() / 1_000).saturating_sub(self.reader.active_at_ms?);
-        Some(Duration::from_millis(quiet_ms.max(0).unsigned_abs()))
-    }
-}
-
 fn open_range(
     settings: &ClientConfig,
     topic: &str,
@@ -231,7 +222,7 @@ pub(crate) async fn write_records(
 }
 
 /// Whether Kafka stores a record without a key in the state topic. Readers ignore such a record.
-pub(crate) async fn accepts_keyless_record(config: &ExportConfig) -> Result<bool, Error> {
+async fn accepts_keyless_record(config: &ExportConfig) -> Result<bool, Error> {
     let topic = config.state_topic();
     match send_records(config, vec![FutureRecord::to(&topic)]).await {
         Ok(()) => Ok(true),

@@ -28,10 +28,10 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
-use crate::config::ExportConfig;
+use crate::config::{ExportConfig, fold_name};
 use crate::listing::{is_in_shared_topic, mark_table};
 use crate::state::{ExportState, TableListing};
-use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, fold_name, with_privileges};
+use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, with_privileges};
 
 use names::check_routed_topics;
 pub use names::check_topic_names;

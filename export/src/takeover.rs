@@ -10,16 +10,17 @@ use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
+use crate::clock::read_clock_us;
 use crate::config::ExportConfig;
 use crate::context::SessionContext;
 use crate::copies::CopyExporter;
 use crate::links::BUSY_POLL;
-use crate::listing::{follow_inventory, reset_state};
+use crate::listing::{follow_inventory, follow_requests, reset_state};
 use crate::producer::TransactionalProducer;
 use crate::session::ExportSession;
-use crate::state::{ExportProgress, ExportState, follow_requests};
+use crate::state::{ExportProgress, ExportState};
 use crate::state_topic::StateReader;
-use crate::writer::{ExportWriter, read_clock_us};
+use crate::writer::ExportWriter;
 
 /// How long a new export waits for the producer's inventory before it reports that.
 const INVENTORY_WAIT: Duration = Duration::from_secs(60);

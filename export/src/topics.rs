@@ -1,7 +1,6 @@
 //! Creates and deletes the export's topics.
 
 mod collision;
-mod compaction;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,9 +17,8 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::ExportConfig;
 
+pub(crate) use collision::COLLISION_DETAIL;
 pub use collision::check_topic_collisions;
-pub(crate) use collision::{COLLISION_DETAIL, fold_name};
-pub use compaction::check_state_topic;
 
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const PROPAGATION_POLL: Duration = Duration::from_millis(5);
@@ -42,7 +40,7 @@ impl ExportConfig {
 }
 
 /// A client for the export's topics.
-pub(crate) struct TopicAdmin(Client<AdminClient<LastError>>);
+pub(crate) struct TopicAdmin(pub(crate) Client<AdminClient<LastError>>);
 
 impl TopicAdmin {
     pub(crate) fn new(config: &ExportConfig) -> Result<Self, Error> {

@@ -7,7 +7,7 @@
 mod tables;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use walbraid_debezium::{EventSource, MessageEncoder, RowChange, TransactionEncoder};
 use walbraid_reader::error::Failure;
@@ -15,6 +15,7 @@ use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Change, Lsn, Part, StopKind, Table};
 
+use crate::clock::read_clock_us;
 use crate::config::ExportConfig;
 use crate::event_output::{EventOutput, TableOutput};
 use crate::metrics::ExportMetrics;
@@ -465,10 +466,4 @@ fn count_tables(metrics: &ExportMetrics, state: &ExportState) {
 
 fn one(index: &u32) -> &[u32] {
     std::slice::from_ref(index)
-}
-
-/// The current time, in microseconds since 1970.
-pub(crate) fn read_clock_us() -> i64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |time| time.as_micros() as i64)
 }

@@ -195,7 +195,9 @@ TABLE: dict[str, tuple[str, ...]] = {
         "store": "consumer:schema consumer:fence compatibility:",
     }),
     **_map_modules("export/debezium/src", {
+        "field_type": "debezium.rs",
         "key": "debezium.rs",
+        "outbox/routed_keys": "debezium.rs",
         "parse": "debezium.rs",
         "schema": "debezium.rs",
     }),
@@ -266,7 +268,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export": _export("again outbox catch_up") + _STORED_EXPORT,
     "export/debezium": _scenarios("debezium.rs"),
     **{f"export/debezium/src/{name}": _scenarios("debezium/settings")
-       for name in ("mask", "message", "outbox", "settings", "time_type")},
+       for name in ("mask", "message", "outbox", "settings", "field_type/time")},
     "export/debezium/src/tests": (),
     "export/src/admin": _export("again services"),
     "export/src/config": _export("again outbox catch_up refusals") + _STORED_EXPORT,
@@ -281,6 +283,8 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export/src/replay": _export("again exactly_once") + _STORED_EXPORT,
     "export/src/session": _export("again exactly_once"),
     "export/src/state": _export("again refusals") + _STORED_EXPORT,
+    "export/src/state_topic": _export("again outbox catch_up") + _STORED_EXPORT,
+    "export/src/state_topic/compaction": _export("services"),
     "export/src/table_topics": _export("other_cluster refusals routes_and_masks"),
     "export/src/takeover": _export("refusals exactly_once other_cluster") + _STORED_EXPORT,
     "export/src/topics": _export("services"),

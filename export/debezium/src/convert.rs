@@ -2,15 +2,14 @@
 
 use walbraid_schemas::Value;
 
-use crate::DecimalMode;
 use crate::field_type::{ArrayType, FieldType, MONEY_SCALE};
 use crate::float_text::push_float_text;
 use crate::parse::array::{ArrayReader, push_hstore_json};
 use crate::parse::binary::{push_bits, push_hex, read_srid};
 use crate::parse::decimal::{DecimalText, strip_currency};
 use crate::parse::{ValueProblem, parse_number, temporal};
-use crate::row::RowPart;
-use crate::writer::{ValuePresence, ValueSyntax, ValueWriter, format_hex, push_integer};
+use crate::settings::DecimalMode;
+use crate::writer::{RowPart, ValuePresence, ValueSyntax, ValueWriter, format_hex, push_integer};
 
 /// Reusable buffers. Their content has no meaning between calls.
 #[derive(Debug, Default)]

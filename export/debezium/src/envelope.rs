@@ -1,11 +1,11 @@
 //! The schema of an event's value, and its `source` block.
 
+use crate::change::{EventSource, SnapshotMark};
 use crate::field_type::enum_schema;
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectSchema, ConnectType};
 use crate::writer::ValuePresence::{Optional, OptionalWithDefault};
 use crate::writer::{ValueWriter, push_digits};
-use crate::{EventSource, SnapshotMark};
 
 /// `source.version`: the release of Debezium whose format this is, and the actual writer.
 const VERSION: &str = "3.6.1.walbraid";

@@ -1,12 +1,14 @@
 //! Maps PostgreSQL's types to Debezium's.
 
+pub(crate) mod time;
+
 use walbraid_schemas::Column;
 use walbraid_schemas::table::facts::{ColumnFacts, TypeFacts};
 
+use self::time::{TimeUnit, map_date, map_time, map_timestamp};
 use crate::schema::{ConnectSchema, ConnectType, DECIMAL, PRECISION};
-use crate::time_type::{TimeUnit, map_date, map_time, map_timestamp};
+use crate::settings::{BinaryMode, DecimalMode, EventSettings, UnknownTypeMode};
 use crate::writer::ValuePresence;
-use crate::{BinaryMode, DecimalMode, EventSettings, UnknownTypeMode};
 
 /// How the values of a column are converted.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use std::str::FromStr;
 use walbraid_schemas::text::float::write_digits;
 use walbraid_schemas::text::name_non_finite;
 
-use crate::row::RowPart;
+use crate::writer::RowPart;
 
 /// Below this, a number between two floats has more digits than either of them.
 const MIDPOINT_MIN: f64 = (1 << 24) as f64;

@@ -12,7 +12,8 @@ pub(crate) mod form;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Identity, Stop, Table};
 
-use crate::{EventSettings, refusal};
+use crate::refusal;
+use crate::settings::EventSettings;
 
 /// The indexes of the key's columns, in the key's order. A table without a key has none.
 pub(crate) fn choose_key(

@@ -29,7 +29,6 @@ mod settings;
 mod table;
 #[cfg(test)]
 mod tests;
-mod time_type;
 mod transaction;
 mod writer;
 
@@ -38,23 +37,21 @@ pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
 #[doc(hidden)]
 pub use compatibility::{FieldChanges, FieldConflict};
 #[doc(hidden)]
-pub use key::form::routed::{RoutedKeyEncoder, RoutedKeyHistory, RoutedKeyLoss};
-#[doc(hidden)]
 pub use key::form::{KeyComparison, KeyForm, KeyLoss};
-#[doc(hidden)]
-pub use mask::{ColumnMask, HashAlgorithm, MaskKind, MaskSettings};
 #[doc(hidden)]
 pub use message::MessageEncoder;
 pub use names::topic_name;
 #[doc(hidden)]
 pub use names::{is_legal_topic, name_own_topic};
 #[doc(hidden)]
-pub use outbox::{
-    OutboxEncoder, OutboxPayload, OutboxRecord, OutboxSettings, ROUTE_VARIABLE, RecordPart,
-    route_message,
-};
+pub use outbox::routed_keys::{RoutedKeyEncoder, RoutedKeyHistory, RoutedKeyLoss};
 #[doc(hidden)]
-pub use settings::{BinaryMode, TimeMode, TopicRoute};
+pub use outbox::{OutboxEncoder, OutboxRecord, RecordPart, route_message};
+#[doc(hidden)]
+pub use settings::{
+    BinaryMode, ColumnMask, HashAlgorithm, MaskKind, MaskSettings, OutboxPayload, OutboxSettings,
+    ROUTE_VARIABLE, TimeMode, TopicRoute,
+};
 pub use settings::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
 pub use table::TableEncoder;
 pub use transaction::TransactionEncoder;

@@ -3,87 +3,16 @@
 //! A row is masked before anything is written from it, so that no key, header, `before` or outbox
 //! record can have the original.
 
-use std::fmt;
-
 use md5::Md5;
 use sha2::{Digest, Sha256, Sha512};
-use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Stop, Table, Value};
 
 use crate::convert::push_text_form;
 use crate::field_type::find_modifier;
-use crate::row::RowPart;
-use crate::writer::format_hex;
-use crate::{EventSettings, refusal};
-
-/// The masked columns, and the hash function.
-#[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct MaskSettings {
-    /// The first match applies.
-    pub columns: Vec<ColumnMask>,
-    /// `export.hash_algorithm`.
-    pub algorithm: HashAlgorithm,
-    /// `export.hash_version` = 1: whether the hash is of Java's serialization of the string.
-    pub hashes_serialization: bool,
-    /// The secret salt, or why there is none.
-    pub salt: Result<String, String>,
-}
-
-impl Default for MaskSettings {
-    fn default() -> Self {
-        Self {
-            columns: Vec::new(),
-            algorithm: HashAlgorithm::Sha256,
-            hashes_serialization: false,
-            salt: Err("none is set".to_owned()),
-        }
-    }
-}
-
-impl fmt::Debug for MaskSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut settings = f.debug_struct("MaskSettings");
-        settings
-            .field("columns", &self.columns)
-            .finish_non_exhaustive()
-    }
-}
-
-/// The mask of the matching columns.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ColumnMask {
-    /// The columns.
-    pub columns: Pattern,
-    /// Their treatment.
-    pub kind: MaskKind,
-}
-
-/// A way to hide a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MaskKind {
-    /// This many asterisks, also for NULL.
-    Fixed(usize),
-    /// The salted hash, in hexadecimal digits. It is never cut to a column's declared length, so
-    /// that equal values of different columns have equal hashes.
-    Hash,
-    /// At most this many UTF-16 units, or bytes of a `bytea`.
-    Truncated(usize),
-}
-
-/// A hash function.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum HashAlgorithm {
-    /// SHA-256.
-    Sha256,
-    /// SHA-512.
-    Sha512,
-    /// MD5.
-    Md5,
-}
+use crate::refusal;
+use crate::settings::{ColumnMask, EventSettings, HashAlgorithm, MaskKind, MaskSettings};
+use crate::writer::{RowPart, format_hex};
 
 impl MaskSettings {
     /// The mask of a column, if it has one.

@@ -2,12 +2,14 @@
 
 use std::convert::Infallible;
 
-use crate::buffer::EventEntry;
+use crate::buffer::{EventBuffer, EventEntry};
+use crate::change::EventSource;
 use crate::envelope::{SourceEncoder, block_schema, source_schema};
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectType, RecordFrame};
+use crate::settings::{BinaryMode, EventSettings};
+use crate::transaction::TransactionEncoder;
 use crate::writer::ValuePresence::Optional;
-use crate::{BinaryMode, EventBuffer, EventSettings, EventSource, TransactionEncoder};
 
 /// Encodes the events of the topic `<prefix>.message`.
 #[derive(Debug)]

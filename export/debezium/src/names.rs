@@ -2,7 +2,7 @@
 
 use walbraid_schemas::Table;
 
-use crate::{EventFormat, EventSettings, NameAdjustment};
+use crate::settings::{EventFormat, EventSettings, NameAdjustment};
 
 /// Kafka's limit on the name of a topic.
 pub(crate) const TOPIC_NAME_MAX_BYTES: usize = 249;

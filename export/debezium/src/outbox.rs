@@ -5,93 +5,17 @@
 
 mod expansion;
 mod message;
+pub(crate) mod routed_keys;
 mod table;
 
 use walbraid_schemas::Table;
-use walbraid_schemas::pattern::Pattern;
 
 pub use self::message::route_message;
 pub use self::table::OutboxEncoder;
 use crate::key::form::scalar::OutboxKey;
-use crate::schema::RecordFrame;
 use crate::schema::parsed::parse_scalar;
+use crate::schema::{AVRO_HEAD_BYTES, RecordFrame};
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-
-/// Stands for the routing value in [`OutboxSettings::topic`].
-pub const ROUTE_VARIABLE: &str = "{route}";
-
-/// The `export.outbox_*` keys. The defaults are Debezium's.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct OutboxSettings {
-    /// The outbox tables.
-    pub tables: Vec<Pattern>,
-    /// Whether logical messages become outbox records, instead of message events.
-    pub takes_messages: bool,
-    /// The name of the topics.
-    pub topic: String,
-    /// The column of the `id` header.
-    pub id_column: String,
-    /// The column of the key.
-    pub key_column: String,
-    /// The column of the routing value.
-    pub route_column: String,
-    /// The column of the value.
-    pub payload_column: String,
-    /// Further columns, each with its header's name.
-    pub headers: Vec<(String, String)>,
-    /// Whether the key is plain text, as from Kafka's `StringConverter`.
-    pub has_raw_key: bool,
-    /// The form of the value.
-    pub payload: OutboxPayload,
-}
-
-impl Default for OutboxSettings {
-    fn default() -> Self {
-        Self {
-            tables: Vec::new(),
-            takes_messages: false,
-            topic: format!("outbox.event.{ROUTE_VARIABLE}"),
-            id_column: "id".to_owned(),
-            key_column: "aggregateid".to_owned(),
-            route_column: "aggregatetype".to_owned(),
-            payload_column: "payload".to_owned(),
-            headers: Vec::new(),
-            has_raw_key: false,
-            payload: OutboxPayload::Field,
-        }
-    }
-}
-
-impl OutboxSettings {
-    /// Whether this is an outbox table.
-    pub fn includes_table(&self, schema: &str, table: &str) -> bool {
-        self.tables
-            .iter()
-            .any(|one| one.matches_table(schema, table))
-    }
-
-    /// The column and the name of each header, in their order.
-    fn list_headers(&self) -> impl Iterator<Item = (&str, &str)> {
-        let further = self
-            .headers
-            .iter()
-            .map(|(column, name)| (&**column, &**name));
-        [(&*self.id_column, "id")].into_iter().chain(further)
-    }
-}
-
-/// The form of an outbox record's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum OutboxPayload {
-    /// The column's field, in the export's format.
-    Field,
-    /// The same, but a JSON object becomes a struct.
-    Expanded,
-    /// The column's text or bytes, and nothing around them.
-    Raw,
-}
 
 /// One outbox event.
 #[derive(Debug, Default)]
@@ -116,11 +40,6 @@ impl OutboxRecord {
     }
 }
 
-/// Turns a value in the syntax of a header into its text: a string loses its quotes.
-pub(crate) fn remove_quotes(header: Vec<u8>) -> Vec<u8> {
-    serde_json::from_slice::<String>(&header).map_or(header, String::into_bytes)
-}
-
 /// A key or a value.
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -131,16 +50,6 @@ pub struct RecordPart {
     pub schema: Option<String>,
     /// Whether Avro's bytes follow the schema id without their length.
     lacks_length: bool,
-}
-
-/// The bytes of Confluent's framing before an Avro datum.
-const AVRO_HEAD_BYTES: usize = 5;
-
-/// Removes the length from a framed value of the schema `bytes`, as Confluent's framing does.
-pub(crate) fn remove_length(framed: &mut Vec<u8>) {
-    let datum = framed[AVRO_HEAD_BYTES..].iter();
-    let last = AVRO_HEAD_BYTES + datum.take_while(|byte| **byte >= 0x80).count();
-    framed.drain(AVRO_HEAD_BYTES..=last);
 }
 
 impl RecordPart {

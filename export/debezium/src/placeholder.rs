@@ -2,10 +2,9 @@
 
 use md5::{Digest, Md5};
 
-use crate::BinaryMode;
-use crate::DecimalMode;
 use crate::field_type::{ArrayPlaceholder, FieldType};
 use crate::parse::ValueProblem;
+use crate::settings::{BinaryMode, DecimalMode};
 use crate::writer::{ValueWriter, format_hex, push_json_string};
 
 /// Writes `text` in the form that Debezium has for the field's type.

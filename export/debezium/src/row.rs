@@ -3,6 +3,8 @@
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Identity, Stop, Table, Value};
 
+use crate::change::EncodeError;
+use crate::compatibility::FieldChanges;
 use crate::convert::{ScratchBuffers, write_text, write_value};
 use crate::default::{choose_zero, find_default};
 use crate::field_type::{FieldType, map_as_text, map_column};
@@ -10,11 +12,10 @@ use crate::mask::find_length;
 use crate::names::field_name;
 use crate::parse::ValueProblem;
 use crate::placeholder::write_placeholder;
+use crate::refusal;
 use crate::schema::{ConnectSchema, ConnectType};
-use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{
-    EncodeError, EventFormat, EventSettings, FieldChanges, MaskKind, UnknownTypeMode, refusal,
-};
+use crate::settings::{EventFormat, EventSettings, MaskKind, UnknownTypeMode};
+use crate::writer::{RowPart, ValuePresence, ValueSyntax, ValueWriter};
 
 /// The encoder of one struct.
 #[derive(Debug)]
@@ -34,13 +35,6 @@ pub(crate) struct FieldEncoder {
     pub(crate) presence: ValuePresence,
     /// The encoded value of a NOT NULL column in an old key, which lacks the other columns.
     filler: Option<Box<[u8]>>,
-}
-
-/// The struct that a [`RowEncoder`] writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RowPart {
-    Key,
-    Value,
 }
 
 impl RowEncoder {

@@ -10,8 +10,8 @@ pub(crate) mod parsed;
 
 use std::ops::Range;
 
+use crate::settings::{BinaryMode, EventFormat, EventSettings};
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{BinaryMode, EventFormat, EventSettings};
 
 /// The type of a [`ConnectSchema`].
 #[derive(Clone, Debug)]
@@ -240,4 +240,14 @@ impl RecordFrame {
         }
         Ok(start..out.len())
     }
+}
+
+/// The bytes of Confluent's framing before an Avro datum.
+pub(crate) const AVRO_HEAD_BYTES: usize = 5;
+
+/// Removes the length from a framed value of the schema `bytes`, as Confluent's framing does.
+pub(crate) fn remove_length(framed: &mut Vec<u8>) {
+    let datum = framed[AVRO_HEAD_BYTES..].iter();
+    let last = AVRO_HEAD_BYTES + datum.take_while(|byte| **byte >= 0x80).count();
+    framed.drain(AVRO_HEAD_BYTES..=last);
 }

@@ -1,8 +1,8 @@
 //! The settings that shape events. Each field is one key of the `[export]` section.
 
-use walbraid_schemas::pattern::{Pattern, matches_glob};
+use std::fmt;
 
-use crate::{MaskSettings, OutboxSettings};
+use walbraid_schemas::pattern::{Pattern, matches_glob};
 
 /// The settings that shape events. The defaults are Debezium's, except for `unknown_types`.
 ///
@@ -224,4 +224,148 @@ pub enum BinaryMode {
     Base64UrlSafe,
     /// A string of hexadecimal digits.
     Hex,
+}
+
+/// The masked columns, and the hash function.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MaskSettings {
+    /// The first match applies.
+    pub columns: Vec<ColumnMask>,
+    /// `export.hash_algorithm`.
+    pub algorithm: HashAlgorithm,
+    /// `export.hash_version` = 1: whether the hash is of Java's serialization of the string.
+    pub hashes_serialization: bool,
+    /// The secret salt, or why there is none.
+    pub salt: Result<String, String>,
+}
+
+impl Default for MaskSettings {
+    fn default() -> Self {
+        Self {
+            columns: Vec::new(),
+            algorithm: HashAlgorithm::Sha256,
+            hashes_serialization: false,
+            salt: Err("none is set".to_owned()),
+        }
+    }
+}
+
+impl fmt::Debug for MaskSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut settings = f.debug_struct("MaskSettings");
+        settings
+            .field("columns", &self.columns)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The mask of the matching columns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ColumnMask {
+    /// The columns.
+    pub columns: Pattern,
+    /// Their treatment.
+    pub kind: MaskKind,
+}
+
+/// A way to hide a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MaskKind {
+    /// This many asterisks, also for NULL.
+    Fixed(usize),
+    /// The salted hash, in hexadecimal digits. It is never cut to a column's declared length, so
+    /// that equal values of different columns have equal hashes.
+    Hash,
+    /// At most this many UTF-16 units, or bytes of a `bytea`.
+    Truncated(usize),
+}
+
+/// A hash function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HashAlgorithm {
+    /// SHA-256.
+    Sha256,
+    /// SHA-512.
+    Sha512,
+    /// MD5.
+    Md5,
+}
+
+/// Stands for the routing value in [`OutboxSettings::topic`].
+pub const ROUTE_VARIABLE: &str = "{route}";
+
+/// The `export.outbox_*` keys. The defaults are Debezium's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OutboxSettings {
+    /// The outbox tables.
+    pub tables: Vec<Pattern>,
+    /// Whether logical messages become outbox records, instead of message events.
+    pub takes_messages: bool,
+    /// The name of the topics.
+    pub topic: String,
+    /// The column of the `id` header.
+    pub id_column: String,
+    /// The column of the key.
+    pub key_column: String,
+    /// The column of the routing value.
+    pub route_column: String,
+    /// The column of the value.
+    pub payload_column: String,
+    /// Further columns, each with its header's name.
+    pub headers: Vec<(String, String)>,
+    /// Whether the key is plain text, as from Kafka's `StringConverter`.
+    pub has_raw_key: bool,
+    /// The form of the value.
+    pub payload: OutboxPayload,
+}
+
+impl Default for OutboxSettings {
+    fn default() -> Self {
+        Self {
+            tables: Vec::new(),
+            takes_messages: false,
+            topic: format!("outbox.event.{ROUTE_VARIABLE}"),
+            id_column: "id".to_owned(),
+            key_column: "aggregateid".to_owned(),
+            route_column: "aggregatetype".to_owned(),
+            payload_column: "payload".to_owned(),
+            headers: Vec::new(),
+            has_raw_key: false,
+            payload: OutboxPayload::Field,
+        }
+    }
+}
+
+impl OutboxSettings {
+    /// Whether this is an outbox table.
+    pub fn includes_table(&self, schema: &str, table: &str) -> bool {
+        self.tables
+            .iter()
+            .any(|one| one.matches_table(schema, table))
+    }
+
+    /// The column and the name of each header, in their order.
+    pub(crate) fn list_headers(&self) -> impl Iterator<Item = (&str, &str)> {
+        let further = self
+            .headers
+            .iter()
+            .map(|(column, name)| (&**column, &**name));
+        [(&*self.id_column, "id")].into_iter().chain(further)
+    }
+}
+
+/// The form of an outbox record's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OutboxPayload {
+    /// The column's field, in the export's format.
+    Field,
+    /// The same, but a JSON object becomes a struct.
+    Expanded,
+    /// The column's text or bytes, and nothing around them.
+    Raw,
 }

@@ -5,23 +5,23 @@ use std::ops::Range;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{OldKind, Stop, Table, Value, row};
 
-use crate::buffer::EventEntry;
+use crate::buffer::{EventBuffer, EventEntry};
+use crate::change::{EncodeError, EventSource, OldRow, RowChange};
+use crate::compatibility::FieldChanges;
 use crate::envelope::{SourceEncoder, envelope_schema, write_fine_times};
 use crate::key::choose_key;
-use crate::key::form::{FormEncoder, RouteField, TableKey};
+use crate::key::form::{FormEncoder, KeyComparison, KeyForm, KeyLoss, RouteField, TableKey};
 use crate::mask::RowMasker;
 use crate::names::{TOPIC_NAME_MAX_BYTES, name_own_topic, schema_namespace, topic_name};
 use crate::parse::ValueProblem;
 use crate::parse::copy::convert_line;
-use crate::row::{RowEncoder, RowPart};
+use crate::refusal;
+use crate::row::RowEncoder;
 use crate::schema::{ConnectSchema, ConnectType, RecordFrame};
-use crate::transaction::EventOrder;
+use crate::settings::EventSettings;
+use crate::transaction::{EventOrder, TransactionEncoder};
 use crate::writer::ValuePresence::Optional;
-use crate::writer::{ValueSyntax, ValueWriter};
-use crate::{
-    EncodeError, EventBuffer, EventSettings, EventSource, FieldChanges, KeyComparison, KeyForm,
-    KeyLoss, OldRow, RowChange, TransactionEncoder, refusal,
-};
+use crate::writer::{RowPart, ValueSyntax, ValueWriter};
 
 const NEW_KEY_HEADER: &str = "__debezium.newkey";
 const OLD_KEY_HEADER: &str = "__debezium.oldkey";

@@ -5,12 +5,13 @@ use std::convert::Infallible;
 
 use walbraid_schemas::Lsn;
 
-use crate::buffer::EventEntry;
+use crate::buffer::{EventBuffer, EventEntry};
+use crate::change::EventSource;
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectType, RecordFrame};
+use crate::settings::EventSettings;
 use crate::writer::ValuePresence::Optional;
 use crate::writer::{ValueWriter, push_digits};
-use crate::{EventBuffer, EventSettings, EventSource};
 
 /// Encodes the events of the topic `<prefix>.transaction`, and counts a transaction's events.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use walbraid_schemas::text::name_non_finite;
 
-use crate::{BinaryMode, EventFormat};
+use crate::settings::{BinaryMode, EventFormat};
 
 /// A way to write values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,13 @@ pub(crate) enum ValuePresence {
     Optional,
     /// NULL is the second branch, because Avro requires a default to be of the first.
     OptionalWithDefault,
+}
+
+/// The struct of an event for which a row is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RowPart {
+    Key,
+    Value,
 }
 
 /// Appends values to a buffer. The caller follows the schema; nothing here checks it.
@@ -287,4 +294,9 @@ pub(crate) fn push_json_string(out: &mut Vec<u8>, mut text: &[u8]) {
     }
     out.extend_from_slice(text);
     out.push(b'"');
+}
+
+/// Turns a value in the syntax of a header into its text: a string loses its quotes.
+pub(crate) fn remove_quotes(header: Vec<u8>) -> Vec<u8> {
+    serde_json::from_slice::<String>(&header).map_or(header, String::into_bytes)
 }

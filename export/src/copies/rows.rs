@@ -11,8 +11,9 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{Id, Manifest, TableCopy};
 
 use super::{find_copy, find_request, request_again};
+use crate::clock::read_clock_us;
 use crate::event_output::TableOutput;
-use crate::writer::{ExportWriter, read_clock_us};
+use crate::writer::ExportWriter;
 
 /// The number of tables whose topics and schemas are prepared together.
 const BATCH_TABLES: usize = 100;

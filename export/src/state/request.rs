@@ -1,12 +1,11 @@
-//! Users' requests to the exporter, and their effect on the state.
+//! Users' requests to the exporter. `listing::follow_requests` carries them out.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::inventory::TableName;
 
-use super::{AcceptedSubject, ExportState, TableListing};
-use crate::listing::{mark_messages, mark_table, reset_state};
+use super::AcceptedSubject;
 
 /// A user's request to the exporter.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -41,40 +40,4 @@ pub enum ExportRequest {
         /// The text of the mark.
         reason: String,
     },
-}
-
-/// Carries out the requests. After a reset, the state has no progress.
-pub(crate) fn follow_requests(state: &mut ExportState) {
-    for request in state.take_requests() {
-        let is_current = |table| {
-            let entry = state.tables().get(table);
-            entry.is_some_and(|entry| entry.listing != TableListing::Gone)
-        };
-        match &request {
-            ExportRequest::Again { table } if is_current(table) => {
-                let entry = state.change_table(table);
-                entry.request_rows();
-                // The hint of a mark has readers empty the table before this request.
-                let is_repair = entry.mark.take().is_some();
-                let repair = entry.copy.as_ref().filter(|_| is_repair);
-                entry.schemas.repair_request = repair.map(|copy| copy.request.clone());
-            }
-            ExportRequest::ClearMark { table } if state.tables().contains_key(table) => {
-                state.change_table(table).mark = None;
-            }
-            ExportRequest::Again { .. } | ExportRequest::ClearMark { .. } => {}
-            ExportRequest::AcceptSchema { table, subjects } => {
-                state
-                    .change_table(table)
-                    .schemas
-                    .accepted
-                    .clone_from(subjects);
-            }
-            ExportRequest::Mark { table, reason } => match table {
-                Some(table) => mark_table(state, table, reason),
-                None => mark_messages(state, reason),
-            },
-            ExportRequest::Reset => reset_state(state),
-        }
-    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::writer::read_clock_us;
+use crate::clock::read_clock_us;
 
 pub(crate) const THROTTLE_KEY: &str = "throttle";
 pub(crate) const THROTTLE_HINT: &str = "Ask the Kafka administrator to raise the user's \

@@ -6,10 +6,10 @@ use walbraid_debezium::{NameAdjustment, name_own_topic, topic_name};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::config::ExportConfig;
+use crate::config::{ExportConfig, fold_name};
 use crate::listing::is_in_shared_topic;
 use crate::state::RouteState;
-use crate::topics::{COLLISION_DETAIL, fold_name};
+use crate::topics::COLLISION_DETAIL;
 
 const HINT: &str = "List the table in \"export.exclude_tables\". To export it, rename it \
     afterwards, or give it a second export with another \"export.topic_prefix\".";

@@ -14,17 +14,12 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::{REQUEST_TIMEOUT, TopicAdmin};
-use crate::config::ExportConfig;
+use crate::config::{ExportConfig, fold_name};
 
 pub(crate) const COLLISION_DETAIL: &str = "Kafka treats \".\" and \"_\" in topic names as equal.";
 const HINT: &str = "Delete the other topic if nothing uses it, or choose another \
     \"export.topic_prefix\". For a table's topic, you can also list the table in \
     \"export.exclude_tables\".";
-
-/// The form in which Kafka compares a topic's name.
-pub(crate) fn fold_name(topic: &str) -> String {
-    topic.replace('.', "_")
-}
 
 /// Fails if an existing topic collides with one that the export of these tables would create.
 #[doc(hidden)]

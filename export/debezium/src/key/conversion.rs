@@ -7,13 +7,12 @@
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::Value;
 
-use crate::DecimalMode;
 use crate::convert::{ScratchBuffers, write_text, write_value};
+use crate::field_type::time::TimeUnit;
 use crate::field_type::{FieldType, unpack_numeric};
-use crate::row::RowPart;
 use crate::schema::parsed::ParsedType;
-use crate::time_type::TimeUnit;
-use crate::writer::{ValueWriter, push_integer};
+use crate::settings::DecimalMode;
+use crate::writer::{RowPart, ValueWriter, push_integer};
 
 /// The properties of a column that shape its values, whether or not its schema shows them.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]

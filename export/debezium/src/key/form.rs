@@ -4,7 +4,6 @@
 //! So each key is written in the oldest form of its topic that can hold it, and a new form is added
 //! only for values that no earlier one holds.
 
-pub(crate) mod routed;
 pub(crate) mod scalar;
 
 use std::ops::Range;
@@ -15,14 +14,16 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Table, Value};
 
 use super::conversion::{ColumnType, KeyConversion};
+use crate::change::EncodeError;
+use crate::compatibility::FieldChanges;
 use crate::convert::ScratchBuffers;
 use crate::field_type::{FieldType, find_modifier};
 use crate::parse::json::{JsonKind, JsonNode};
 use crate::row::{RowEncoder, is_text_column};
 use crate::schema::parsed::{ParsedField, parse_fields, parse_scalar};
 use crate::schema::{ConnectSchema, ConnectType, FrameKind, JSON_HEAD, JSON_MIDDLE, RecordFrame};
+use crate::settings::EventSettings;
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{EncodeError, EventSettings, FieldChanges};
 
 /// A schema that keys of a topic have, and the columns that its fields stand for. It is stored.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
@@ -32,18 +33,18 @@ pub struct KeyForm {
     /// The registry's id of an Avro schema. A JSON schema has none.
     pub id: Option<u32>,
     /// One for each field, or none if the form was found in the topic.
-    columns: Vec<KeyColumn>,
+    pub(crate) columns: Vec<KeyColumn>,
     /// Whether the keys are JSON without their schema.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_bare: bool,
+    pub(crate) is_bare: bool,
     #[serde(default, skip_serializing_if = "KeyLayout::is_struct")]
-    layout: KeyLayout,
+    pub(crate) layout: KeyLayout,
 }
 
 /// The way in which a key holds its columns.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum KeyLayout {
+pub(crate) enum KeyLayout {
     /// A table's key has one field for each column.
     #[default]
     Struct,
@@ -69,7 +70,7 @@ impl KeyLayout {
 /// A column of a key when it was last seen.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
-struct KeyColumn {
+pub(crate) struct KeyColumn {
     name: String,
     /// The table's OID and the column's number.
     address: Option<(u32, i16)>,
@@ -79,7 +80,7 @@ struct KeyColumn {
     first_type: Option<ColumnType>,
     /// The length to which Debezium or an earlier release cut the hash in an outbox record's key.
     #[serde(skip_serializing_if = "Option::is_none")]
-    hash_digits: Option<usize>,
+    pub(crate) hash_digits: Option<usize>,
 }
 
 impl KeyForm {

@@ -9,9 +9,9 @@ use super::RecordPart;
 use crate::names::field_name;
 use crate::parse::json::{JsonKind, JsonNode};
 use crate::schema::{ConnectSchema, ConnectType, RecordFrame};
+use crate::settings::{EventFormat, EventSettings};
 use crate::writer::ValuePresence::Optional;
 use crate::writer::ValueWriter;
-use crate::{EventFormat, EventSettings};
 
 /// The most values that a record may have, including the nulls that fill its structs.
 const VALUES_MAX: usize = 1_000_000;

@@ -1,10 +1,10 @@
 //! The outbox record of a logical message, whose content is a JSON object in place of a row.
 
 use super::expansion::{encode_text, expand_json};
-use super::{OutboxPayload, OutboxRecord, RecordPart};
-use crate::EventSettings;
+use super::{OutboxRecord, RecordPart};
 use crate::key::form::scalar::OutboxKey;
 use crate::parse::json::{JsonKind, JsonNode};
+use crate::settings::{EventSettings, OutboxPayload};
 
 /// A content that is no JSON object gives a record without a route, with the content as its value.
 pub fn route_message(content: &[u8], settings: &EventSettings) -> OutboxRecord {

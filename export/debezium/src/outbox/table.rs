@@ -6,18 +6,21 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, Table, Value};
 
 use super::expansion::expand_json;
-use super::{OutboxPayload, OutboxRecord, RecordPart, remove_length, remove_quotes};
+use super::{OutboxRecord, RecordPart};
+use crate::change::{EncodeError, RowChange};
 use crate::convert::{ScratchBuffers, write_value};
 use crate::field_type::FieldType;
 use crate::key::form::scalar::{OutboxKey, ScalarKey};
+use crate::key::form::{KeyForm, KeyLoss};
 use crate::mask::RowMasker;
 use crate::parse::copy::convert_line;
 use crate::parse::json::{JsonKind, JsonNode};
-use crate::row::{FieldEncoder, RowPart};
-use crate::schema::{ConnectType, RecordFrame};
+use crate::refusal;
+use crate::row::FieldEncoder;
+use crate::schema::{ConnectType, RecordFrame, remove_length};
+use crate::settings::{BinaryMode, EventSettings, OutboxPayload};
 use crate::table::read_row;
-use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{BinaryMode, EncodeError, EventSettings, KeyForm, KeyLoss, RowChange, refusal};
+use crate::writer::{RowPart, ValuePresence, ValueSyntax, ValueWriter, remove_quotes};
 
 /// Encodes the rows of one definition of an outbox table.
 #[derive(Debug)]

@@ -9,7 +9,8 @@ use super::{
     Edit, NEW_OID, OID, TestExport, add_column, build_inventory, build_member, name_table,
     parse_pattern,
 };
-use crate::listing::{InventoryQueue, follow_inventory, has_followed, is_skipped_work_table};
+use crate::config::is_skipped_work_table;
+use crate::listing::{InventoryQueue, follow_inventory, has_followed};
 use crate::state::TableListing;
 
 fn rewrite_column(member: &mut Member, index: usize) {

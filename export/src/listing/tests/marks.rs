@@ -5,9 +5,11 @@ use walbraid_schemas::Lsn;
 use super::Decision::{Mark, Nothing, Rows, RowsAndMark};
 use super::{TestExport, name_table};
 use crate::listing::hold::mark_after_events;
-use crate::listing::{hold_tables, mark_new_key, mark_table, release_tables, reset_state};
+use crate::listing::{
+    follow_requests, hold_tables, mark_new_key, mark_table, release_tables, reset_state,
+};
 use crate::state::MarkKind::{NewKey, Other};
-use crate::state::{CopyState, ExportRequest, TableListing, follow_requests};
+use crate::state::{CopyState, ExportRequest, TableListing};
 use crate::table_topics::routed::follow_routed_shape;
 
 #[test]

@@ -6,23 +6,24 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, Table, Value};
 
 use super::{FormEncoder, KeyForm, KeyLayout, KeyLoss, TableKey, name_json_type};
+use crate::compatibility::FieldChanges;
 use crate::convert::{ScratchBuffers, write_value};
 use crate::field_type::FieldType;
-use crate::outbox::{remove_length, remove_quotes};
 use crate::parse::ValueProblem;
 use crate::parse::json::{JsonKind, JsonNode};
-use crate::row::{RowEncoder, RowPart};
-use crate::schema::{ConnectType, FrameKind, RecordFrame};
-use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{BinaryMode, EventSettings, FieldChanges, MaskKind, refusal};
+use crate::refusal;
+use crate::row::RowEncoder;
+use crate::schema::{ConnectType, FrameKind, RecordFrame, remove_length};
+use crate::settings::{BinaryMode, EventSettings, MaskKind};
+use crate::writer::{RowPart, ValuePresence, ValueSyntax, ValueWriter, remove_quotes};
 
 /// The key's column in one definition of an outbox table.
 #[derive(Debug)]
 pub(crate) struct ScalarKey {
     pub(crate) table: Table,
     index: usize,
-    pub(super) key: TableKey,
-    pub(super) is_hashed: bool,
+    key: TableKey,
+    pub(crate) is_hashed: bool,
 }
 
 /// The value of one record's key.
@@ -42,12 +43,12 @@ enum OwnedValue {
 
 /// Writes the keys of one column that one form holds.
 #[derive(Debug)]
-pub(super) struct ScalarEncoder {
+pub(crate) struct ScalarEncoder {
     encoder: FormEncoder,
     is_raw: bool,
     /// Whether the schema is required bytes.
     is_bytes: bool,
-    pub(super) hash_digits: Option<usize>,
+    pub(crate) hash_digits: Option<usize>,
 }
 
 impl KeyForm {
@@ -89,7 +90,7 @@ impl OutboxKey {
         })
     }
 
-    pub(super) fn read_value(&self) -> Value<'_> {
+    pub(crate) fn read_value(&self) -> Value<'_> {
         match &self.value {
             OwnedValue::Text(text) => Value::Text(text),
             OwnedValue::Bytes(bytes) => Value::Bytes(bytes),
@@ -146,7 +147,7 @@ impl ScalarKey {
     }
 
     /// The form for the keys that the `earlier` ones cannot hold.
-    pub(super) fn create_form(&self, earlier: &[KeyForm]) -> KeyForm {
+    pub(crate) fn create_form(&self, earlier: &[KeyForm]) -> KeyForm {
         let mut form = self.key.create_form(&[], &FieldChanges::default());
         let avro = earlier.iter().filter(|one| one.id.is_some());
         let mut fields = avro.flat_map(KeyForm::parse_fields);
@@ -160,7 +161,7 @@ impl ScalarKey {
     }
 
     /// Returns `None` if the form holds no key of this column. It notes the column in the form.
-    pub(super) fn build_encoder(&self, form: &mut KeyForm) -> Option<ScalarEncoder> {
+    pub(crate) fn build_encoder(&self, form: &mut KeyForm) -> Option<ScalarEncoder> {
         let encoder = self.key.build_encoder(form, &mut None)?;
         let field = form.parse_fields().pop()?;
         Some(ScalarEncoder {
@@ -172,7 +173,7 @@ impl ScalarKey {
     }
 
     /// The bytes of a key in the first form that holds it.
-    pub(super) fn write_key(
+    pub(crate) fn write_key(
         &self,
         forms: &[ScalarEncoder],
         value: Value<'_>,
@@ -186,7 +187,7 @@ impl ScalarKey {
     }
 
     /// The error for a value that the column's own form cannot hold.
-    pub(super) fn refuse_value(&self, value: Value<'_>) -> Stop {
+    pub(crate) fn refuse_value(&self, value: Value<'_>) -> Stop {
         let mut writer = ValueWriter {
             syntax: ValueSyntax::Json,
             out: &mut Vec::new(),
@@ -201,7 +202,7 @@ impl ScalarKey {
 }
 
 impl ScalarEncoder {
-    pub(super) fn write_key(
+    pub(crate) fn write_key(
         &self,
         value: Value<'_>,
         scratch: &mut ScratchBuffers,

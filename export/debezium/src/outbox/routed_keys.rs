@@ -11,10 +11,11 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Carrier, Column, Identity, Stop, Table, Value};
 
-use super::scalar::{OutboxKey, ScalarEncoder, ScalarKey};
-use super::{KeyForm, KeyLayout};
+use super::{OutboxRecord, RecordPart};
 use crate::convert::ScratchBuffers;
-use crate::{EventSettings, OutboxRecord, RecordPart};
+use crate::key::form::scalar::{OutboxKey, ScalarEncoder, ScalarKey};
+use crate::key::form::{KeyForm, KeyLayout};
+use crate::settings::EventSettings;
 
 /// The encoders of a topic are forgotten when it has had this many definitions of tables.
 const DEFINITIONS_MAX: usize = 10_000;

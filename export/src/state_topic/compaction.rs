@@ -13,9 +13,9 @@ use walbraid_kafka::topic::TopicSpec;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::{REQUEST_TIMEOUT, TopicAdmin};
+use super::accepts_keyless_record;
 use crate::config::ExportConfig;
-use crate::state_topic::accepts_keyless_record;
+use crate::topics::{REQUEST_TIMEOUT, TopicAdmin};
 
 const SETTINGS_POLL: Duration = Duration::from_millis(100);
 

@@ -1,9 +1,9 @@
 //! Maps `date`, `time` and `timestamp` under each of Debezium's precision modes.
 
-use crate::TimeMode;
-use crate::field_type::{FieldType, TypeMapping};
+use super::{FieldType, TypeMapping};
 use crate::parse::ValueProblem;
 use crate::schema::ConnectType::{Int32, Int64, String};
+use crate::settings::TimeMode;
 
 /// The unit of a number that stands for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
