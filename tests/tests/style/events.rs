@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use walbraid_tests::trouble;
 
 use crate::messages::product_sources;
-use crate::text::{check, texts};
+use crate::text::{check, require_paths, texts};
+
+const TROUBLE_FILE: &str = "tests/src/trouble.rs";
+const STYLE_FOLDER: &str = "tests/tests/style/";
 
 /// The text between each `opening` and the next quote.
 fn quoted_after<'a>(text: &'a str, opening: &'a str) -> impl Iterator<Item = &'a str> {
@@ -15,6 +18,7 @@ fn quoted_after<'a>(text: &'a str, opening: &'a str) -> impl Iterator<Item = &'a
 
 #[test]
 fn tests_match_only_events_that_the_product_logs() {
+    require_paths([TROUBLE_FILE, STYLE_FOLDER]);
     let sources = product_sources();
     let names = sources
         .iter()
@@ -22,7 +26,7 @@ fn tests_match_only_events_that_the_product_logs() {
     let logged = BTreeSet::from_iter(names);
     let mut used = Vec::new();
     for name in trouble::ALL.iter().flat_map(trouble::Trouble::events) {
-        used.push(("tests/src/trouble.rs", name));
+        used.push((TROUBLE_FILE, name));
     }
     let texts = texts();
     for (path, text) in &texts {
@@ -30,7 +34,7 @@ fn tests_match_only_events_that_the_product_logs() {
             used.extend(quoted_after(text, "event(\"").map(|name| (path.as_str(), name)));
         }
     }
-    used.retain(|(path, _)| !path.starts_with("tests/tests/style/"));
+    used.retain(|(path, _)| !path.starts_with(STYLE_FOLDER));
     assert!(used.iter().any(|(_, name)| *name == "lane_taken"));
     let unknown = used.iter().filter(|(_, name)| !logged.contains(name));
     let findings = Vec::from_iter(unknown.map(|(path, name)| format!("{path}: {name}")));

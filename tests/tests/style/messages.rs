@@ -5,7 +5,7 @@ use std::process::Command;
 
 use walbraid_tests::workspace::{root, walbraid};
 
-use crate::text::{check, texts};
+use crate::text::{check, require_paths, texts};
 
 /// The words that follow `walbraid help` up to the closing quote, wherever `text` has them.
 fn help_arguments(text: &str) -> Vec<String> {
@@ -44,18 +44,19 @@ fn help(arguments: &str) -> Option<String> {
 
 #[test]
 fn messages_name_no_path_in_the_checkout() {
+    const PATHS: [&str; 4] = ["docs/", "compose/", "bin/demo", "bin/stack"];
+    const EMBEDS_PAGES: &str = "cli/src/command/manual/page.rs";
+    require_paths(PATHS.into_iter().chain([EMBEDS_PAGES]));
     let is_path = |line: &&str| {
         let names_page = line
             .split(".md")
             .skip(1)
             .any(|rest| !rest.starts_with(|one: char| one.is_alphanumeric() || one == '_'));
-        let paths = ["docs/", "compose/", "bin/demo", "bin/stack"];
-        names_page || paths.iter().any(|path| line.contains(path))
+        names_page || PATHS.iter().any(|path| line.contains(path))
     };
     let mut findings = Vec::new();
     for (path, text) in product_sources() {
-        // It embeds the pages.
-        if path != "cli/src/command/manual/page.rs" {
+        if path != EMBEDS_PAGES {
             let lines = text.lines().filter(is_path);
             findings.extend(lines.map(|line| format!("{path}: {line}")));
         }

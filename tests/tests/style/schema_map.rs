@@ -1,7 +1,9 @@
 //! The consumer and the commands read the publisher's names only where they translate them.
 
 use crate::messages::product_sources;
-use crate::text::check;
+use crate::text::{check, require_paths};
+
+const CHECKED: [&str; 2] = ["admin/", "consumer/"];
 
 /// The released functions that return the publisher's names without the type `OnPublisher`, each
 /// with the files that wrap its result or need those names.
@@ -38,11 +40,13 @@ const UNTYPED_ENTRIES: [(&str, &[&str]); 6] = [
 
 #[test]
 fn untranslated_names_enter_only_at_the_listed_places() {
+    require_paths(CHECKED);
     let sources = product_sources();
     let mut findings = Vec::new();
     for (entry, allowed) in UNTYPED_ENTRIES {
+        require_paths(allowed);
         for (path, text) in &sources {
-            let maps_names = path.starts_with("admin/") || path.starts_with("consumer/");
+            let maps_names = CHECKED.iter().any(|folder| path.starts_with(folder));
             if maps_names && text.contains(entry) != allowed.contains(&path.as_str()) {
                 findings.push(format!("{path}: {entry}"));
             }

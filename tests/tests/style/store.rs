@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::messages::product_sources;
-use crate::text::check;
+use crate::text::{check, require_paths};
 
 const OWNER: &str = "consumer/subscriber/";
 
@@ -39,6 +39,7 @@ fn find_uses(text: &str) -> Vec<String> {
 
 #[test]
 fn other_crates_leave_the_tables_to_the_store() {
+    require_paths(EXCEPTIONS.iter().chain([&OWNER]));
     let (own, others): (Vec<_>, Vec<_>) =
         (product_sources().into_iter()).partition(|(path, _)| path.starts_with(OWNER));
     let creations = ["CREATE TABLE", "IF NOT EXISTS", "CREATE VIEW"];

@@ -96,6 +96,28 @@ pub(crate) fn check(what: &str, findings: &[String]) {
     assert!(findings.is_empty(), "{what}:\n{}", findings.join("\n"));
 }
 
+/// Fails unless each path from the root is a folder with files, a file, or a module's file without
+/// `.rs`. Call it for every path that a test lists, because a stale one can switch a check off.
+pub(crate) fn require_paths(paths: impl IntoIterator<Item = impl AsRef<str>>) {
+    let files = files();
+    let mut findings = Vec::from_iter(paths.into_iter().map(|path| path.as_ref().to_owned()));
+    findings.retain(|path| {
+        let listed = root().join(path);
+        let module = root().join(format!("{path}.rs"));
+        !files.contains(&module) && !files.iter().any(|file| file.starts_with(&listed))
+    });
+    check("listed paths that do not exist", &findings);
+}
+
+#[test]
+fn a_stale_path_is_found() {
+    require_paths(["admin/", "admin/src/lib", "admin/src/lib.rs"]);
+    for path in ["adm", "admin/src/lib/", "admin/src/gone.rs"] {
+        let outcome = std::panic::catch_unwind(|| require_paths([path]));
+        assert!(outcome.is_err(), "{path}");
+    }
+}
+
 #[test]
 fn files_are_short() {
     let long = |(path, text): &(String, String)| {
@@ -207,6 +229,8 @@ fn words_that_have_no_place() {
 #[test]
 fn tests_wait_for_conditions() {
     const POLL_MS_MAX: u64 = 50;
+    const THIS_FILE: &str = "tests/tests/style/text.rs";
+    require_paths([THIS_FILE]);
     let is_test = |path: &str| path.contains("/tests/") || path.starts_with("tests/");
     let is_long = |line: &str| {
         let pause = line
@@ -224,7 +248,7 @@ fn tests_wait_for_conditions() {
     let mut findings = Vec::new();
     for (path, text) in rust().iter().filter(|(path, _)| is_test(path)) {
         for (number, line) in text.lines().enumerate() {
-            if is_long(line) && !path.ends_with("style/text.rs") {
+            if is_long(line) && path != THIS_FILE {
                 findings.push(format!("{path}:{}", number + 1));
             }
         }

@@ -5,10 +5,24 @@
 
 use std::collections::BTreeMap;
 
-use crate::text::{check, rust};
+use walbraid_tests::workspace::root;
+
+use crate::text::{check, require_paths, rust};
 
 /// Each module whose children are layered, and its layers from the bottom.
 const LAYERS: &[(&str, &str)] = &[
+    (
+        "schemas/src",
+        "backoff extensions fingerprint frame incarnation lsn mark_cause metric_set pattern \
+         quote recent registry sequences snapshot_settings sql_names varint < datum names \
+         notice < finding lanes login stop_text table < envelope schema_map value < chain \
+         headers inventory schema_copy text < ddl merge row snapshot < fragments",
+    ),
+    (
+        "catalog/src",
+        "mentions name object < constants difference query spelling translation < plan \
+         < builder column_order deferred owners < command scope < creation piece",
+    ),
     (
         "wire/src",
         "error < options < net < protocol < session < sql replication",
@@ -42,6 +56,19 @@ const LAYERS: &[(&str, &str)] = &[
         "worker < table_sync < ddl < intake < lane < pipeline",
     ),
     (
+        "export/debezium/src",
+        "change settings < names writer < float_text parse schema < compatibility field_type \
+         refusal < convert default envelope placeholder < buffer mask < row transaction < key \
+         message < table < outbox",
+    ),
+    (
+        "export/src",
+        "clock config metrics read_back < exposure letter_case state topics < context listing \
+         prepared producer < registry_watch state_topic table_topics < encoders handover \
+         < routing < event_output < writer < links < copies < replay < session < takeover \
+         < admin pipeline",
+    ),
+    (
         "admin/src",
         "text < config < operator < servers < stream < schema < command",
     ),
@@ -73,7 +100,7 @@ const LAYERS: &[(&str, &str)] = &[
 
 /// Splits source code into words and single punctuation marks, without comments and unit tests.
 fn tokens(source: &str) -> Vec<&str> {
-    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let code = source.split("\nmod tests {").next().unwrap();
     let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     let mut tokens = Vec::new();
     for mut rest in code.lines().map(str::trim) {
@@ -159,15 +186,25 @@ fn violations((parent, layers): (&str, &str), file: &str, source: &str) -> Vec<S
 fn folders_import_only_from_lower_layers() {
     let (files, mut findings) = (rust(), Vec::new());
     for &layers in LAYERS {
-        assert!(
-            files.iter().any(|(file, _)| file.starts_with(layers.0)),
-            "{layers:?}"
-        );
+        let names = layers.1.split_whitespace().filter(|name| *name != "<");
+        require_paths(names.map(|name| format!("{}/{name}", layers.0)));
         for (file, source) in &files {
             findings.extend(violations(layers, file, source));
         }
     }
     check("imports that go up or sideways", &findings);
+}
+
+#[test]
+fn every_crate_of_the_product_has_layers() {
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let rest = manifest.split_once("\nmembers = [").unwrap().1;
+    let list = rest.split_once(']').unwrap().0;
+    let members = Vec::from_iter(list.split('"').skip(1).step_by(2));
+    assert!(members.contains(&"admin"), "{members:?}");
+    let mut findings = Vec::from_iter(members.iter().map(|member| format!("{member}/src")));
+    findings.retain(|folder| folder != "tests/src" && LAYERS.iter().all(|one| one.0 != folder));
+    check("crates without an entry in LAYERS", &findings);
 }
 
 #[test]
