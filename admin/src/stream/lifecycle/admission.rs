@@ -132,12 +132,15 @@ fn judge_prepared(
     command: StreamCommand,
 ) -> CommandAdmission {
     let is_needed = switch.is_some_and(|switch| !switch.is_dormant());
+    let unless_ready = |refusal| if is_ready { Proceed } else { refusal };
     match command {
         Setup | Teardown { .. } if is_needed => CONTRADICTS,
         Switch if is_needed && is_ready => CONTRADICTS,
-        _ if is_ready => Proceed,
-        Setup | SetupForClone | ApplySchema => CONTRADICTS,
-        _ => judge_before_setup(command),
+        Teardown { .. } | Diagnose => Proceed,
+        Setup | SetupForClone | ApplySchema => unless_ready(CONTRADICTS),
+        Resync { .. } | Skip | Repair | Cutover { .. } | Switch => unless_ready(LACKS_STREAM),
+        Promote { .. } | Wait | Inspect | Status => unless_ready(LACKS_STREAM),
+        Produce | Consume | Run => unless_ready(LACKS_STREAM),
     }
 }
 

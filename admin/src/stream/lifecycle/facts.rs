@@ -11,9 +11,8 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use walbraid_producer::source::slot;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::store::ended_streams;
-use walbraid_subscriber::store::schema;
 use walbraid_subscriber::store::streams::{self, StreamEnd};
+use walbraid_subscriber::store::{ended_streams, schema};
 
 use super::admission::StreamCommand;
 use super::phase::{StoredStream, StreamEnding, StreamFact, StreamFacts, StreamPhase};
@@ -23,7 +22,9 @@ use crate::config::draft::reverse_name;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::refusal::PATIENCE;
 use crate::servers::subscriber::unknown_stream;
+use crate::servers::write_gate::departure::DepartureMark;
 use crate::servers::write_gate::read_closure;
+use crate::stream::export::read_seal;
 use crate::stream::pending_clone::{AwaitedClone, has_cloned_rows};
 
 const APPLICATION: &str = "walbraid";
@@ -69,6 +70,35 @@ impl<'a> PhaseInquiry<'a> {
     /// Reads the phase. `subscriber` is the caller's session, or the reason why it has none.
     pub(crate) async fn read(&self, subscriber: Result<&Session, &Stop>) -> StreamPhase {
         StreamPhase::decide(Box::pin(self.read_facts(subscriber)).await)
+    }
+
+    /// Whether a cutover has ended the stream, for a producer. Its host may not reach the
+    /// subscriber, and an export may have none. The publisher and the export's seal then decide.
+    pub(super) async fn has_stream_ended(&self) -> Result<bool, Stop> {
+        if self.config.sides.subscriber {
+            let phase = self.connect_and_read().await;
+            if !matches!(phase, StreamPhase::Unknown(..)) {
+                return Ok(phase.finishes(StreamCommand::Run));
+            }
+        }
+        let publisher = self.connect_publisher().await?;
+        let is_closed = self.is_closed_by_switch(publisher).await?;
+        let mark = DepartureMark::read(publisher).await?;
+        if is_closed || mark.is_some_and(|mark| mark.stream == self.config.stream) {
+            return Ok(true);
+        }
+        let reverse = reverse_name(&self.config.stream);
+        let file = streams::read_reversal_file(publisher, &reverse).await?;
+        let is_reversed = file.is_some()
+            && !streams::is_prepared_reversal(publisher, &reverse).await?
+            && streams::read_end(publisher, &reverse).await?.is_none();
+        Ok(is_reversed || read_seal(self.config).await?.is_some())
+    }
+
+    /// Whether this stream's switch keeps the publisher closed to writes.
+    async fn is_closed_by_switch(&self, publisher: &Session) -> Result<bool, Stop> {
+        let closure = read_closure(publisher).await?;
+        Ok(closure.is_some_and(|closure| closure.stream == self.config.stream))
     }
 
     async fn read_facts(&self, subscriber: Result<&Session, &Stop>) -> StreamFacts {
@@ -188,8 +218,7 @@ impl<'a> PhaseInquiry<'a> {
         let publisher = self.connect_publisher().await?;
         let stream = &self.config.stream;
         let reverse = reverse_name(stream);
-        let closure = read_closure(publisher).await?;
-        let is_closed = closure.is_some_and(|closure| closure.stream == *stream);
+        let is_closed = self.is_closed_by_switch(publisher).await?;
         if matches!(facts.stream, StreamFact::Absent) {
             // A clone inherits the record of an earlier move to its publisher.
             if facts.ending.is_some() && ended_streams::is_readable(publisher).await? {
