@@ -276,7 +276,8 @@ impl<'a> TableTopics<'a> {
     }
 }
 
-fn create_reader(config: &ExportConfig) -> Result<Client<Probe>, Failure> {
+/// A client that fetches little, for reading a few records of the table topics.
+pub(crate) fn create_reader(config: &ExportConfig) -> Result<Client<Probe>, Failure> {
     let mut settings = config.configure_reading();
     client::limit_fetch(&mut settings, 64 << 10);
     settings

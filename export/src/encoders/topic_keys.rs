@@ -11,7 +11,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaError;
 use tokio_util::sync::CancellationToken;
 use walbraid_debezium::KeyForm;
-use walbraid_kafka::client::{self, Client, LastError, Probe};
+use walbraid_kafka::client::{Client, Probe};
 use walbraid_kafka::error::classify_call;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION, watermarks};
@@ -19,6 +19,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::frame;
 
 use crate::config::ExportConfig;
+use crate::table_topics::create_reader;
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
 
 /// The end of a partition is read from this many offsets before it. Markers and aborted records
@@ -91,16 +92,7 @@ impl TopicKeyReader {
     ) -> Result<Vec<TimedKey>, Failure> {
         let client = match &self.client {
             Some(client) => client,
-            None => {
-                let mut settings = config.configure_reading();
-                client::limit_fetch(&mut settings, 64 << 10);
-                settings
-                    .set("queued.max.messages.kbytes", "256")
-                    .set("fetch.queue.backoff.ms", "5")
-                    .set("fetch.wait.max.ms", "5");
-                let client = client::create::<_, Probe>(&settings, LastError::default())?;
-                self.client.insert(client.into())
-            }
+            None => self.client.insert(create_reader(config)?),
         };
         let reader = RangeReader::new(Arc::clone(client), topic, 6 * REQUEST_TIMEOUT);
         let cancel = CancellationToken::new();
