@@ -34,14 +34,10 @@ use crate::log::topic::Topic;
 use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::retry::{self, RetryLog};
 use crate::snapshot::TableCopier;
-use crate::source::ddl;
 use crate::source::failover::monitor::watch_protection;
-use crate::source::message;
-use crate::source::publication;
-use crate::source::slot;
 use crate::source::slot_reader::CatchUpPolicy;
-use crate::source::standby;
 use crate::source::two_phase::{SettledClaim, TwoPhaseDecoding};
+use crate::source::{ddl, message, publication, slot, standby};
 use crate::stream::run::{
     ClaimEnd, DdlState, LoopConfig, ReplicationLoop, ReplicationLoopStart, RoutingState,
     SchemaState, SeenTableNames,

@@ -33,13 +33,11 @@ use walbraid_subscriber::store::schema_maps;
 
 use crate::config::Config;
 use crate::schema::ddl::pending::PendingProbe;
-use crate::servers::extensions;
 use crate::servers::publisher::relations::gaps::{self, RowGap};
-use crate::servers::session;
 use crate::servers::startup::{refusal, resume, same_database};
-use crate::servers::stream_slot;
 use crate::servers::subscriber::{self, SetUp};
 use crate::servers::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};
+use crate::servers::{extensions, session, stream_slot};
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::text::warnings::{unchecked, warn_of};
 

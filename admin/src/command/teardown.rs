@@ -44,11 +44,10 @@ use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::{TeardownArgs, TeardownCause};
 use crate::servers::extensions::jobs;
-use crate::servers::published;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::refusal::PATIENCE;
 use crate::servers::subscriber::{location, unknown_stream};
-use crate::servers::write_watch;
+use crate::servers::{published, write_watch};
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::stream::stream_state::StreamState;
 

@@ -13,16 +13,10 @@ use crate::admin::setup::reach_registry;
 use crate::config::Config;
 use crate::error;
 use crate::finding as released;
-use crate::log::distance;
-use crate::log::reader;
-use crate::log::topic;
-use crate::source::connect;
+use crate::log::{distance, reader, topic};
 use crate::source::facts::{self, Facts};
-use crate::source::failover;
-use crate::source::publication;
-use crate::source::slot;
 use crate::source::standby_server::{SlotSession, explain_misplaced_slot, standby_findings};
-use crate::source::two_phase;
+use crate::source::{connect, failover, publication, slot, two_phase};
 use crate::stream::spool;
 
 /// Looks at the publisher, Kafka and the registry.

@@ -10,12 +10,11 @@ use walbraid_schemas::{Envelope, Incarnation, Lsn, Stop, StopKind};
 use crate::config::{Config, Options, RegistryOptions};
 use crate::error::{self, ProducerFailure};
 use crate::hints::BEGIN_ANEW;
-use crate::log::properties;
 use crate::log::publish::KafkaWriter;
 use crate::log::reader::{Found, LaneReader};
 use crate::log::record::{self, StreamIdentity, WriterConfig};
 use crate::log::registry::SchemaRegistry;
-use crate::log::topic;
+use crate::log::{properties, topic};
 
 /// Records among which the first of a lane is looked for; what others wrote may stand before it.
 const FIRST_RECORDS: i64 = 100;

@@ -30,23 +30,20 @@ use walbraid_wire::{Error, Sql, SqlState};
 use crate::claim::ownership::PgoutputOptions;
 use crate::config::Config;
 use crate::error::{self, ProducerFailure};
-use crate::hints;
 use crate::log::last_claim;
 use crate::log::reader::LaneReader;
 use crate::metrics::{ProducerMetrics, RetryCause};
-use crate::retry;
 use crate::source::connect::{self, PublisherTimelines, ServerInstance, sql, timelines};
 use crate::source::facts::{self, Facts};
-use crate::source::failover;
 use crate::source::feedback::FeedbackSender;
-use crate::source::message;
-use crate::source::publication;
 use crate::source::slot::{self, Slot};
 use crate::source::slot_reader::{ReaderContext, SlotReader};
 use crate::source::standby_server::timeline_guard::TimelineGuard;
 use crate::source::standby_server::{SlotSession, explain_misplaced_slot};
 use crate::source::two_phase::{self, TwoPhaseDecoding};
 use crate::source::walsender::WalsenderConnection;
+use crate::source::{failover, message, publication};
+use crate::{hints, retry};
 
 const SLOT_POLL_MAX_MS: u64 = 1_000;
 /// From how much WAL on a slot counts as far behind: it takes seconds to decode, more than one more

@@ -25,14 +25,12 @@ use crate::config::{Config, Options};
 use crate::error::{self, ProducerFailure};
 use crate::log::claim_copy::ClaimCopy;
 use crate::log::last_claim::{self, PreviousClaim};
-use crate::log::notice;
-use crate::log::properties;
 use crate::log::publish::KafkaWriter;
 use crate::log::reader::LaneReader;
 use crate::log::record::{self, OpenedLane, StreamIdentity, WriterConfig};
 use crate::log::registry::SchemaRegistry;
-use crate::log::survey;
 use crate::log::topic::{self, Topic};
+use crate::log::{notice, properties, survey};
 use crate::metrics::{ProducerMetrics, ProducerState};
 
 /// What is in order before the slot is taken.

@@ -11,12 +11,10 @@
 
 use tokio_postgres::Client;
 use walbraid_decode::Streaming;
-use walbraid_schemas::quote;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 use walbraid_wire::Error;
 
-use crate::config;
-use crate::error;
+use crate::{config, error};
 
 /// Session settings of the walsender.
 pub const PINNED_SETTINGS: &[(&str, &str)] = &[

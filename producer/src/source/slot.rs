@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 use tokio_postgres::Client;
 use tokio_postgres::types::{PgLsn, Type};
-use walbraid_schemas::Lsn;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::replication::{CreatedSlot, SlotOptions, Snapshot};
 use walbraid_wire::{ConnectOptions, Connection, Error, SqlState};
 

@@ -21,9 +21,8 @@ use crate::config::Publisher;
 use crate::error::ProducerFailure;
 use crate::hints::BEGIN_ANEW;
 use crate::metrics::RetryCause;
-use crate::source::connect;
 use crate::source::facts::{self, Facts};
-use crate::source::slot;
+use crate::source::{connect, slot};
 
 /// The function on the primary that lets a standby create a slot without a delay.
 pub const LOG_SNAPSHOT_FUNCTION: &str = "pg_catalog.pg_log_standby_snapshot()";

@@ -6,10 +6,9 @@ use walbraid_schemas::quote::literal;
 use super::request::SqlRequest;
 use crate::config::{Config, KeylessTables};
 use crate::servers::extensions::unsupported;
-use crate::servers::publisher::capture;
 use crate::servers::publisher::identity_changes::SCHEMA_CHANGES;
-use crate::servers::publisher::keyless;
 use crate::servers::publisher::whole_rows::{WholeRowRule, publish_generated_columns};
+use crate::servers::publisher::{capture, keyless};
 use crate::servers::script::{PIN_SEARCH_PATH, do_block, locks, mark_fixed_part, text_array};
 
 const LATER_TABLES: &str = "RAISE WARNING 'UPDATE and DELETE will fail on a table that is created \

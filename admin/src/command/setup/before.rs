@@ -19,10 +19,9 @@ use crate::servers::publisher::relations::fate::GapCause;
 use crate::servers::publisher::relations::gaps::RowGap;
 use crate::servers::session::Session;
 use crate::servers::startup::same_database;
-use crate::servers::stream_slot;
-use crate::servers::subscriber;
 use crate::servers::subscriber::fan_out::JoinableStream;
 use crate::servers::subscriber::{locale, unknown_stream};
+use crate::servers::{stream_slot, subscriber};
 use crate::stream::recovery::emptying::advise_reuse;
 
 impl SetupRun<'_> {

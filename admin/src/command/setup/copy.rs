@@ -27,8 +27,7 @@ use crate::operator::shell::ShellProcess;
 use crate::operator::signals::Interrupts;
 use crate::servers::copies::copied;
 use crate::servers::published::list_tables;
-use crate::servers::session;
-use crate::servers::stream_slot;
+use crate::servers::{session, stream_slot};
 
 /// How long the publisher may take to drop the slot of a copy that failed.
 const DROP_TIMEOUT_MS: u64 = 15_000;

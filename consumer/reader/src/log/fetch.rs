@@ -37,10 +37,9 @@ use crate::error::Failure;
 use crate::error::known_stops::KnownStops;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::{self, StreamRecordFilter};
-use crate::log::locate;
 use crate::log::record::{FetchedBatch, FetchedRecord};
 use crate::log::seek::Start;
-use crate::log::topic;
+use crate::log::{locate, topic};
 
 /// Records handed over at once, at most.
 const BATCH_RECORDS_MAX: usize = 512;

@@ -9,8 +9,7 @@ use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName, Ta
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
-use crate::source::connect;
-use crate::source::ddl;
+use crate::source::{connect, ddl};
 
 /// The command that wrote a catalog row. Later commands compare greater.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
