@@ -1,4 +1,4 @@
-//! The consumer's main loop: it checks its prerequisites, joins the group and applies its lanes.
+//! The consumer's entry point: it checks its prerequisites, joins the group and starts its lanes.
 //!
 //! The group assigns partitions, from which the member plans its bundles of lanes. Each bundle is a
 //! task that is owned and awaited here. One that fails ends the process, after the others have

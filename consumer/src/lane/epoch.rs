@@ -306,7 +306,7 @@ impl Epoch<'_> {
             }
             Some(event) = self.events.recv() => EpochWakeup::Event(event),
             () = self.peers.advanced() => EpochWakeup::Event(Event::Tick),
-            joined = self.pool.joined() => EpochWakeup::Joined(joined),
+            joined = self.pool.await_new_worker() => EpochWakeup::Joined(joined),
             resolved = self.reader.next() => EpochWakeup::Resolved(resolved),
             () = tokio::time::sleep(Duration::from_millis(pause)) => EpochWakeup::Time,
         }
@@ -317,7 +317,7 @@ impl Epoch<'_> {
         match joined {
             Ok(worker) => self.step(Event::Joined { worker }),
             Err(failure) => {
-                self.pool.refused(failure);
+                self.pool.log_refusal(failure);
                 self.step(Event::Refused);
             }
         }
@@ -481,7 +481,7 @@ impl Epoch<'_> {
     }
 
     fn act(&mut self, action: Action) {
-        let action = match PoolMessage::order_of(action) {
+        let action = match PoolMessage::convert_action(action) {
             Ok((worker, order)) => return self.pool.order(worker, order),
             Err(action) => action,
         };
@@ -490,7 +490,7 @@ impl Epoch<'_> {
             | Action::Extend { .. }
             | Action::Commit { .. }
             | Action::Abandon { .. } => unreachable!("these are orders"),
-            Action::AskBlocked => self.pool.ask_blocked(),
+            Action::AskBlocked => self.pool.query_lock_waits(),
             Action::ReadOldValues { read, table, keys } => {
                 self.pool.read_old_values(read, table, keys);
             }
@@ -530,9 +530,9 @@ impl Epoch<'_> {
 
     /// How the epoch ends whose session was lost, for the reason it was lost for.
     fn session_lost(&self, otherwise: &str) -> EpochEnd {
-        match self.loss.judge(otherwise) {
-            SessionError::Session(reason) => EpochEnd::SessionLost(reason),
-            SessionError::Broken(stop) => EpochEnd::Stopped(stop),
+        match self.loss.take_error(otherwise) {
+            SessionError::Lost(reason) => EpochEnd::SessionLost(reason),
+            SessionError::Internal(stop) => EpochEnd::Stopped(stop),
         }
     }
 }

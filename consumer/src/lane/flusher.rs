@@ -111,7 +111,7 @@ impl Flusher {
     /// Works until the lane's run ends, then once more; or until the session is lost.
     pub(super) async fn run(mut self) {
         if let Err(failure) = self.work().await {
-            self.loss.tell(failure);
+            self.loss.record(failure);
             let _ = self.events.send(Event::SessionLost {
                 worker: WorkerId(0),
             });

@@ -67,7 +67,7 @@ pub(crate) enum PoolMessage {
 
 impl PoolMessage {
     /// Converts an action to a worker's ID and order. Returns any other action unchanged in `Err`.
-    pub(crate) fn order_of(action: Action) -> Result<(WorkerId, Order), Action> {
+    pub(crate) fn convert_action(action: Action) -> Result<(WorkerId, Order), Action> {
         Ok(match action {
             Action::Run {
                 worker,
@@ -150,7 +150,7 @@ impl WorkerDriver {
     /// Works until the inbox is closed and every due reply is read, or the session is lost.
     pub(crate) async fn run(mut self) {
         if let Err(failure) = self.work().await {
-            self.config.loss.tell(failure);
+            self.config.loss.record(failure);
             let worker = self.config.id;
             return self.sink.reporter.event(Event::SessionLost { worker });
         }

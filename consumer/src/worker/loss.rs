@@ -16,24 +16,24 @@ pub(crate) struct SessionErrorSlot(Arc<Mutex<Option<Stop>>>);
 #[derive(Debug, PartialEq)]
 pub(crate) enum SessionError {
     /// The session was lost for this reason. A new epoch may recover from that.
-    Session(String),
+    Lost(String),
     /// An invariant is broken: the process ends.
-    Broken(Stop),
+    Internal(Stop),
 }
 
 impl SessionErrorSlot {
-    pub(crate) fn tell(&self, failure: Failure) {
+    pub(crate) fn record(&self, failure: Failure) {
         let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         slot.get_or_insert(failure.into_stop());
     }
 
     /// Takes and classifies the stored reason. `otherwise` is the reason to use if none is stored.
-    pub(crate) fn judge(&self, otherwise: &str) -> SessionError {
+    pub(crate) fn take_error(&self, otherwise: &str) -> SessionError {
         let mut slot = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match slot.take() {
-            Some(stop) if stop.kind == StopKind::Internal => SessionError::Broken(stop),
-            Some(stop) => SessionError::Session(stop.message),
-            None => SessionError::Session(otherwise.to_owned()),
+            Some(stop) if stop.kind == StopKind::Internal => SessionError::Internal(stop),
+            Some(stop) => SessionError::Lost(stop.message),
+            None => SessionError::Lost(otherwise.to_owned()),
         }
     }
 }
@@ -52,17 +52,17 @@ mod tests {
         let broken = || Failure::definite(StopKind::Internal, "out of step".to_owned());
         let loss = SessionErrorSlot::default();
         assert_eq!(
-            loss.judge("nothing"),
-            SessionError::Session("nothing".to_owned())
+            loss.take_error("nothing"),
+            SessionError::Lost("nothing".to_owned())
         );
-        loss.tell(gone());
-        loss.tell(broken());
+        loss.record(gone());
+        loss.record(broken());
         assert_eq!(
-            loss.judge("nothing"),
-            SessionError::Session("gone".to_owned())
+            loss.take_error("nothing"),
+            SessionError::Lost("gone".to_owned())
         );
-        loss.tell(broken());
+        loss.record(broken());
         let stop = Stop::new(StopKind::Internal, "out of step");
-        assert_eq!(loss.judge("nothing"), SessionError::Broken(stop));
+        assert_eq!(loss.take_error("nothing"), SessionError::Internal(stop));
     }
 }

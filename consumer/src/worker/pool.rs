@@ -164,13 +164,13 @@ impl WorkerPool {
             match pool.template.clone().open(number).await {
                 Ok(session) => sessions.push(session),
                 Err(failure) if number > 0 && failure.is_for_want_of_origins() => {
-                    pool.refused(failure);
+                    pool.log_refusal(failure);
                     break;
                 }
                 Err(failure) if number > 0 && failure.is_for_want_of_resources() => {
                     pool.template.workers_max = number.saturating_sub(OTHER_SESSIONS).max(1);
                     sessions.truncate(pool.template.workers_max);
-                    pool.refused(failure);
+                    pool.log_refusal(failure);
                     break;
                 }
                 Err(failure) => return Err(failure),
@@ -212,7 +212,7 @@ impl WorkerPool {
         id
     }
 
-    /// Requests one more worker. [`Self::joined`] opens its session.
+    /// Requests one more worker. [`Self::await_new_worker`] opens its session.
     pub(crate) fn connect(&mut self) {
         self.wants_worker = true;
     }
@@ -237,7 +237,7 @@ impl WorkerPool {
 
     /// Logs that a worker could not be added; the pool continues. It does not warn for the same
     /// reason twice in a row, nor for an unreachable subscriber, which the running workers report.
-    pub(crate) fn refused(&mut self, failure: Failure) {
+    pub(crate) fn log_refusal(&mut self, failure: Failure) {
         let lane = self.template.lane;
         let Stop {
             kind,
@@ -272,7 +272,7 @@ impl WorkerPool {
     }
 
     /// Waits until the requested worker has started. Never returns if none was requested.
-    pub(crate) async fn joined(&mut self) -> Result<WorkerId, Failure> {
+    pub(crate) async fn await_new_worker(&mut self) -> Result<WorkerId, Failure> {
         while let Some(task) = self.leaving.last_mut() {
             let _ = task.await;
             self.leaving.pop();
@@ -320,7 +320,7 @@ impl WorkerPool {
     }
 
     /// Starts a query for the workers that wait for other workers' locks. The answer is an event.
-    pub(crate) fn ask_blocked(&mut self) {
+    pub(crate) fn query_lock_waits(&mut self) {
         let processes = self.members.iter().map(|member| member.process_id);
         self.locks.ask(processes.collect());
     }

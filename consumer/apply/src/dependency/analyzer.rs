@@ -93,7 +93,7 @@ struct KeyEntry {
 /// Maps each conflict key to the uncommitted units that touch it.
 #[derive(Debug)]
 pub struct ConflictHash {
-    entries: HashMap<u64, KeyEntry, BuildHasherDefault<AsItIs>>,
+    entries: HashMap<u64, KeyEntry, BuildHasherDefault<IdentityHasher>>,
     touched: HashMap<UnitId, Vec<u64>>,
     touches: usize,
     touches_max: usize,
@@ -102,9 +102,9 @@ pub struct ConflictHash {
 
 /// A hasher that returns a `u64` key unchanged, because conflict keys are already hashes.
 #[derive(Debug, Default)]
-pub(crate) struct AsItIs(u64);
+pub(crate) struct IdentityHasher(u64);
 
-impl Hasher for AsItIs {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }

@@ -1,14 +1,14 @@
-//! The graph of dependencies between unfinished units.
+//! The DAG: the graph of dependencies between uncommitted units.
 //!
-//! Edges run along the log's order only, one for each pair, so there is no cycle and no unit waits
-//! for itself or for a later one. A node goes when its unit commits.
+//! A unit has edges only to earlier units, at most one to each, so the graph has no cycle. A node
+//! and its edges are removed when its unit commits.
 
 use std::collections::HashMap;
 
 use crate::dependency::analyzer::Edge;
 use crate::transaction::unit::UnitId;
 
-/// Unfinished units and what they wait for.
+/// The uncommitted units and their predecessors.
 #[derive(Debug, Default)]
 pub struct Dag {
     nodes: HashMap<UnitId, DagNode>,
@@ -21,7 +21,7 @@ struct DagNode {
 }
 
 impl Dag {
-    /// Adds a unit behind its unfinished predecessors.
+    /// Adds a unit, with an edge to each predecessor that is still in the graph.
     pub fn add(&mut self, unit: UnitId, predecessors: &[Edge]) {
         let mut waits_for: Vec<Edge> = Vec::with_capacity(predecessors.len());
         for &edge in predecessors {
@@ -40,12 +40,12 @@ impl Dag {
         self.nodes.insert(unit, node);
     }
 
-    /// Unfinished units that this one waits for.
+    /// The uncommitted units that `unit` waits for.
     pub fn predecessors(&self, unit: UnitId) -> &[Edge] {
         self.nodes.get(&unit).map_or(&[], |node| &node.predecessors)
     }
 
-    /// The unit committed: its successors wait for one less.
+    /// Removes a committed unit, and its successors' edges to it.
     pub fn committed(&mut self, unit: UnitId) {
         let Some(node) = self.nodes.remove(&unit) else {
             return;
@@ -57,17 +57,17 @@ impl Dag {
         }
     }
 
-    /// How many units are unfinished.
+    /// The number of units in the graph.
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// True if none is.
+    /// Whether the graph has no unit.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// Forgets everything.
+    /// Removes all units.
     pub fn clear(&mut self) {
         self.nodes.clear();
     }

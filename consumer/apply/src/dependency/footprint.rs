@@ -65,7 +65,7 @@ impl Footprint {
 pub fn add(transaction: &Transaction, old: &mut dyn OldValues, footprint: &mut Footprint) {
     footprint.serial_from = footprint.serial.len();
     if let Some(gid) = &transaction.gid {
-        footprint.touches.push(prepared::touch(gid));
+        footprint.touches.push(prepared::touch_gid(gid));
     }
     for piece in &transaction.pieces {
         if piece.mapping_error().is_some() {

@@ -10,35 +10,35 @@ use crate::transaction::window::GroupLimits;
 /// a lull, short enough to free scarce origins for other streams.
 pub const SPARE_MS: u64 = 60_000;
 
-/// What an engine is told at its start.
+/// The settings of an engine.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Name of the stream, for messages.
+    /// The stream's name, for messages.
     pub stream: String,
-    /// Connections that apply.
+    /// How many connections apply changes.
     pub workers: Workers,
-    /// Touches of keys by unfinished units; a unit that would pass it runs alone.
+    /// The limit on key accesses by all uncommitted units. A unit that would exceed it runs alone.
     pub conflict_keys_max: usize,
-    /// Old values that are not on the wire are read from the subscriber, while several workers
-    /// apply.
+    /// Whether to read from the subscriber the old values that pgoutput omits. That happens only
+    /// while several workers apply.
     pub resolver: bool,
-    /// What is done about a row that is not found.
+    /// What to do if an UPDATE or DELETE finds no row.
     pub on_missing: OnMissing,
     /// How large a unit may grow when the lane is behind.
     pub group: GroupLimits,
-    /// How much a worker may have before it.
+    /// How much uncommitted work one worker may have.
     pub in_flight: InFlightLimits,
-    /// A transaction larger than this is applied while it arrives. Not below `in_flight.bytes_max`,
-    /// or others would be sent behind it.
+    /// A larger transaction is applied while it arrives. This must be at least
+    /// `in_flight.bytes_max`, so that no unit is queued after such a transaction on its worker.
     pub transaction_memory_bytes: usize,
-    /// Fetching pauses above this.
+    /// Fetching pauses when uncommitted records take more memory than this.
     pub buffer_bytes_max: usize,
-    /// A transaction that is applied while it arrives and has not grown for this long is rolled
-    /// back on the subscriber.
+    /// A transaction that is applied while it arrives is rolled back on the subscriber if it has
+    /// not grown for this long.
     pub run_idle_timeout_ms: u64,
-    /// How long an idle worker stays, where their number is not fixed.
+    /// How long an idle worker keeps its session, unless the number of workers is fixed.
     pub spare_ms: u64,
-    /// Pauses between attempts of a unit.
+    /// The pauses between attempts of a unit.
     pub back_off: BackOff,
 }
 

@@ -1,10 +1,9 @@
-//! Counts of what the analyzer said and why: what `explain` shows.
+//! Counts the results of dependency analysis, which `walbraid explain` shows.
 //!
-//! Counted once for each unit when it is formed, for each of its transactions and each table that
-//! it changes, and never for a row. Names are looked up when something is counted for the first
-//! time. What one connection applies in order is not looked at, and is counted apart.
-//!
-//! A transaction that is read again after a take-over is not counted again.
+//! Counts are updated when a unit is formed, for each of its transactions and tables, and never for
+//! a row. Names are resolved at their first count. Units that are not analyzed, because one worker
+//! applies them in order, are counted separately. A transaction that is read again after a takeover
+//! is not counted again.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -12,36 +11,34 @@ use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
 
-use super::Engine;
-use crate::dependency::analyzer::{Dependence, Edge, LANE};
+use crate::dependency::analyzer::{Analysis, Dependence, Edge, LANE};
 use crate::dependency::footprint::{self, Footprint, Scope, SpaceId};
 use crate::keyplan::reason::SerialReason;
 use crate::transaction::unit::{Transaction, Unit};
 
-/// How many tables, how many keys, and how many reasons are counted one by one; what comes beyond
-/// is in the sums only.
+/// How many tables, keys and reasons each get their own count. Further ones are only in the totals.
 const SPACES_MAX: usize = 4_096;
 
-/// Counts since the engine was made.
+/// The counts since the engine was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Units formed.
     pub units: u64,
-    /// Transactions that one connection applied in order: nobody looked what they touch.
+    /// Transactions that were not analyzed, because one connection applied them in order.
     pub in_order: u64,
     /// Transactions by the dependence of their unit, in the order of [`Dependence::ALL`].
     pub transactions: [u64; Dependence::ALL.len()],
-    /// Those of them that ran alone, or touched what one key stands for as a whole.
+    /// Analyzed transactions that ran alone, or had one key for a whole table or index.
     pub serial_transactions: u64,
     /// Transactions that waited for one that ran alone.
     pub behind_alone: u64,
-    /// How long connections were busy with what is committed, microseconds.
+    /// The total time that connections spent on committed units.
     pub busy_us: u64,
-    /// Transactions that were looked at.
-    looked_at: u64,
+    /// The number of analyzed transactions.
+    analyzed: u64,
     /// The commit LSN of the newest transaction that was counted.
     newest_lsn: Option<Lsn>,
-    /// Transactions up to this commit LSN were counted before the last take-over.
+    /// Transactions up to this commit LSN were counted before the last takeover.
     counted_until: Option<Lsn>,
     tables: HashMap<SpaceId, TableTally>,
     keys: HashMap<SpaceId, KeyTally>,
@@ -55,16 +52,16 @@ pub struct TableTally {
     pub name: Arc<str>,
     /// By the dependence of their unit, in the order of [`Dependence::ALL`].
     pub transactions: [u64; Dependence::ALL.len()],
-    /// The newest of them: several pieces of a transaction may name the table.
+    /// The number of the last counted transaction. Several of its pieces may name the table.
     newest: u64,
 }
 
-/// The name of a key, and the table it is of.
+/// The name of a conflict key, and the table that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
     /// `schema.table`, or `schema.table (index)`.
     pub name: Arc<str>,
-    /// The table.
+    /// The table's id.
     pub table: SpaceId,
     /// `schema.table`.
     pub table_name: Arc<str>,
@@ -75,25 +72,17 @@ pub struct Named {
 pub struct KeyTally {
     /// The key.
     pub key: Named,
-    /// How many they are.
+    /// The number of transactions.
     pub transactions: u64,
 }
 
 /// The transactions that ran alone, or touched a table or index as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SerialTally {
-    /// What of; none where it is because of no table of the subscriber.
+    /// The table or index, or `None` if the reason concerns no table of the subscriber.
     pub of: Option<Named>,
-    /// How many they are.
+    /// The number of transactions.
     pub transactions: u64,
-}
-
-impl Engine {
-    /// Touches of keys by units that are not committed; bounded by `conflict_keys_max`, and one for
-    /// each unit that runs alone because of it.
-    pub fn conflict_touches(&self) -> usize {
-        self.pending.hash.touches()
-    }
 }
 
 impl Tally {
@@ -107,18 +96,18 @@ impl Tally {
         self.keys.iter().map(|(space, tally)| (*space, tally))
     }
 
-    /// What was serial, and why.
+    /// The serial transactions, by table or index and by reason.
     pub fn serial(&self) -> impl Iterator<Item = (SpaceId, &SerialReason, &SerialTally)> {
         let entries = self.serial.iter();
         entries.map(|((space, reason), tally)| (*space, reason, tally))
     }
 
-    /// The units were discarded, and their transactions are going to be read again.
+    /// Notes that the units were discarded, and that their transactions will be read again.
     pub(super) fn expect_rereading(&mut self) {
         self.counted_until = self.newest_lsn;
     }
 
-    /// Counts the unit, unless all its transactions were counted before. Returns the others.
+    /// Returns the unit's transactions that were not counted before, and counts the unit if any.
     fn count_unit<'a>(&mut self, unit: &'a Unit) -> &'a [Transaction] {
         let all = &unit.transactions;
         let counted = all.partition_point(|one| Some(one.commit_lsn) <= self.counted_until);
@@ -130,49 +119,49 @@ impl Tally {
         uncounted
     }
 
-    /// One connection applies the unit behind those before it.
-    pub(super) fn in_order(&mut self, unit: &Unit) {
+    /// Counts a unit that was not analyzed.
+    pub(super) fn count_in_order(&mut self, unit: &Unit) {
         self.in_order += self.count_unit(unit).len() as u64;
     }
 
-    /// It was found what a unit touches, and whom it depends on. One that finds nothing unfinished
-    /// (`finds_nothing`) runs at once whatever is known of it, so it is not serial; nor were old
-    /// values read for it. Who has to wait for it is counted with what they wait for.
-    pub(super) fn analyzed(
+    /// Counts an analyzed unit. A new head (`is_head`) runs at once whatever its keys are, and no
+    /// old values were read for it, so its coarse keys do not count as serial. Later units that
+    /// wait for it are counted under the key that they wait for.
+    pub(super) fn count_analyzed(
         &mut self,
         unit: &Unit,
         footprint: &Footprint,
-        dependence: Dependence,
-        predecessors: &[Edge],
-        finds_nothing: bool,
+        analysis: &Analysis,
+        is_head: bool,
     ) {
+        let dependence = analysis.dependence;
         let uncounted = self.count_unit(unit);
         if uncounted.is_empty() {
             return;
         }
         let transactions = uncounted.len() as u64;
         self.transactions[dependence as usize] += transactions;
-        self.changed(uncounted, dependence);
-        if !finds_nothing {
+        self.count_tables(uncounted, dependence);
+        if !is_head {
             self.count_serial_keys(unit, footprint, uncounted.len());
         }
         match dependence {
-            Dependence::NoConflict if finds_nothing => {}
+            Dependence::NoConflict if is_head => {}
             Dependence::NoConflict | Dependence::Conflict => {
                 self.serial_transactions += footprint.serial_transactions.min(transactions);
-                self.waited(unit, predecessors, transactions);
+                self.count_waits(unit, &analysis.predecessors, transactions);
             }
             Dependence::Unknown | Dependence::Barrier => {
                 self.serial_transactions += transactions;
                 match &footprint.scope {
                     Scope::Lane(reason) => {
-                        self.was_serial(unit, footprint.alone, reason, transactions);
+                        self.count_serial(unit, footprint.alone, reason, transactions);
                     }
                     Scope::Barrier => {
-                        self.was_serial(unit, LANE.space, &SerialReason::Large, transactions);
+                        self.count_serial(unit, LANE.space, &SerialReason::Large, transactions);
                     }
                     Scope::Keys => {
-                        self.was_serial(unit, LANE.space, &SerialReason::KeysLimit, transactions);
+                        self.count_serial(unit, LANE.space, &SerialReason::KeysLimit, transactions);
                     }
                 }
             }
@@ -191,13 +180,13 @@ impl Tally {
                     continue;
                 }
             }
-            self.was_serial(unit, *space, reason, 1);
+            self.count_serial(unit, *space, reason, 1);
         }
     }
 
-    fn changed(&mut self, transactions: &[Transaction], dependence: Dependence) {
+    fn count_tables(&mut self, transactions: &[Transaction], dependence: Dependence) {
         for transaction in transactions {
-            self.looked_at += 1;
+            self.analyzed += 1;
             for plan in footprint::plans(transaction) {
                 let table = plan.table();
                 let is_full = self.tables.len() >= SPACES_MAX;
@@ -210,15 +199,15 @@ impl Tally {
                         newest: 0,
                     }),
                 };
-                if tally.newest != self.looked_at {
-                    tally.newest = self.looked_at;
+                if tally.newest != self.analyzed {
+                    tally.newest = self.analyzed;
                     tally.transactions[dependence as usize] += 1;
                 }
             }
         }
     }
 
-    fn waited(&mut self, unit: &Unit, predecessors: &[Edge], transactions: u64) {
+    fn count_waits(&mut self, unit: &Unit, predecessors: &[Edge], transactions: u64) {
         for (place, Edge { space, .. }) in predecessors.iter().enumerate() {
             let mut before = predecessors.iter().take(place);
             if before.any(|before| before.space == *space) {
@@ -233,7 +222,7 @@ impl Tally {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(_) if is_full => continue,
                 Entry::Vacant(new) => {
-                    let Some(key) = named(unit, *space) else {
+                    let Some(key) = find_name(unit, *space) else {
                         continue;
                     };
                     let transactions = 0;
@@ -244,7 +233,7 @@ impl Tally {
         }
     }
 
-    fn was_serial(
+    fn count_serial(
         &mut self,
         unit: &Unit,
         space: SpaceId,
@@ -256,7 +245,7 @@ impl Tally {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(_) if is_full => return,
             Entry::Vacant(new) => new.insert(SerialTally {
-                of: named(unit, space),
+                of: find_name(unit, space),
                 transactions: 0,
             }),
         };
@@ -264,8 +253,8 @@ impl Tally {
     }
 }
 
-/// The name of what some table of the unit touches.
-fn named(unit: &Unit, space: SpaceId) -> Option<Named> {
+/// Finds the name of a key space among the unit's tables.
+fn find_name(unit: &Unit, space: SpaceId) -> Option<Named> {
     let mut plans = unit.transactions.iter().flat_map(footprint::plans);
     plans.find_map(|plan| {
         let (name, table) = (plan.name(space)?, plan.table_of(space));

@@ -1,23 +1,32 @@
-//! The state of one uncommitted unit.
+//! The state of one uncommitted unit. Every change of its `State` goes through [`State::after`].
 
 use std::sync::Arc;
 
 use super::extent::SentPieces;
-use super::wide::{OpenUnitTables, UnitTouches};
+use super::touches::{OpenUnitTables, UnitTouches};
 use crate::dependency::analyzer::Dependence;
-use crate::schedule::scheduler::WorkerId;
+use crate::protocol::action::Action;
+use crate::schedule::scheduler::{Scheduler, WorkerId};
 use crate::transaction::state::{State, Step};
-use crate::transaction::unit::{Ending, Transaction, Unit};
+use crate::transaction::unit::{Ending, Extension, Transaction, Unit, UnitId};
+
+/// Identifies the attempt that a worker reports on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AttemptId {
+    pub(super) worker: WorkerId,
+    pub(super) run: u64,
+    pub(super) unit: UnitId,
+}
 
 /// An attempt to apply a unit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnitAttempt {
     pub(super) worker: WorkerId,
-    /// When it was sent, everything unfinished before it was on the same worker with its COMMIT on
-    /// the way, or there was nothing: what it finds is a fact once it is the head.
-    pub(super) in_order: bool,
-    /// It would have been in order, but other lanes had earlier transactions to apply.
-    pub(super) unsettled: bool,
+    /// The attempt sees the changes of all earlier units: when it was sent, each of them had
+    /// committed, or had its COMMIT queued on the same worker.
+    pub(super) is_in_order: bool,
+    /// The attempt would be in order, but other lanes had earlier transactions to apply.
+    pub(super) is_unsettled: bool,
     pub(super) commit_sent: bool,
 }
 
@@ -25,35 +34,36 @@ pub(super) struct UnitAttempt {
 pub(super) struct UnitEntry {
     pub(super) unit: Arc<Unit>,
     pub(super) state: State,
-    /// A step that did not fit the state: see `Pending::misstep`.
-    pub(super) misstep: Option<Step>,
+    /// A step that did not fit the state. The engine stops if it finds one.
+    misstep: Option<Step>,
     pub(super) dependence: Dependence,
-    /// Runs only in order: nothing is known of it, or an attempt went wrong.
-    pub(super) is_serial: bool,
-    /// Its rows are not looked at.
+    /// The unit's keys are unknown, or it has failed, missed rows or blocked an earlier unit.
+    is_serial: bool,
+    /// The unit is open, or too large for an analysis of its rows.
     pub(super) is_large: bool,
-    /// It empties tables: whoever reads them on the subscriber waits until it has committed, so it
-    /// does not begin before its turn.
-    pub(super) truncates: bool,
+    /// The unit truncates a table. That blocks the table's readers on the subscriber until it
+    /// commits, so it must not start before its turn.
+    truncates: bool,
     pub(super) touches: UnitTouches,
-    /// Of an open unit: what it touches beside that, as far as it has arrived.
-    pub(super) wide: Option<OpenUnitTables>,
+    /// The tables that an open unit has changed so far.
+    pub(super) open_tables: Option<OpenUnitTables>,
+    /// `None` while no worker has the unit.
     pub(super) attempt: Option<UnitAttempt>,
-    /// Pieces were sent that are not kept: the unit cannot be sent again as it is.
-    pub(super) extended: bool,
-    /// The ending that came with an extension.
+    /// Pieces went to the worker without being kept, so a retry must read them from the log.
+    pub(super) is_extended: bool,
+    /// The ending of an extended unit, once its last piece has arrived.
     pub(super) ending: Option<Ending>,
     pub(super) size_bytes: usize,
-    /// What of it was given to the worker, if it grows there.
-    pub(super) sent: SentPieces,
+    pub(super) pieces: SentPieces,
 }
 
 impl UnitEntry {
-    /// A unit that was analysed, of transactions that came from the window.
+    /// Creates the entry of a unit that has left the window and was analyzed.
     pub(super) fn new(unit: Arc<Unit>, touches: UnitTouches, dependence: Dependence) -> Self {
-        let state = match unit.is_open() {
-            true => State::Receiving,
-            false => State::Buffered,
+        let state = if unit.is_open() {
+            State::Receiving
+        } else {
+            State::Buffered
         };
         let mut entry = Self {
             size_bytes: unit.size_bytes(),
@@ -65,11 +75,11 @@ impl UnitEntry {
             dependence,
             is_serial: false,
             touches,
-            wide: None,
+            open_tables: None,
             attempt: None,
-            extended: false,
+            is_extended: false,
             ending: None,
-            sent: SentPieces::default(),
+            pieces: SentPieces::default(),
         };
         entry.enter(Step::Joined);
         if dependence == Dependence::Unknown {
@@ -81,40 +91,110 @@ impl UnitEntry {
         entry
     }
 
+    /// Enters the state after `step`. Returns false if the step does not fit the state.
+    pub(super) fn enter(&mut self, step: Step) -> bool {
+        self.is_serial |= step == Step::MadeSerial;
+        let next = self.state.after(step);
+        match next {
+            Some(state) => self.state = state,
+            None => self.misstep = Some(step),
+        }
+        next.is_some()
+    }
+
+    pub(super) fn describe_misstep(&self) -> Option<String> {
+        Some(format!(
+            "unexpected step {:?} for unit {}, which is {}",
+            self.misstep?,
+            self.unit.id.0,
+            self.state.name()
+        ))
+    }
+
+    /// Adds a piece to this open unit, or forwards the piece if a worker has the unit.
+    pub(super) fn extend(
+        &mut self,
+        extension: Extension,
+        scheduler: &mut Scheduler,
+        actions: &mut Vec<Action>,
+    ) -> Option<()> {
+        self.truncates |= extension.piece.truncates();
+        let Some(attempt) = self.attempt else {
+            let transaction = Arc::make_mut(&mut self.unit).transactions.last_mut()?;
+            self.size_bytes += extension.piece.size_bytes();
+            transaction.pieces.push(extension.piece);
+            transaction.ending = extension.ending;
+            return Some(());
+        };
+        self.is_extended = true;
+        self.pieces.enqueue(&extension.piece);
+        self.ending.clone_from(&extension.ending);
+        actions.push(Action::Extend {
+            worker: attempt.worker,
+            run: scheduler.worker(attempt.worker)?.run,
+            unit: self.unit.id,
+            extension,
+        });
+        Some(())
+    }
+
+    /// After the last piece of an open unit, replaces its barrier by the keys of its tables.
+    /// Returns false if the unit must remain a barrier.
+    pub(super) fn narrow_to_tables(&mut self) -> bool {
+        let Some(touches) = self.open_tables.take().and_then(OpenUnitTables::finish) else {
+            return false;
+        };
+        self.touches = touches;
+        if self.dependence == Dependence::Barrier && !self.is_serial {
+            self.dependence = Dependence::Conflict;
+        }
+        true
+    }
+
+    /// Orders the unit's worker, if it has one, to roll it back. It must be that worker's last.
+    pub(super) fn abandon(&mut self, scheduler: &mut Scheduler, actions: &mut Vec<Action>) {
+        if let Some(attempt) = self.attempt.take()
+            && let Some(worker) = scheduler.worker(attempt.worker)
+        {
+            worker.gives_up(self.unit.id);
+            worker.abandoning = Some(self.unit.id);
+            actions.push(Action::Abandon {
+                worker: attempt.worker,
+                run: worker.run,
+                unit: self.unit.id,
+            });
+        }
+    }
+
+    /// Whether the unit's transaction is still arriving.
     pub(super) fn is_open(&self) -> bool {
         self.unit.is_open() && self.ending.is_none()
     }
 
-    /// Goes on to the state after `step`. Returns false if there is none.
-    pub(super) fn enter(&mut self, step: Step) -> bool {
-        self.is_serial |= step == Step::MadeSerial;
-        match self.state.after(step) {
-            Some(state) => {
-                self.state = state;
-                true
-            }
-            None => {
-                self.misstep = Some(step);
-                false
-            }
-        }
+    pub(super) fn is_sent(&self) -> bool {
+        self.attempt.is_some()
     }
 
-    /// It was taken from its worker, which had pieces that nobody else has.
+    /// Whether a worker has the unit, but not yet its COMMIT. Such a unit can be rolled back.
+    pub(super) fn awaits_turn(&self) -> bool {
+        self.attempt.is_some_and(|attempt| !attempt.commit_sent)
+    }
+
+    /// Whether the unit was rolled back after it had been extended.
     pub(super) fn lacks_pieces(&self) -> bool {
-        self.extended && self.attempt.is_none()
+        self.is_extended && !self.is_sent()
     }
 
-    /// Must find nothing unfinished before it but on its own connection.
-    pub(super) fn is_alone(&self) -> bool {
+    /// Whether the unit must follow all earlier units, and not only its predecessors in the DAG.
+    pub(super) fn must_run_in_order(&self) -> bool {
         self.is_serial || self.truncates || self.dependence == Dependence::Barrier
     }
 
-    /// How many changes it has, as far as they have arrived.
+    /// The number of changes that have arrived so far.
     pub(super) fn change_count(&self) -> usize {
         if !self.unit.is_open() {
             return self.unit.change_count();
         }
-        (self.sent.sent.changes + self.sent.waiting().changes) as usize
+        self.pieces.total().changes as usize
     }
 }

@@ -1,4 +1,4 @@
-//! The engine's extensible entry point.
+//! The engine's extensible entry point, and the settings that a caller can change while it runs.
 //!
 //! [`Event`], [`Action`] and [`Record`] are released and cannot grow. A new input, output or
 //! per-record field belongs in [`Input`], [`Output`] or [`InputRecord`].
@@ -6,12 +6,13 @@
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::lsn::Lsn;
 
-use super::held::LogEnd;
+use super::intake::LogEnd;
 use super::{Engine, EnginePhase, ParkedRecord, Watermark};
 use crate::protocol::action::Action;
 use crate::protocol::event::Event;
 use crate::schedule::scheduler::WorkerId;
 use crate::transaction::record::Record;
+use crate::transaction::unit::Unit;
 
 /// A mapped record and everything that the topic stores with it.
 #[derive(Debug)]
@@ -87,7 +88,7 @@ pub enum Output {
 impl Engine {
     /// Takes one input and appends its outputs, which the caller must execute in order.
     pub fn handle(&mut self, now_ms: u64, input: Input, outputs: &mut Vec<Output>) {
-        let was_applying = self.phase == EnginePhase::Applying;
+        let was_applying = self.is_applying();
         let event = match input {
             Input::Parked(_) if !was_applying => return,
             Input::Parked(record) => return self.replay(record),
@@ -123,13 +124,46 @@ impl Engine {
     }
 
     fn replay(&mut self, record: ParkedRecord) {
-        self.is_replay = true;
-        let mut buffered = std::mem::take(&mut self.buffered);
+        self.intake.is_replay = true;
+        self.buffer.replay(record, &mut self.intake.buffered);
+        // `handle` returns these actions with the next event.
         let mut actions = std::mem::take(&mut self.actions);
-        self.buffer.replay(record, &mut buffered);
-        for step in buffered.drain(..) {
-            self.take_in(step, &mut actions);
-        }
-        (self.buffered, self.actions) = (buffered, actions);
+        self.fill_window(&mut actions);
+        self.actions = actions;
+    }
+
+    /// Reports that only `workers` initial sessions could be opened. The rest are requested later.
+    pub fn begin_with(&mut self, now_ms: u64, workers: usize) {
+        self.scheduler.open(workers);
+        self.pool_size.pause_growth(now_ms);
+    }
+
+    /// Enables conflict detection after a unique violation, and the offer to skip a transaction
+    /// that stops the lane. The caller must then pass [`Output::Examine`], or the result of
+    /// [`Engine::examines`], on to its workers.
+    pub fn detect_conflicts(&mut self) {
+        self.retries.examine_until.get_or_insert(Lsn(0));
+    }
+
+    /// If the unit must run with conflict detection, the commit LSN up to which that holds.
+    pub fn examines(&self, unit: &Unit) -> Option<Lsn> {
+        self.retries.examines(unit)
+    }
+
+    /// Tells the engine the Unix time, so that it knows its lag. Without it no unit waits to fill.
+    pub fn set_time(&mut self, now_ms: u64, unix_us: i64) {
+        self.unit_sizer.epoch_us = Some(unix_us - now_ms as i64 * 1_000);
+    }
+
+    /// Tells the engine whether round trips to the subscriber are long.
+    #[doc(hidden)]
+    pub fn set_distant(&mut self, is_distant: bool) {
+        self.unit_sizer.is_distant = is_distant;
+    }
+
+    /// Tells the engine whether the subscriber would refuse groups, because of another stream.
+    #[doc(hidden)]
+    pub fn set_refuses_groups(&mut self, refuses_groups: bool) {
+        self.unit_sizer.refuses_groups = refuses_groups;
     }
 }

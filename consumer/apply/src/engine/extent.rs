@@ -1,17 +1,17 @@
-//! Measures how much of an open unit has been sent to its worker.
+//! Measures how much of an open unit its worker has sent to the subscriber.
 
 use std::collections::VecDeque;
 
 use crate::transaction::unit::{Piece, Unit};
 
-/// A part of a transaction.
+/// The size of a transaction, or of a part of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// Records of the log.
+    /// The number of records in the log.
     pub records: u64,
-    /// Changes.
+    /// The number of changes.
     pub changes: u64,
-    /// Bytes, as the log holds them, about.
+    /// The approximate size in the log.
     pub bytes: u64,
 }
 
@@ -24,45 +24,47 @@ impl Extent {
         }
     }
 
-    pub(super) fn add(&mut self, other: Self) {
-        self.records += other.records;
-        self.changes += other.changes;
-        self.bytes += other.bytes;
+    fn plus(self, other: Self) -> Self {
+        Self {
+            records: self.records + other.records,
+            changes: self.changes + other.changes,
+            bytes: self.bytes + other.bytes,
+        }
     }
 }
 
-/// What of an open unit was given to its worker.
+/// The pieces of an open unit that were given to its worker.
 #[derive(Debug, Default)]
 pub(super) struct SentPieces {
-    pub(super) sent: Extent,
-    /// Pieces that the worker holds, oldest first.
-    waiting: VecDeque<Extent>,
+    /// The unit's first pieces, and the later ones that the worker has reported as consumed.
+    pub(super) consumed: Extent,
+    /// The pieces that the worker still holds, oldest first.
+    queue: VecDeque<Extent>,
 }
 
 impl SentPieces {
-    /// The beginning of the unit is sent.
-    pub(super) fn begin(&mut self, unit: &Unit) {
-        *self = Self::default();
+    /// Starts counting for a new attempt, with the pieces that the unit has so far.
+    pub(super) fn start(&mut self, unit: &Unit) {
         let pieces = unit.transactions.iter().flat_map(|one| &one.pieces);
-        pieces.for_each(|piece| self.sent.add(Extent::of(piece)));
+        self.consumed = pieces.fold(Extent::default(), |sum, piece| sum.plus(Extent::of(piece)));
+        self.queue.clear();
     }
 
-    /// A further piece is given to the worker.
-    pub(super) fn follow(&mut self, piece: &Piece) {
-        self.waiting.push_back(Extent::of(piece));
+    pub(super) fn enqueue(&mut self, piece: &Piece) {
+        self.queue.push_back(Extent::of(piece));
     }
 
-    /// The worker holds the oldest of them no longer.
-    pub(super) fn consumed(&mut self) {
-        if let Some(piece) = self.waiting.pop_front() {
-            self.sent.add(piece);
-        }
+    pub(super) fn consume_oldest(&mut self) {
+        let piece = self.queue.pop_front().unwrap_or_default();
+        self.consumed = self.consumed.plus(piece);
     }
 
-    /// What the worker still holds.
-    pub(super) fn waiting(&self) -> Extent {
-        let mut extent = Extent::default();
-        self.waiting.iter().for_each(|piece| extent.add(*piece));
-        extent
+    pub(super) fn queued(&self) -> Extent {
+        let pieces = self.queue.iter().copied();
+        pieces.fold(Extent::default(), Extent::plus)
+    }
+
+    pub(super) fn total(&self) -> Extent {
+        self.consumed.plus(self.queued())
     }
 }

@@ -1,38 +1,51 @@
-//! How many workers there are: who joins, and who leaves.
+//! Decides how many workers have a session, and how many of them get units.
 //!
-//! As many work as pay ([`crate::schedule::pace`]), which is measured at commits. While a large
-//! transaction runs nothing commits, so nothing is measured: then two work, if others stand behind
-//! it. How many pay is no more than an upper bound: where transactions depend on each other some of
-//! those that are there have nothing to do, and no other is asked for.
+//! `schedule::pace` measures at each commit how many workers are worthwhile. While a large unit
+//! runs, nothing commits and nothing is measured; a second worker then takes the later units. The
+//! measured number is only an upper bound: no session is added while the last worker is idle, as
+//! happens if transactions depend on each other.
 //!
-//! A worker costs the subscriber a session and a replication origin, of which a server lets few be
-//! in use, for all streams together. So one that had nothing to do for a while leaves, the last
-//! one first, and joins again when it pays. Not before all that it committed is flushed: the
-//! subscriber is asked for that by the origin. A fixed number of workers is kept.
+//! A worker costs the subscriber a session and a replication origin, and all streams share the
+//! server's few origins. So idle workers leave after a while, the last one first. A worker stays
+//! until all its commits are flushed, because the flush is read through its origin. A fixed number
+//! of workers never shrinks.
 
-use super::Engine;
+use walbraid_schemas::lsn::Lsn;
+
+use super::Config;
+use super::coordinator::CommittedUnit;
+use super::entry::UnitEntry;
 use crate::change::batch::Sharing;
+use crate::dependency::analyzer::Dependence;
 use crate::protocol::action::Action;
 use crate::schedule::cpu_cost::CpuEstimator;
-use crate::schedule::pace::Workers;
-use crate::schedule::trial::UnitWork;
-use crate::transaction::unit::Unit;
+use crate::schedule::cross_lane::CrossLane;
+use crate::schedule::pace::{Pace, Workers};
+use crate::schedule::scheduler::{Scheduler, WorkerId};
+use crate::schedule::trial::{ScalingProbe, UnitWork};
+use crate::transaction::unit::UnitId;
+use crate::transaction::window::Window;
 
-/// How long no further session is asked for after one was refused.
+/// How long no further session is requested after one was refused.
 const CONNECT_AGAIN_MS: u64 = 10_000;
 
-/// What is known of those who come and go.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct WorkerPoolSize {
-    /// A session was asked for and is not there yet.
-    connecting: bool,
-    /// When one may be asked for again.
-    connect_at_ms: u64,
-    look: Option<DemandSample>,
+    workers: Workers,
+    spare_ms: u64,
+    pub(super) pace: Pace,
+    probe: ScalingProbe,
     cpu: CpuEstimator,
+    /// The last unit that was formed for a single worker.
+    last_serial: Option<UnitId>,
+    /// A session was requested, and has been neither opened nor refused.
+    is_connecting: bool,
+    /// The earliest time for the next request of a session.
+    connect_at_ms: u64,
+    demand: Option<DemandSample>,
 }
 
-/// How many workers are needed, looked at for a while.
+/// The largest number of workers that were needed during one period of `spare_ms`.
 #[derive(Debug)]
 struct DemandSample {
     until_ms: u64,
@@ -40,122 +53,158 @@ struct DemandSample {
 }
 
 impl WorkerPoolSize {
-    /// The session that was asked for is there.
-    pub(super) fn joined(&mut self) {
-        self.connecting = false;
-    }
-
-    /// It could not be had.
-    pub(super) fn refused(&mut self, now_ms: u64) {
-        self.connecting = false;
-        self.connect_at_ms = now_ms.saturating_add(CONNECT_AGAIN_MS);
-    }
-
-    /// False for a while after a session was refused.
-    pub(super) fn may_connect(&self, now_ms: u64) -> bool {
-        now_ms >= self.connect_at_ms
-    }
-
-    /// All sessions are opened anew.
-    pub(super) fn clear(&mut self) {
-        self.connecting = false;
-        self.look = None;
-    }
-
-    /// When it is known who is not needed, if anybody may leave.
-    pub(super) fn until_ms(&self) -> Option<u64> {
-        self.look.as_ref().map(|look| look.until_ms)
-    }
-
-    /// How many were needed lately, each time that was looked at for long enough.
-    fn needed(&mut self, now_ms: u64, spare_ms: u64, needed: usize) -> Option<usize> {
-        let from_now = DemandSample {
-            until_ms: now_ms.saturating_add(spare_ms),
-            needed,
-        };
-        let Some(look) = &mut self.look else {
-            self.look = Some(from_now);
-            return None;
-        };
-        look.needed = look.needed.max(needed);
-        let is_over = look.until_ms <= now_ms;
-        is_over.then(|| std::mem::replace(look, from_now).needed)
-    }
-}
-
-impl Engine {
-    /// Updates the wanted number of workers after a commit. Units that were formed for a single
-    /// worker run alone even after others have joined, so they do not count against those.
-    pub(super) fn measure(&mut self, now_ms: u64, unit: &Unit, changes: usize, busy_us: u64) {
-        let extra_us = if self.trial.is_backlog_long() {
-            0.0
-        } else {
-            let is_small = Sharing::of(unit, false) != Sharing::All;
-            self.crew.cpu.estimate_extra_us(unit, changes, is_small)
-        };
-        let work = UnitWork {
-            transactions: unit.transactions.len(),
-            changes,
-            busy_us,
-            extra_us,
-        };
-        let behind = !self.window.is_empty();
-        if Some(unit.id) <= self.filling.last_serial || self.pace.workers() == 1 {
-            let planning_us = self.crew.cpu.estimate_planning_us();
-            self.trial.track_backlog(work, behind, planning_us);
-            self.trial.serial(now_ms, work);
-            if unit.group_skew_ms().is_some() {
-                let can_fold = Sharing::of(unit, false).folds(unit);
-                self.trial.guarded_group(now_ms, work, can_fold);
-            }
-        } else {
-            let has_backlog = behind && self.pending.lanes.held_from().is_none();
-            self.trial.parallel(now_ms, work, has_backlog);
-        }
-        self.pace
-            .worked(work.transactions, work.changes, work.busy_us, behind);
-        if !work.is_slow() {
-            self.pace.keep_unit_size(self.crew.cpu.extra_tables);
-        }
-        if matches!(self.config.workers, Workers::Auto { .. }) && !self.trial.is_open(now_ms) {
-            self.pace.at_most(1);
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            workers: config.workers,
+            spare_ms: config.spare_ms,
+            pace: Pace::new(config.workers),
+            probe: ScalingProbe::default(),
+            cpu: CpuEstimator::default(),
+            last_serial: None,
+            is_connecting: false,
+            connect_at_ms: 0,
+            demand: None,
         }
     }
 
-    /// Lets as many workers work as pay, asks for those that are not there, and lets those go that
-    /// are not needed.
-    pub(super) fn set_workers(&mut self, now_ms: u64, actions: &mut Vec<Action>) {
+    /// Sets how many workers get units, requests a missing session, and closes unneeded ones.
+    pub(super) fn resize(
+        &mut self,
+        now_ms: u64,
+        scheduler: &mut Scheduler,
+        is_large_in_way: bool,
+        durable: Lsn,
+        actions: &mut Vec<Action>,
+    ) {
         let mut least = 1;
-        let mut all_work = true;
-        if let Workers::Auto { .. } = self.config.workers {
-            all_work = self.pending.scheduler.busy() >= self.pending.scheduler.joined();
-            least += usize::from(self.pending.runs_large_before_others(&self.window));
-            self.dismiss(now_ms, least, actions);
+        let mut may_add = true;
+        if self.is_auto() {
+            may_add = scheduler.busy() >= scheduler.joined();
+            least += usize::from(is_large_in_way);
+            if let Some(needed) = self.sample_demand(now_ms, scheduler, least) {
+                self.pace.at_most(needed);
+                while scheduler.joined() > needed
+                    && let Some(worker) = scheduler.dismiss(durable)
+                {
+                    actions.push(Action::Disconnect { worker });
+                }
+            }
         }
-        let wanted = self.pace.workers().max(least);
-        let lacking = self.pending.scheduler.set_effective(wanted);
-        if lacking > 0 && all_work && !self.crew.connecting && self.crew.may_connect(now_ms) {
-            self.crew.connecting = true;
+        let lacking = scheduler.set_effective(self.pace.workers().max(least));
+        if lacking > 0 && may_add && !self.is_connecting && now_ms >= self.connect_at_ms {
+            self.is_connecting = true;
             actions.push(Action::Connect);
         }
     }
 
-    fn dismiss(&mut self, now_ms: u64, least: usize, actions: &mut Vec<Action>) {
-        let scheduler = &mut self.pending.scheduler;
-        if self.crew.connecting || scheduler.joined() == 1 {
-            self.crew.look = None;
-            return;
+    /// Samples how many workers are needed. At the end of a period, returns its maximum.
+    fn sample_demand(&mut self, now_ms: u64, scheduler: &Scheduler, least: usize) -> Option<usize> {
+        if self.is_connecting || scheduler.joined() == 1 {
+            self.demand = None;
+            return None;
         }
-        let needed = scheduler.busy().max(least);
-        let spare_ms = self.config.spare_ms;
-        let Some(needed) = self.crew.needed(now_ms, spare_ms, needed) else {
-            return;
+        let next = DemandSample {
+            until_ms: now_ms.saturating_add(self.spare_ms),
+            needed: scheduler.busy().max(least),
         };
-        self.pace.at_most(needed);
-        while scheduler.joined() > needed
-            && let Some(worker) = scheduler.dismiss(self.frontier.durable())
-        {
-            actions.push(Action::Disconnect { worker });
+        let Some(demand) = &mut self.demand else {
+            self.demand = Some(next);
+            return None;
+        };
+        demand.needed = demand.needed.max(next.needed);
+        (demand.until_ms <= now_ms).then(|| std::mem::replace(demand, next).needed)
+    }
+
+    /// Updates the wanted number of workers after a commit. Units that were formed for a single
+    /// worker run alone even after others have joined, so they do not count against those.
+    pub(super) fn measure_commit(
+        &mut self,
+        now_ms: u64,
+        committed: &CommittedUnit,
+        window: &Window,
+        lanes: &CrossLane,
+    ) {
+        let unit = &*committed.unit;
+        let changes = committed.changes;
+        let extra_us = if self.probe.is_backlog_long() {
+            0.0
+        } else {
+            let is_small = Sharing::of(unit, false) != Sharing::All;
+            self.cpu.estimate_extra_us(unit, changes, is_small)
+        };
+        let work = UnitWork {
+            transactions: unit.transactions.len(),
+            changes,
+            busy_us: committed.busy_us,
+            extra_us,
+        };
+        let is_behind = !window.is_empty();
+        if Some(unit.id) <= self.last_serial || self.pace.workers() == 1 {
+            let planning_us = self.cpu.estimate_planning_us();
+            self.probe.track_backlog(work, is_behind, planning_us);
+            self.probe.record_serial(now_ms, work);
+            if unit.group_skew_ms().is_some() {
+                let can_fold = Sharing::of(unit, false).folds(unit);
+                self.probe.record_guarded_group(now_ms, work, can_fold);
+            }
+        } else {
+            let has_backlog = is_behind && lanes.held_from().is_none();
+            self.probe.record_parallel(now_ms, work, has_backlog);
         }
+        self.pace
+            .worked(work.transactions, changes, work.busy_us, is_behind);
+        if !work.is_slow() {
+            self.pace.keep_unit_size(self.cpu.extra_tables);
+        }
+        if self.is_auto() && !self.probe.may_run_parallel(now_ms) {
+            self.pace.at_most(1);
+        }
+    }
+
+    /// Counts a unit that was formed for this many `workers`.
+    pub(super) fn count_unit(&mut self, entry: &UnitEntry, workers: usize) {
+        if workers == 1 {
+            self.last_serial = Some(entry.unit.id);
+        } else {
+            self.pace
+                .record_formed_unit(entry.dependence == Dependence::NoConflict);
+        }
+    }
+
+    /// The most transactions in a unit for a single worker.
+    pub(super) fn serial_unit_limit(&self, now_ms: u64) -> usize {
+        let may_grow = matches!(self.workers, Workers::Auto { most: 2.. })
+            && now_ms >= self.connect_at_ms
+            && !self.probe.is_paused(now_ms);
+        self.pace.serial_unit_limit(may_grow)
+    }
+
+    pub(super) fn is_auto(&self) -> bool {
+        matches!(self.workers, Workers::Auto { .. })
+    }
+
+    /// Notes that the requested session is open.
+    pub(super) fn add_worker(&mut self, worker: WorkerId, scheduler: &mut Scheduler) {
+        self.is_connecting = false;
+        if let Some(worker) = scheduler.worker(worker) {
+            worker.joined = true;
+        }
+    }
+
+    /// Notes that the subscriber has refused a session.
+    pub(super) fn pause_growth(&mut self, now_ms: u64) {
+        self.is_connecting = false;
+        self.connect_at_ms = now_ms.saturating_add(CONNECT_AGAIN_MS);
+    }
+
+    /// Forgets the sessions, which a takeover reopens. The measurements stay.
+    pub(super) fn clear(&mut self) {
+        self.is_connecting = false;
+        self.demand = None;
+    }
+
+    /// The end of the current sample of demand.
+    pub(super) fn until_ms(&self) -> Option<u64> {
+        self.demand.as_ref().map(|demand| demand.until_ms)
     }
 }

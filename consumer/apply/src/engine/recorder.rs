@@ -1,20 +1,20 @@
-//! What becomes of the next transactions, recorded on request: what `walbraid dag` shows.
+//! Records on request how the next transactions are applied, which `walbraid dag` shows.
 //!
-//! Off by default, and then nothing is kept. While it is on it looks at what goes into the engine
-//! and what comes out of it, and decides nothing. It ends by itself: once so many transactions are
-//! in units it takes up no further ones, and it is complete when all of those are committed. What
-//! it keeps is bounded by that number and by the limits below.
+//! The recorder only observes the engine's events and actions. It is off by default, and then keeps
+//! nothing. It takes no further unit once it has the requested number of transactions, and it is
+//! complete when those are committed. That number and the limits below bound its memory.
 //!
-//! Transactions are known by xid and commit LSN, keys by table and index: no value of a row is in a
-//! recording. Times are those of the engine's clock.
+//! A recording has no row values: it identifies transactions by xid and commit LSN, and keys by
+//! table and index. Its times are those of the engine's clock.
 
 use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
 
-use super::Engine;
+use super::analysis::AnalyzedUnit;
+use super::entry::AttemptId;
 use crate::change::failure::Failure;
-use crate::dependency::analyzer::{Dependence, Edge};
+use crate::dependency::analyzer::Dependence;
 use crate::dependency::footprint;
 use crate::protocol::action::Action;
 use crate::protocol::event::{CommitTag, Event};
@@ -23,50 +23,50 @@ use crate::schedule::retry_rule::Cause;
 use crate::schedule::scheduler::WorkerId;
 use crate::transaction::unit::{Transaction, Unit, UnitId};
 
-/// How many transactions may be asked for.
+/// The most transactions that one recording can be asked for.
 pub const TRANSACTIONS_MAX: usize = 1_000;
 
-/// How many edges of a unit are kept, and how many names of its tables.
+/// The most edges, and the most table names, that are kept for a unit.
 const NAMES_MAX: usize = 32;
 
 /// How many attempts of a unit are kept.
 const ATTEMPTS_MAX: usize = 32;
 
-/// What was recorded.
+/// The recorded units.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recording {
-    /// When it began.
+    /// When the recording began.
     pub began_ms: u64,
     /// The units, in the order in which they were formed.
     pub units: Vec<RecordedUnit>,
     transactions_max: usize,
     transactions: usize,
-    /// Attempts so far: they are numbered in the order in which they were sent.
+    /// The number of attempts so far. They are numbered in the order in which they were sent.
     attempts: u64,
 }
 
-/// A unit.
+/// A recorded unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedUnit {
-    /// Its number.
+    /// The unit's id.
     pub id: UnitId,
-    /// Its transactions: xid and LSN of the commit record.
+    /// The xid and the commit LSN of each of its transactions.
     pub transactions: Vec<(u32, Lsn)>,
     /// Names of the tables that it changes, each once.
     pub tables: Vec<Arc<str>>,
-    /// How many changes it has, so far.
+    /// The number of its changes that have arrived.
     pub changes: usize,
-    /// What was found of it; none where one connection keeps the order.
+    /// The result of its analysis, or `None` if a single worker made that needless.
     pub dependence: Option<Dependence>,
-    /// Unfinished units that it depends on.
+    /// Its predecessors that were uncommitted when it was formed, and its waits for other lanes.
     pub edges: Vec<RecordedEdge>,
-    /// Edges that are not kept.
+    /// The number of further edges, which are not kept.
     pub edges_left_out: usize,
-    /// When it was formed.
+    /// When the unit was formed.
     pub formed_ms: u64,
-    /// How often it was sent, in order; the first ones.
+    /// Its first attempts, oldest first.
     pub attempts: Vec<RecordedAttempt>,
-    /// It failed as a whole, and its transactions run one by one, as units of their own.
+    /// The unit failed, and each of its transactions became a unit of its own.
     pub is_split: bool,
 }
 
@@ -75,24 +75,24 @@ pub struct RecordedUnit {
 pub struct RecordedEdge {
     /// The earlier unit; it may have been formed before the recording began.
     pub unit: UnitId,
-    /// The key that both touch; none where one of them has to be alone, or in order.
+    /// The key that both units touch, or `None` if one of them must run alone or in order.
     pub key: Option<Arc<str>>,
 }
 
 /// An attempt to apply a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedAttempt {
-    /// The worker it was sent to.
+    /// The worker that the unit was sent to.
     pub worker: WorkerId,
-    /// When.
+    /// When the unit was sent.
     pub sent_ms: u64,
-    /// When its statements were through, if that was waited for.
+    /// When the worker reported the row counts, if the COMMIT waited for them.
     pub counted_ms: Option<u64>,
-    /// When its COMMIT was sent, if not with the statements.
+    /// When the COMMIT was sent, unless it was sent with the statements.
     pub turn_ms: Option<u64>,
-    /// When it ended.
+    /// When the attempt ended.
     pub ended_ms: Option<u64>,
-    /// How it ended.
+    /// How the attempt ended.
     pub end: AttemptEnd,
     run: u64,
     number: u64,
@@ -101,17 +101,17 @@ pub struct RecordedAttempt {
 /// How an attempt ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttemptEnd {
-    /// It has not.
+    /// The attempt is still running.
     Open,
-    /// It committed.
+    /// The unit committed.
     Committed,
-    /// It failed: with this SQLSTATE, or for what has none.
+    /// The unit failed with this SQLSTATE, or with `not_found` or `unmapped`.
     Failed(Arc<str>),
-    /// It was behind one that failed.
+    /// The unit was undone, because an earlier one on its worker failed.
     Swept,
-    /// It was rolled back, to run again for this reason.
+    /// The engine rolled the unit back for this reason, to run it again.
     CalledBack(Cause),
-    /// Its transaction did not arrive any further.
+    /// The unit was rolled back, because the rest of its transaction did not arrive.
     Withdrawn,
 }
 
@@ -141,7 +141,7 @@ impl RecordedUnit {
         }
     }
 
-    /// Nothing more will become of it.
+    /// Whether the unit has committed, or was replaced by its parts.
     fn is_finished(&self) -> bool {
         let committed = |attempt: &RecordedAttempt| attempt.end == AttemptEnd::Committed;
         self.is_split || self.attempts.iter().any(committed)
@@ -149,66 +149,58 @@ impl RecordedUnit {
 }
 
 impl Recording {
-    fn is_complete(&self) -> bool {
-        let finished = || self.units.iter().all(RecordedUnit::is_finished);
-        self.transactions >= self.transactions_max && finished()
-    }
-
-    fn unit(&mut self, id: UnitId) -> Option<&mut RecordedUnit> {
+    fn find_unit(&mut self, id: UnitId) -> Option<&mut RecordedUnit> {
         self.units.iter_mut().rfind(|unit| unit.id == id)
     }
 
-    /// The open attempt that a report is about.
-    fn attempt(
-        &mut self,
-        worker: WorkerId,
-        run: u64,
-        unit: UnitId,
-    ) -> Option<&mut RecordedAttempt> {
-        let mut attempts = self.unit(unit)?.attempts.iter_mut();
+    fn find_open_attempt(&mut self, id: AttemptId) -> Option<&mut RecordedAttempt> {
+        let mut attempts = self.find_unit(id.unit)?.attempts.iter_mut();
         attempts.rfind(|attempt| {
-            let is_open = attempt.end == AttemptEnd::Open;
-            is_open && attempt.worker == worker && attempt.run == run
+            attempt.end == AttemptEnd::Open && attempt.worker == id.worker && attempt.run == id.run
         })
     }
 
-    fn ended(
-        &mut self,
-        now_ms: u64,
-        (worker, run, unit): (WorkerId, u64, UnitId),
-        end: AttemptEnd,
-    ) -> Option<u64> {
-        let attempt = self.attempt(worker, run, unit)?;
+    /// Ends an open attempt, and returns its number.
+    fn end_attempt(&mut self, now_ms: u64, id: AttemptId, end: AttemptEnd) -> Option<u64> {
+        let attempt = self.find_open_attempt(id)?;
         attempt.ended_ms = Some(now_ms);
         attempt.end = end;
         Some(attempt.number)
     }
 
-    fn formed(
-        &mut self,
-        now_ms: u64,
-        unit: &Unit,
-        dependence: Option<Dependence>,
-        predecessors: &[Edge],
-    ) {
+    fn add_unit(&mut self, now_ms: u64, analyzed: &AnalyzedUnit, lanes: &CrossLane) {
         if self.transactions >= self.transactions_max {
             return;
         }
+        let unit = &analyzed.entry.unit;
         self.transactions += unit.transactions.len();
+        let dependence = analyzed.has_keys.then_some(analyzed.entry.dependence);
         let mut recorded = RecordedUnit::of(unit, dependence, now_ms);
-        for edge in predecessors.iter().take(NAMES_MAX) {
+        for edge in analyzed.predecessors.iter().take(NAMES_MAX) {
             let mut transactions = unit.transactions.iter();
             recorded.edges.push(RecordedEdge {
                 unit: edge.unit,
                 key: transactions.find_map(|one| footprint::space_name(edge.space, one)),
             });
         }
-        recorded.edges_left_out = predecessors.len() - recorded.edges.len();
+        recorded.edges_left_out = analyzed.predecessors.len() - recorded.edges.len();
+        let transactions = unit.transactions.iter();
+        for edge in transactions.flat_map(|one| lanes.describe_dependencies(one.commit_lsn)) {
+            if recorded.edges.len() < NAMES_MAX {
+                // An edge to another lane points to an id that no unit has.
+                recorded.edges.push(RecordedEdge {
+                    unit: UnitId(0),
+                    key: Some(edge.into()),
+                });
+            } else {
+                recorded.edges_left_out += 1;
+            }
+        }
         self.units.push(recorded);
     }
 
-    /// A unit that is not known, of a transaction that is, is part of one that was split.
-    fn split(&mut self, now_ms: u64, unit: &Unit) {
+    /// Adds a new unit that holds a recorded transaction: it is a part of a unit that was split.
+    fn add_split_part(&mut self, now_ms: u64, unit: &Unit) {
         let commit_lsn = unit.transactions.first().map(|first| first.commit_lsn);
         let holds = |whole: &&mut RecordedUnit| {
             let mut lsns = whole.transactions.iter().map(|(_, lsn)| Some(*lsn));
@@ -221,13 +213,13 @@ impl Recording {
         }
     }
 
-    fn sent(&mut self, now_ms: u64, worker: WorkerId, run: u64, unit: &Unit) {
-        if self.unit(unit.id).is_none() {
-            self.split(now_ms, unit);
+    fn add_attempt(&mut self, now_ms: u64, worker: WorkerId, run: u64, unit: &Unit) {
+        if self.find_unit(unit.id).is_none() {
+            self.add_split_part(now_ms, unit);
         }
         self.attempts += 1;
         let number = self.attempts;
-        if let Some(recorded) = self.unit(unit.id)
+        if let Some(recorded) = self.find_unit(unit.id)
             && recorded.attempts.len() < ATTEMPTS_MAX
         {
             recorded.attempts.push(RecordedAttempt {
@@ -243,8 +235,8 @@ impl Recording {
         }
     }
 
-    /// A worker undid an attempt and all that was sent behind it.
-    fn failed(&mut self, now_ms: u64, attempt: (WorkerId, u64, UnitId), failure: &Failure) {
+    /// Ends a failed attempt, and all later attempts on its worker.
+    fn add_failure(&mut self, now_ms: u64, id: AttemptId, failure: &Failure) {
         let code = match failure {
             Failure::Server { error, .. } => error.sqlstate.as_str().into(),
             Failure::Missing { .. } => "not_found".into(),
@@ -254,25 +246,25 @@ impl Recording {
             },
             Failure::Build { .. } => "unmapped".into(),
         };
-        let Some(number) = self.ended(now_ms, attempt, AttemptEnd::Failed(code)) else {
+        let Some(number) = self.end_attempt(now_ms, id, AttemptEnd::Failed(code)) else {
             return;
         };
         let attempts = self.units.iter_mut().flat_map(|unit| &mut unit.attempts);
-        for behind in attempts {
-            let is_open = behind.end == AttemptEnd::Open;
-            if is_open && behind.worker == attempt.0 && behind.number > number {
-                behind.ended_ms = Some(now_ms);
-                behind.end = AttemptEnd::Swept;
+        for later in attempts {
+            let is_open = later.end == AttemptEnd::Open;
+            if is_open && later.worker == id.worker && later.number > number {
+                later.ended_ms = Some(now_ms);
+                later.end = AttemptEnd::Swept;
             }
         }
     }
 
-    fn event(&mut self, now_ms: u64, event: &Event) {
-        match event {
+    fn add_event(&mut self, now_ms: u64, event: &Event) {
+        match *event {
             Event::Counted {
                 worker, run, unit, ..
             } => {
-                if let Some(attempt) = self.attempt(*worker, *run, *unit) {
+                if let Some(attempt) = self.find_open_attempt(AttemptId { worker, run, unit }) {
                     attempt.counted_ms = Some(now_ms);
                 }
             }
@@ -283,55 +275,55 @@ impl Recording {
                 tag: CommitTag::Commit,
                 ..
             } => {
-                self.ended(now_ms, (*worker, *run, *unit), AttemptEnd::Committed);
+                let id = AttemptId { worker, run, unit };
+                self.end_attempt(now_ms, id, AttemptEnd::Committed);
             }
             Event::Failed {
                 worker,
                 run,
                 unit,
-                failure,
-            } => self.failed(now_ms, (*worker, *run, *unit), failure),
+                ref failure,
+            } => self.add_failure(now_ms, AttemptId { worker, run, unit }, failure),
             _ => {}
         }
     }
 
-    fn action(&mut self, now_ms: u64, action: &Action, back: &AttemptEnd) {
+    fn add_action(&mut self, now_ms: u64, action: &Action, rollback: &AttemptEnd) {
         match action {
             Action::Run {
                 worker, run, unit, ..
-            } => self.sent(now_ms, *worker, *run, unit),
+            } => self.add_attempt(now_ms, *worker, *run, unit),
             Action::Extend {
                 unit, extension, ..
             } => {
-                if let Some(unit) = self.unit(*unit) {
+                if let Some(unit) = self.find_unit(*unit) {
                     unit.changes += extension.piece.changes().len();
                 }
             }
-            Action::Commit { worker, run, unit } => {
-                if let Some(attempt) = self.attempt(*worker, *run, *unit) {
+            &Action::Commit { worker, run, unit } => {
+                if let Some(attempt) = self.find_open_attempt(AttemptId { worker, run, unit }) {
                     attempt.turn_ms = Some(now_ms);
                 }
             }
-            Action::Abandon { worker, run, unit } => {
-                self.ended(now_ms, (*worker, *run, *unit), back.clone());
+            &Action::Abandon { worker, run, unit } => {
+                self.end_attempt(now_ms, AttemptId { worker, run, unit }, rollback.clone());
             }
             _ => {}
         }
     }
 }
 
-/// A recording that may be on.
 #[derive(Debug, Default)]
 pub(super) struct UnitRecorder {
-    on: Option<Box<Recording>>,
+    recording: Option<Box<Recording>>,
     now_ms: u64,
-    /// Why an attempt is called back, if one is, on what comes in now.
-    back: Option<AttemptEnd>,
+    /// How an attempt ends if the current event makes the engine roll it back.
+    rollback: Option<AttemptEnd>,
 }
 
 impl UnitRecorder {
     pub(super) fn begin(&mut self, now_ms: u64, transactions: usize) {
-        self.on = Some(Box::new(Recording {
+        self.recording = Some(Box::new(Recording {
             began_ms: now_ms,
             units: Vec::new(),
             transactions_max: transactions.clamp(1, TRANSACTIONS_MAX),
@@ -341,81 +333,45 @@ impl UnitRecorder {
     }
 
     pub(super) fn end(&mut self) -> Option<Recording> {
-        self.on.take().map(|recording| *recording)
+        self.recording.take().map(|recording| *recording)
     }
 
-    pub(super) fn is_on(&self) -> bool {
-        self.on.is_some()
+    pub(super) fn is_complete(&self) -> bool {
+        self.recording.as_ref().is_some_and(|recording| {
+            recording.transactions >= recording.transactions_max
+                && recording.units.iter().all(RecordedUnit::is_finished)
+        })
     }
 
-    /// Something comes in.
-    pub(super) fn comes(&mut self, now_ms: u64, event: &Event) {
-        let Some(recording) = &mut self.on else {
+    /// Records an event before the engine handles it.
+    pub(super) fn add_event(&mut self, now_ms: u64, event: &Event) {
+        let Some(recording) = &mut self.recording else {
             return;
         };
         self.now_ms = now_ms;
-        self.back = Some(match event {
+        self.rollback = Some(match event {
             Event::Counted { .. } => AttemptEnd::CalledBack(Cause::NotFound),
             Event::Blocked { .. } => AttemptEnd::CalledBack(Cause::Blocked),
             Event::ReadFrom(_) | Event::Record(_) => AttemptEnd::Withdrawn,
             _ => AttemptEnd::CalledBack(Cause::MadeWay),
         });
-        recording.event(now_ms, event);
+        recording.add_event(now_ms, event);
     }
 
-    /// A unit was formed, and it was found what it depends on.
-    pub(super) fn formed(
-        &mut self,
-        unit: &Unit,
-        dependence: Option<Dependence>,
-        predecessors: &[Edge],
-    ) {
-        if let Some(recording) = &mut self.on {
-            recording.formed(self.now_ms, unit, dependence, predecessors);
+    pub(super) fn add_unit(&mut self, analyzed: &AnalyzedUnit, lanes: &CrossLane) {
+        if let Some(recording) = &mut self.recording {
+            recording.add_unit(self.now_ms, analyzed, lanes);
         }
     }
 
-    /// Adds a new unit's edges to other lanes. They point to a unit number that is never used.
-    pub(super) fn crosses_lanes(&mut self, unit: &Unit, lanes: &CrossLane) {
-        let Some(recorded) = self.on.as_mut().and_then(|on| on.unit(unit.id)) else {
-            return;
-        };
-        let transactions = unit.transactions.iter();
-        for edge in transactions.flat_map(|one| lanes.edges(one.commit_lsn)) {
-            if recorded.edges.len() < NAMES_MAX {
-                let (unit, key) = (UnitId(0), Some(edge.into()));
-                recorded.edges.push(RecordedEdge { unit, key });
-            } else {
-                recorded.edges_left_out += 1;
-            }
-        }
-    }
-
-    /// That comes out.
-    pub(super) fn goes(&mut self, actions: &[Action]) {
-        if let (Some(recording), Some(back)) = (&mut self.on, self.back.take()) {
+    /// Records the actions that the last event caused.
+    pub(super) fn add_actions(&mut self, actions: &[Action]) {
+        if let Some(recording) = &mut self.recording
+            && let Some(rollback) = self.rollback.take()
+        {
             for action in actions {
-                recording.action(self.now_ms, action, &back);
+                recording.add_action(self.now_ms, action, &rollback);
             }
         }
-    }
-}
-
-impl Engine {
-    /// Records what becomes of the next `transactions`, at most [`TRANSACTIONS_MAX`]. A recording
-    /// before is forgotten; so is this one by a take-over.
-    pub fn begin_recording(&mut self, now_ms: u64, transactions: usize) {
-        self.pending.recorder.begin(now_ms, transactions);
-    }
-
-    /// True if all that was to be recorded is committed.
-    pub fn recording_is_complete(&self) -> bool {
-        let recording = self.pending.recorder.on.as_ref();
-        recording.is_some_and(|recording| recording.is_complete())
-    }
-
-    /// Ends the recording and returns it, if there is one.
-    pub fn end_recording(&mut self) -> Option<Recording> {
-        self.pending.recorder.end()
     }
 }

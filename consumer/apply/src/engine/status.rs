@@ -1,96 +1,71 @@
-//! What can be told of a lane.
+//! The engine's state, as the caller can read it for status reports and metrics.
 
 use walbraid_schemas::lsn::Lsn;
-use walbraid_schemas::notice::Notice;
+use walbraid_schemas::notice::{LaneStop, Notice};
 
-use super::{Engine, EnginePhase, Large, Tally};
+use super::{Engine, Large, Recording, Tally};
 use crate::old_values::reads::Cost;
 use crate::schedule::retry_rule::Cause;
 use crate::transaction::state::State;
 
-/// A lane, as it is now.
+/// The current state of a lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// End LSN of the newest committed transaction.
     pub applied_lsn: Lsn,
     /// End LSN of the newest transaction whose commit the subscriber has flushed.
     pub flushed_lsn: Lsn,
-    /// Up to here the log holds nothing that was not read: a heartbeat said so, or a transaction.
+    /// The log has no unread transaction up to this LSN, as a heartbeat or a transaction has shown.
     pub quiet_until_lsn: Lsn,
     /// Everything that was read is committed and flushed.
     pub is_drained: bool,
-    /// Commit time, on the publisher, of the newest committed transaction of this run.
+    /// The publisher's commit time of the newest transaction committed since the last takeover.
     pub applied_commit_time_us: Option<i64>,
-    /// Transactions committed since the engine was made.
+    /// Transactions committed since the engine was created.
     pub transactions_applied: u64,
     /// Transactions that wait to become units.
     pub window_transactions: usize,
     /// Bytes read and not committed.
     pub buffered_bytes: usize,
-    /// Units not committed.
+    /// Uncommitted units.
     pub units: usize,
-    /// Units that are with a worker.
+    /// Uncommitted units that were sent to a worker.
     pub units_in_flight: usize,
-    /// Workers that are given units.
+    /// Workers that currently get units.
     pub workers: usize,
-    /// Time that a transaction keeps its connection busy, microseconds, averaged.
+    /// The average time that a transaction keeps its connection busy.
     pub transaction_us: Option<u64>,
-    /// What reading old values has cost.
+    /// The cost of reading old values from the subscriber.
     pub old_values: Cost,
-    /// State of the head.
+    /// The state of the oldest uncommitted unit.
     pub head: Option<State>,
-    /// Why the producer stopped, as far as the log says so.
+    /// Why the producer stopped, if it wrote that to the log.
     pub notice: Option<Notice>,
     /// The oldest transaction that is applied while it arrives.
     pub large: Option<Large>,
-    /// Why the head is repeated, if it is.
+    /// The transient error for which the head is being retried.
     pub waiting: Option<Waiting>,
-    /// Repetitions by cause, in the order of [`Cause::ALL`].
+    /// Retries by cause, in the order of [`Cause::ALL`].
     pub retries: [u64; Cause::ALL.len()],
 }
 
-/// A head that is repeated.
+/// The transient error for which the head is being retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    /// Why.
+    /// The cause of the last failure.
     pub cause: Cause,
-    /// Since when, on the clock of `now_ms`.
+    /// The time of the first failure, on the clock of `now_ms`.
     pub since_ms: u64,
-    /// What the subscriber said.
+    /// The subscriber's last error message.
     pub message: String,
 }
 
 impl Engine {
-    /// What the analyzer said so far.
-    pub fn tally(&self) -> &Tally {
-        &self.pending.tally
-    }
-
-    /// The publisher's commit time of the oldest transaction that was read and is not committed.
-    pub fn oldest_commit_time_us(&self) -> Option<i64> {
-        let oldest = match self.pending.head() {
-            Some((unit, _)) => unit.transactions.first(),
-            None => self.window.get(0),
-        };
-        // A logical message outside a transaction has no time.
-        Some(oldest?.ending.as_ref()?.commit_time_us).filter(|time| *time != 0)
-    }
-
-    /// The lane as it is now.
+    /// The current state of the lane.
     pub fn status(&self) -> Status {
-        let waiting = self.retry.as_ref().map(|retry| Waiting {
-            cause: retry.cause,
-            since_ms: retry.since_ms,
-            message: retry.message.clone(),
-        });
-        let buffered_bytes = self.buffer.size_bytes()
-            + self.held.size_bytes()
-            + self.window.size_bytes()
-            + self.pending.stuck_bytes()
-            + self.pending.loose_bytes();
-        let is_drained = self.phase == EnginePhase::Applying
+        let is_drained = self.is_applying()
             && self.window.is_empty()
-            && self.pending.len() == 0
+            && self.coordinator.is_empty()
             && self.buffer.first_offset().is_none()
             && self.frontier.is_durable();
         Status {
@@ -99,19 +74,69 @@ impl Engine {
             quiet_until_lsn: self.buffer.quiet_until(),
             is_drained,
             applied_commit_time_us: self.frontier.applied_commit_time_us(),
-            transactions_applied: self.transactions_before + self.frontier.transactions_applied(),
+            transactions_applied: self.frontier.transactions_applied(),
             window_transactions: self.window.len(),
-            buffered_bytes,
-            units: self.pending.len(),
-            units_in_flight: self.pending.in_flight(),
-            workers: self.pending.scheduler.effective(),
-            transaction_us: self.pace.transaction_us(),
-            old_values: self.pending.resolver.cost(),
-            head: self.pending.head().map(|(_, state)| state),
+            buffered_bytes: self.buffered_bytes(),
+            units: self.coordinator.len(),
+            units_in_flight: self.coordinator.count_sent(),
+            workers: self.scheduler.effective(),
+            transaction_us: self.pool_size.pace.transaction_us(),
+            old_values: self.analyzer.resolver.cost(),
+            head: self.coordinator.head().map(|head| head.state),
             notice: self.buffer.notice().cloned(),
-            large: self.pending.large(),
-            waiting,
-            retries: self.retries,
+            large: Large::find(&self.coordinator),
+            waiting: self.retries.waiting(),
+            retries: self.retries.counts,
         }
+    }
+
+    /// The counts of the dependency analysis.
+    pub fn tally(&self) -> &Tally {
+        &self.analyzer.tally
+    }
+
+    /// How many key accesses the conflict hash holds for uncommitted units. The limit is
+    /// `conflict_keys_max`, plus one for each unit that runs alone because of that limit.
+    pub fn conflict_touches(&self) -> usize {
+        self.analyzer.count_touches()
+    }
+
+    /// The publisher's commit time of the oldest transaction that was read and is not committed.
+    pub fn oldest_commit_time_us(&self) -> Option<i64> {
+        let oldest = match self.coordinator.head() {
+            Some(head) => head.unit.transactions.first(),
+            None => self.window.get(0),
+        };
+        // A logical message outside a transaction has no time.
+        Some(oldest?.ending.as_ref()?.commit_time_us).filter(|time| *time != 0)
+    }
+
+    /// Whether all tables must be mapped again, and not only those that were reported as changed.
+    #[doc(hidden)]
+    pub fn distrusts_mappings(&self) -> bool {
+        self.mapping_trust.distrusts_all()
+    }
+
+    /// The last stop that the engine has built for a transaction, with the facts for which
+    /// `Action::Stop` has no field.
+    #[doc(hidden)]
+    pub fn take_located_stop(&mut self) -> Option<LaneStop> {
+        self.located_stop.take()
+    }
+
+    /// Starts to record the next `transactions`, at most [`super::TRANSACTIONS_MAX`]. An earlier
+    /// recording is discarded. A takeover discards this one.
+    pub fn begin_recording(&mut self, now_ms: u64, transactions: usize) {
+        self.recorder.begin(now_ms, transactions);
+    }
+
+    /// Whether all transactions that were to be recorded are committed.
+    pub fn recording_is_complete(&self) -> bool {
+        self.recorder.is_complete()
+    }
+
+    /// Ends the recording and returns it, if there is one.
+    pub fn end_recording(&mut self) -> Option<Recording> {
+        self.recorder.end()
     }
 }

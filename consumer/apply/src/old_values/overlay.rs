@@ -21,7 +21,7 @@
 //!
 //! A unit that is rolled back and runs again changes nothing of this: it returns before any unit
 //! behind it. What others write to the subscriber is not seen: then an answer is wrong, a unit that
-//! is not the head may fail or wait for it, and rule 0 has it run again in order.
+//! is not the head may fail or wait for it, and then runs again in order.
 //!
 //! **Memory.** An entry goes when its transaction has returned, or it was read, and no waiting
 //! transaction wants the row any more. There are at most `rows_max`: beyond, all is forgotten.
@@ -31,7 +31,7 @@ use std::hash::BuildHasherDefault;
 
 use walbraid_schemas::lsn::Lsn;
 
-use crate::dependency::analyzer::AsItIs;
+use crate::dependency::analyzer::IdentityHasher;
 use crate::dependency::footprint::SpaceId;
 use crate::keyplan::old::{NewRow, Old, OldValues};
 use crate::protocol::old_row::ReadId;
@@ -85,7 +85,7 @@ struct OverlayRow {
 /// Rows of tables whose old values are not on the wire.
 #[derive(Debug)]
 pub struct Overlay {
-    rows: HashMap<u64, OverlayRow, BuildHasherDefault<AsItIs>>,
+    rows: HashMap<u64, OverlayRow, BuildHasherDefault<IdentityHasher>>,
     /// Entries of transactions, in order.
     written: VecDeque<(Lsn, u64)>,
     /// End of what has returned.

@@ -197,7 +197,7 @@ impl Resolver {
             return;
         }
         for change in piece.changes() {
-            let Some((mapped, tuple)) = ask::asked(change, piece.targets()) else {
+            let Some((mapped, tuple)) = ask::find_lookup_row(change, piece.targets()) else {
                 continue;
             };
             let Some(row) = ask::row_key(mapped, tuple, &mut self.scratch) else {
@@ -298,5 +298,5 @@ fn forgets(piece: &Piece) -> bool {
         && piece
             .changes()
             .iter()
-            .any(|change| ask::forgets(change, piece.targets()))
+            .any(|change| ask::invalidates_old_values(change, piece.targets()))
 }

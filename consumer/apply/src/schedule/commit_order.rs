@@ -1,46 +1,45 @@
-//! The commit coordinator: the publisher's commit order on the subscriber.
+//! The rules by which the commit coordinator keeps the publisher's commit order.
 //!
-//! On one connection, order is the connection's. Between connections, COMMIT of a unit is sent when
-//! the one before it has returned with the tag COMMIT; sending in order is not enough (measured:
-//! 58 % of commits inverted).
+//! One connection executes its COMMITs in order. Between connections, a unit's COMMIT is sent only
+//! after the previous unit's has returned with the tag COMMIT. Sending them in order is not enough:
+//! in a measurement, that inverted 58 % of the commits.
 //!
-//! COMMIT may travel with the unit's statements only where nothing depends on their row counts:
-//! rows not found are skipped, and the unit is **in order**, everything unfinished before it being
-//! on the same connection with its COMMIT on the way. What such a unit finds is a fact: nothing
-//! later is visible to it, and everything earlier is, or it is not run at all. In every other case
-//! the counts are read first.
+//! A unit is **in order** if each earlier unit has committed, or has its COMMIT queued on the same
+//! connection. It then sees all earlier changes and no later ones, or does not run at all, so its
+//! row counts are final. If missing rows are also skipped, nothing depends on those counts, and
+//! COMMIT is sent with the statements. In every other case, the row counts are read first.
 
 use crate::schedule::scheduler::WorkerId;
 
-/// What is done about a row that is not found.
+/// What to do if an UPDATE or DELETE finds no row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnMissing {
-    /// Said in the log and skipped, as PostgreSQL does.
+    /// Report the change and skip it, as PostgreSQL does.
     #[default]
     Skip,
-    /// A stop, before the unit's COMMIT.
+    /// Stop the lane before the unit commits.
     Error,
 }
 
 /// When the COMMIT of a unit is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Commit {
-    /// In the same burst as the statements.
+    /// Together with the statements, without waiting for their results.
     InBurst,
-    /// When the engine says so, after the worker has reported the counts.
+    /// On the engine's order, after the worker has reported the row counts.
     WhenCounted,
 }
 
-/// How far the commit of an unfinished unit is.
+/// How far an uncommitted unit has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Where it runs.
+    /// The worker that runs the unit.
     pub worker: WorkerId,
-    /// Its COMMIT was sent, or travels with its statements.
+    /// The unit's COMMIT was sent, with its statements or after them.
     pub commit_sent: bool,
 }
 
-/// How a unit's COMMIT is to be sent.
+/// Decides when a unit's COMMIT is sent.
 pub fn mode(in_order: bool, on_missing: OnMissing) -> Commit {
     match (in_order, on_missing) {
         (true, OnMissing::Skip) => Commit::InBurst,
@@ -48,8 +47,8 @@ pub fn mode(in_order: bool, on_missing: OnMissing) -> Commit {
     }
 }
 
-/// True if a unit on `worker`, its counts read, may commit now. `before` is the unit before it in
-/// the log's order, none when that one has committed.
+/// Whether an executed unit on `worker` may commit now. `before` is the previous unit in commit
+/// order, or `None` if that one has committed.
 pub fn may_commit(worker: WorkerId, before: Option<Progress>) -> bool {
     before.is_none_or(|before| before.worker == worker && before.commit_sent)
 }

@@ -108,9 +108,9 @@ pub(crate) struct CrossLane {
     /// The commit LSN of a link that waits for all peers if it is reread. Kept across takeovers.
     deferred: Option<(Lsn, WaitReason)>,
     /// The commit LSN of a link that the engine's caller has read but is holding back.
-    pub(crate) withheld: Lsn,
+    pub(crate) withheld_lsn: Lsn,
     /// Whether the engine's caller is waiting for the peers to reach an LSN.
-    pub(crate) is_awaited: bool,
+    pub(crate) is_caller_waiting: bool,
     coverage: KeyCoverage,
     first_table: Option<Arc<str>>,
     pub(crate) waits: CrossLaneWaits,
@@ -118,7 +118,7 @@ pub(crate) struct CrossLane {
 
 impl CrossLane {
     /// Sets the lanes that this engine applies. All others become its peers.
-    pub(crate) fn join(&mut self, own: &[u32]) {
+    pub(crate) fn set_own_lanes(&mut self, own: &[u32]) {
         self.own = own.iter().fold(0, |set, lane| set | bit(*lane));
     }
 
@@ -137,7 +137,7 @@ impl CrossLane {
         };
     }
 
-    pub(crate) fn seek(&mut self) {
+    pub(crate) fn discard_after_seek(&mut self) {
         self.announced.clear();
         self.drop_incomplete();
     }
@@ -165,7 +165,7 @@ impl CrossLane {
         }
     }
 
-    pub(crate) fn learn(&mut self, watermarks: &[Watermark]) {
+    pub(crate) fn merge_watermarks(&mut self, watermarks: &[Watermark]) {
         let lanes = watermarks.len().max(self.watermarks.len());
         self.watermarks.resize(lanes, Watermark::default());
         for (known, new) in self.watermarks.iter_mut().zip(watermarks) {
@@ -174,7 +174,7 @@ impl CrossLane {
     }
 
     /// Registers the tables of a record that comes from the store of prepared transactions.
-    pub(crate) fn register(&mut self, record: &Record) {
+    pub(crate) fn register_stored_tables(&mut self, record: &Record) {
         if let (true, Body::Part(part)) = (self.has_peers(), &record.envelope.body) {
             self.coverage.register(&part.tables, &record.targets);
         }
@@ -272,7 +272,7 @@ impl CrossLane {
     }
 
     /// Makes the newest link wait for all peers if the producer tracked too few keys for `piece`.
-    pub(crate) fn inspect(&mut self, piece: &Piece) {
+    pub(crate) fn check_key_coverage(&mut self, piece: &Piece) {
         let Some(link) = self.links.back_mut() else {
             return;
         };
@@ -336,7 +336,7 @@ impl CrossLane {
         self.links.get(self.released).map(|link| link.commit_lsn)
     }
 
-    pub(crate) fn holds(&self, commit_lsn: Lsn) -> bool {
+    pub(crate) fn is_held(&self, commit_lsn: Lsn) -> bool {
         self.held_from().is_some_and(|from| from <= commit_lsn)
     }
 
@@ -364,7 +364,7 @@ impl CrossLane {
         self.links.is_empty()
     }
 
-    pub(crate) fn committed(&mut self, end_lsn: Lsn) {
+    pub(crate) fn forget_committed(&mut self, end_lsn: Lsn) {
         while let Some(link) = self.links.pop_front_if(|link| link.commit_lsn < end_lsn) {
             self.released = self.released.saturating_sub(1);
             self.waits.count_link(Vec::from_iter(link.waits_for_all));
@@ -378,7 +378,7 @@ impl CrossLane {
     }
 
     /// Describes the dependencies on other lanes of the link with this commit LSN.
-    pub(crate) fn edges(&self, commit_lsn: Lsn) -> Vec<String> {
+    pub(crate) fn describe_dependencies(&self, commit_lsn: Lsn) -> Vec<String> {
         let Some(link) = self.find_link(commit_lsn) else {
             return Vec::new();
         };

@@ -145,7 +145,7 @@ impl Pace {
     }
 
     /// Adjusts the target duration of units after one was formed for several workers.
-    pub(crate) fn formed(&mut self, is_independent: bool) {
+    pub(crate) fn record_formed_unit(&mut self, is_independent: bool) {
         let step = match is_independent {
             true => PARALLEL_UNIT_FACTORS.0,
             false => PARALLEL_UNIT_FACTORS.1,
@@ -176,7 +176,7 @@ impl Pace {
 
     /// Returns how many transactions a single worker's unit may take. `may_grow` means that other
     /// workers will join if transactions stay slow.
-    pub(crate) fn serial_group(&self, may_grow: bool) -> usize {
+    pub(crate) fn serial_unit_limit(&self, may_grow: bool) -> usize {
         let is_short = may_grow && self.is_last_unit_slow;
         let (unit_us, least) = if is_short { SHORT_UNIT } else { SERIAL_UNIT };
         let limit_us = unit_us + self.table_allowance_us;
@@ -231,7 +231,7 @@ mod tests {
         let units = [(1, 50), (16, 50), (128, 50), (1_024, 50), (100, 3_000)];
         let next = units.map(|(size, us)| {
             pace.worked(size, size, size as u64 * us, true);
-            pace.serial_group(true)
+            pace.serial_unit_limit(true)
         });
         assert_eq!(next, [16, 128, 1_024, 4_000, 5]);
     }
@@ -241,9 +241,9 @@ mod tests {
         let mut pace = Pace::new(AUTO);
         for (extra_tables, expected) in [(0, 400), (300, 1_000), (5_000, 1_600)] {
             pace.worked(400, 4_000, 200_000, true);
-            assert_eq!(pace.serial_group(false), 400);
+            assert_eq!(pace.serial_unit_limit(false), 400);
             pace.keep_unit_size(extra_tables);
-            assert_eq!(pace.serial_group(false), expected);
+            assert_eq!(pace.serial_unit_limit(false), expected);
         }
     }
 
@@ -251,9 +251,9 @@ mod tests {
     fn parallel_units_grow_only_while_they_are_independent() {
         let mut pace = Pace::new(Workers::Fixed(4));
         run_units(&mut pace, 1, 2_000, true);
-        (0..200).for_each(|_| pace.formed(true));
+        (0..200).for_each(|_| pace.record_formed_unit(true));
         assert_eq!(pace.group(4, 256), 16);
-        (0..200).for_each(|unit| pace.formed(unit % 4 != 0));
+        (0..200).for_each(|unit| pace.record_formed_unit(unit % 4 != 0));
         assert_eq!(pace.group(4, 256), 1);
     }
 

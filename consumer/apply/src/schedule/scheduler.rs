@@ -1,60 +1,60 @@
-//! Which worker runs a unit.
+//! The scheduler: tracks each worker's queue, and chooses the worker for a unit.
 //!
-//! A unit is ready when everything it depends on is committed. It is ready *for one worker* when
-//! what is not committed of it has its COMMIT on the way on that worker: a connection runs what it
-//! is given in order, so the dependency is kept by the connection, and the unit need not wait for a
-//! round trip. Among workers that may take it, the one with the least to do does.
+//! A unit may run on any worker once its predecessors have committed. If its uncommitted
+//! predecessors are all on one worker, with their COMMITs sent, it may follow them there. That
+//! connection keeps the order, so the unit need not wait for a round trip. Among the permitted
+//! workers, the one with the shortest queue is chosen. `engine/dispatch.rs` applies these rules.
 //!
-//! A worker **holds** a unit whose COMMIT is not sent: that one waits for its turn, so nothing is
-//! put behind it, or a later unit could keep an earlier one waiting for ever. Units are sent oldest
-//! first for the same reason.
+//! A worker **holds** a unit whose COMMIT is not sent. Nothing is queued after such a unit, because
+//! it waits for its turn and could block an earlier unit forever. For the same reason, units are
+//! sent oldest first.
 //!
-//! Behind a large unit stands nothing: it is more than a worker may have before it. What would wait
-//! there for long can run beside it, on another worker, if not now then as soon as one has joined.
+//! Nothing is queued after a large unit either, because it fills the worker's queue. Later units
+//! run beside it on another worker, as soon as one has joined.
 
 use walbraid_schemas::lsn::Lsn;
 
 use crate::schedule::pace::Workers;
 use crate::transaction::unit::UnitId;
 
-/// A connection to the subscriber that applies units, by its place in the pool.
+/// A connection to the subscriber that applies units, identified by its index in the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WorkerId(pub usize);
 
-/// How much a worker may have before it.
+/// The limits of one worker's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InFlightLimits {
-    /// Units sent and not committed, of one worker.
+    /// The most uncommitted units.
     pub units_max: usize,
-    /// Bytes of them; one unit is always allowed.
+    /// The most bytes of those units. An idle worker takes a unit of any size.
     pub bytes_max: usize,
 }
 
-/// A unit that a worker was given.
+/// A unit in a worker's queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Given {
-    /// Its number.
+    /// The unit's id.
     pub id: UnitId,
-    /// Memory that it held by then.
+    /// The unit's size when it was sent.
     pub size_bytes: usize,
 }
 
-/// What a worker has before it.
+/// The scheduler's view of one worker.
 #[derive(Debug, Default)]
 pub struct Worker {
-    /// Its session is open.
+    /// The worker's session is open.
     pub joined: bool,
-    /// Runs sent now carry this number; it grows when runs are swept away.
+    /// The run number of new orders. It rises when a failure or a takeover voids earlier ones.
     pub run: u64,
-    /// Units sent and not committed, in order.
+    /// The worker's uncommitted units, oldest first.
     pub units: Vec<Given>,
-    /// Bytes of them.
+    /// The total size of `units`.
     pub size_bytes: usize,
-    /// The last of them, if its COMMIT is not sent.
+    /// The last of `units`, if its COMMIT is not sent.
     pub holds: Option<UnitId>,
-    /// Where the unit that it committed last ends.
+    /// The end LSN of the last unit that this worker committed.
     pub committed: Lsn,
-    /// A unit that was called back and not yet reported as gone: nothing is sent meanwhile.
+    /// A unit that the worker is rolling back. It gets no other unit until it has confirmed that.
     pub abandoning: Option<UnitId>,
 }
 
@@ -68,14 +68,14 @@ impl Worker {
                     && self.size_bytes + size_bytes <= limits.bytes_max))
     }
 
-    /// A unit was given to it.
+    /// Adds a unit to the worker's queue.
     pub fn takes(&mut self, id: UnitId, size_bytes: usize, commit_sent: bool) {
         self.units.push(Given { id, size_bytes });
         self.size_bytes += size_bytes;
         self.holds = (!commit_sent).then_some(id);
     }
 
-    /// A unit is not with it any more.
+    /// Removes a unit from the worker's queue.
     pub fn gives_up(&mut self, unit: UnitId) {
         if let Some(place) = self.position(unit) {
             self.size_bytes -= self.units.remove(place).size_bytes;
@@ -83,15 +83,15 @@ impl Worker {
         }
     }
 
-    /// A unit failed: it and all behind it are not with the worker any more, and what was sent
-    /// until now has an old number. Returns these units, none if the worker does not have that one.
+    /// Starts a new run number, and removes a failed unit and all later ones from the queue.
+    /// Returns the removed units, or `None` if the failed unit was not in the queue.
     pub fn sweep_from(&mut self, unit: UnitId) -> Option<Vec<UnitId>> {
         self.run += 1;
         self.abandoning = None;
         let from = self.position(unit)?;
         let swept = self.units.split_off(from);
         self.size_bytes -= swept.iter().map(|one| one.size_bytes).sum::<usize>();
-        // What it holds is the last unit that it has.
+        // A held unit is always the last one, so it was removed too.
         self.holds = None;
         Some(swept.iter().map(|one| one.id).collect())
     }
@@ -101,14 +101,14 @@ impl Worker {
     }
 }
 
-/// Where a unit may run, as far as its predecessors go.
+/// The workers on which a unit's predecessors allow it to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound {
-    /// Anywhere.
+    /// Any worker.
     Free,
-    /// Behind its predecessors, on their worker.
+    /// Only this worker, after the predecessors in its queue.
     To(WorkerId),
-    /// Nowhere yet.
+    /// No worker yet.
     Nowhere,
 }
 
@@ -117,14 +117,14 @@ pub enum Bound {
 pub struct Scheduler {
     workers: Vec<Worker>,
     limits: InFlightLimits,
-    /// How many of the workers are to be open from the start.
+    /// How many workers have a session at the start, and after each takeover.
     initial: usize,
-    /// How many of the workers are given units, from the first on.
+    /// How many workers get units, counted from the first one.
     effective: usize,
 }
 
 impl Scheduler {
-    /// A pool of workers, all of them open if their number is fixed, else the first.
+    /// Creates the pool. All sessions count as open if their number is fixed, otherwise the first.
     pub fn new(workers: Workers, limits: InFlightLimits) -> Self {
         let mut scheduler = Self {
             workers: (0..workers.most()).map(|_| Worker::default()).collect(),
@@ -136,7 +136,7 @@ impl Scheduler {
         scheduler
     }
 
-    /// The worker that should run a unit of that size.
+    /// Chooses the worker for a unit of this size, if a permitted one has room.
     pub fn place(&self, bound: Bound, size_bytes: usize) -> Option<WorkerId> {
         let room = |id: &WorkerId| {
             self.workers
@@ -158,23 +158,23 @@ impl Scheduler {
         }
     }
 
-    /// True if no worker could take anything.
+    /// Whether no worker has room for another unit.
     pub fn is_full(&self) -> bool {
         self.place(Bound::Free, 0).is_none()
     }
 
-    /// True if some worker is yet to say that a unit is gone.
+    /// Whether some worker has yet to confirm a rollback.
     pub fn is_calling_back(&self) -> bool {
         let mut workers = self.workers.iter();
         workers.any(|worker| worker.abandoning.is_some())
     }
 
-    /// The largest number of workers that there may be.
+    /// The maximum number of workers.
     pub fn most(&self) -> usize {
         self.workers.len()
     }
 
-    /// How many workers there are up to the last one that has anything to do.
+    /// The number of workers up to and including the last busy one.
     pub fn busy(&self) -> usize {
         let busy = |worker: &Worker| !worker.units.is_empty() || worker.abandoning.is_some();
         self.workers
@@ -183,8 +183,8 @@ impl Scheduler {
             .map_or(0, |last| last + 1)
     }
 
-    /// Closes the last open worker, unless it is the first, if it has nothing to do and all that it
-    /// committed is durable. Returns which one.
+    /// Closes and returns the last open worker, if it is idle and its commits are durable. The
+    /// first worker always stays.
     pub fn dismiss(&mut self, durable: Lsn) -> Option<WorkerId> {
         let last = self.joined().checked_sub(1).filter(|last| *last > 0)?;
         let worker = self.workers.get_mut(last)?;
@@ -199,8 +199,7 @@ impl Scheduler {
         self.effective
     }
 
-    /// Gives units to at most `workers` open workers. Returns how many of those wanted are not
-    /// open.
+    /// Lets at most `workers` workers get units. Returns how many of them lack a session.
     pub fn set_effective(&mut self, workers: usize) -> usize {
         let wanted = workers.clamp(1, self.workers.len());
         let open = self.workers.iter().take_while(|worker| worker.joined);
@@ -208,8 +207,7 @@ impl Scheduler {
         wanted - self.effective
     }
 
-    /// Takes the first `workers` workers as open and the others as not. Called before any is given
-    /// a unit.
+    /// Marks only the first `workers` sessions as open. Call it before any unit is sent.
     pub fn open(&mut self, workers: usize) {
         for (number, worker) in self.workers.iter_mut().enumerate() {
             worker.joined = number < workers;
@@ -217,24 +215,35 @@ impl Scheduler {
         self.set_effective(self.initial);
     }
 
-    /// How many workers are open.
+    /// How many workers have an open session.
     pub fn joined(&self) -> usize {
         let joined = |worker: &&Worker| worker.joined;
         self.workers.iter().filter(joined).count()
     }
 
-    /// How many more units may be unfinished in all.
+    /// How many more units may be formed, if `unfinished` units are uncommitted.
     pub fn room(&self, unfinished: usize) -> usize {
         (self.limits.units_max.max(1) * self.effective).saturating_sub(unfinished)
     }
 
-    /// A worker, if there is one of that number.
+    /// Whether a report belongs to a run that a failure or a takeover has voided.
+    pub(crate) fn is_stale(&self, id: WorkerId, run: u64) -> bool {
+        self.workers.get(id.0).is_none_or(|one| one.run != run)
+    }
+
+    /// Notes that a worker has confirmed the rollback of a unit.
+    pub(crate) fn finish_abandon(&mut self, id: WorkerId, run: u64, unit: UnitId) {
+        if let Some(worker) = self.worker(id).filter(|worker| worker.run == run) {
+            worker.abandoning.take_if(|abandoned| *abandoned == unit);
+        }
+    }
+
+    /// The worker with this id, if it exists.
     pub fn worker(&mut self, id: WorkerId) -> Option<&mut Worker> {
         self.workers.get_mut(id.0)
     }
 
-    /// Forgets what the workers have; runs go on with higher numbers, and only those workers are
-    /// open that are from the start.
+    /// Empties all queues and raises all run numbers. Only the initial sessions count as open.
     pub fn clear(&mut self) {
         for (number, worker) in self.workers.iter_mut().enumerate() {
             *worker = Worker {

@@ -112,14 +112,14 @@ impl ScalingProbe {
     }
 
     /// Whether several workers may run: trials are not suspended, and a full baseline is slow.
-    pub(crate) fn is_open(&self, now_ms: u64) -> bool {
+    pub(crate) fn may_run_parallel(&self, now_ms: u64) -> bool {
         !self.is_paused(now_ms)
             && self.baseline_us >= BASELINE_US
             && is_slow(self.baseline_us, self.baseline_cheap_us)
     }
 
     /// Records the commit of a unit that was formed for a single worker.
-    pub(crate) fn serial(&mut self, now_ms: u64, work: UnitWork) {
+    pub(crate) fn record_serial(&mut self, now_ms: u64, work: UnitWork) {
         if work.transactions >= LARGE_UNIT_TRANSACTIONS {
             let is_cheap = !work.is_slow();
             self.cheap_until_ms = if is_cheap { now_ms + CHEAP_PAUSE_MS } else { 0 };
@@ -131,9 +131,9 @@ impl ScalingProbe {
         self.sample = None;
     }
 
-    /// Records a guarded group; call it after [`Self::serial`]. Small groups check each change for
+    /// Records a guarded group; call it after [`Self::record_serial`]. Small groups check each change for
     /// conflicts, so they are slow without waiting. More workers would keep them too small to fold.
-    pub(crate) fn guarded_group(&mut self, now_ms: u64, work: UnitWork, can_fold: bool) {
+    pub(crate) fn record_guarded_group(&mut self, now_ms: u64, work: UnitWork, can_fold: bool) {
         let busy_us = work.busy_us as f64;
         if can_fold || busy_us >= BASELINE_US {
             self.slow_groups_us = match is_slow(busy_us, work.cheap_us()) {
@@ -146,7 +146,7 @@ impl ScalingProbe {
     }
 
     /// Records a commit with several workers. Throughput is measured only while there is a backlog.
-    pub(crate) fn parallel(&mut self, now_ms: u64, work: UnitWork, has_backlog: bool) {
+    pub(crate) fn record_parallel(&mut self, now_ms: u64, work: UnitWork, has_backlog: bool) {
         let (Some(sample), true) = (&mut self.sample, has_backlog) else {
             self.sample = has_backlog.then(|| ParallelSample::starting_at(now_ms));
             return;
@@ -198,13 +198,13 @@ mod tests {
     fn parallel_share(interval_ms: u64) -> f64 {
         let (mut trial, mut now_ms, mut parallel_ms) = (ScalingProbe::default(), 0, 0);
         while now_ms < 300_000 {
-            if trial.is_open(now_ms) {
+            if trial.may_run_parallel(now_ms) {
                 now_ms += interval_ms;
                 parallel_ms += interval_ms;
-                trial.parallel(now_ms, SLOW, true);
+                trial.record_parallel(now_ms, SLOW, true);
             } else {
                 now_ms += SLOW.busy_us / 1_000;
-                trial.serial(now_ms, SLOW);
+                trial.record_serial(now_ms, SLOW);
             }
         }
         parallel_ms as f64 / now_ms as f64
@@ -233,10 +233,10 @@ mod tests {
                 extra_us: 0.0,
             };
             for _ in 0..groups {
-                trial.serial(0, work);
-                trial.guarded_group(0, work, work.changes >= 1_000);
+                trial.record_serial(0, work);
+                trial.record_guarded_group(0, work, work.changes >= 1_000);
             }
-            assert_eq!(trial.is_open(0), is_open, "{groups} of {work:?}");
+            assert_eq!(trial.may_run_parallel(0), is_open, "{groups} of {work:?}");
         }
     }
 
@@ -254,17 +254,17 @@ mod tests {
         };
         for work in [in_turn, without_waits] {
             let mut trial = ScalingProbe::default();
-            (0..50).for_each(|_| trial.serial(0, SLOW));
-            assert!(trial.is_open(0));
-            (0..=SAMPLE_DURATION_MS).for_each(|now_ms| trial.parallel(now_ms, work, true));
-            assert!(!trial.is_open(SAMPLE_DURATION_MS), "{work:?}");
+            (0..50).for_each(|_| trial.record_serial(0, SLOW));
+            assert!(trial.may_run_parallel(0));
+            (0..=SAMPLE_DURATION_MS).for_each(|now_ms| trial.record_parallel(now_ms, work, true));
+            assert!(!trial.may_run_parallel(SAMPLE_DURATION_MS), "{work:?}");
         }
     }
 
     #[test]
     fn slow_small_units_start_no_trial_soon_after_a_cheap_large_one() {
         let mut trial = ScalingProbe::default();
-        trial.serial(
+        trial.record_serial(
             0,
             UnitWork {
                 transactions: LARGE_UNIT_TRANSACTIONS,
@@ -272,15 +272,15 @@ mod tests {
                 ..SLOW
             },
         );
-        (0..200).for_each(|_| trial.serial(1, SLOW));
-        assert!(!trial.is_open(1));
-        assert!(trial.is_open(CHEAP_PAUSE_MS));
+        (0..200).for_each(|_| trial.record_serial(1, SLOW));
+        assert!(!trial.may_run_parallel(1));
+        assert!(trial.may_run_parallel(CHEAP_PAUSE_MS));
     }
 
     #[test]
     fn a_slow_first_unit_starts_no_trial() {
         let mut trial = ScalingProbe::default();
-        trial.serial(
+        trial.record_serial(
             0,
             UnitWork {
                 busy_us: 50_000,
@@ -288,8 +288,8 @@ mod tests {
             },
         );
         for _ in 0..5_000 {
-            assert!(!trial.is_open(0));
-            trial.serial(
+            assert!(!trial.may_run_parallel(0));
+            trial.record_serial(
                 0,
                 UnitWork {
                     busy_us: 100,

@@ -1,10 +1,10 @@
-//! How far the lane is: what is committed, what of it is durable, which offset may be committed.
+//! The frontier: how far the lane is committed and durable, and which offset may be committed.
 //!
-//! **Frontier**: the newest unit with nothing uncommitted before it. **Durable frontier**: the part
-//! of it whose commits the subscriber has flushed. **Offset**: the last record of the newest
-//! durable unit, or the first record of anything still open, whichever is lower. It is that record
-//! itself and not the one behind it: a reader that starts anew must see that it did not start too
-//! late.
+//! The **frontier** is the newest committed unit; all earlier units are committed too. The
+//! **durable frontier** is the newest unit whose commit the subscriber has flushed. The **offset**
+//! is the last record of that unit, or the first record of an uncommitted transaction if that is
+//! lower. It names that record and not the next, so that a restarted reader can verify that it has
+//! not started too late.
 
 use std::collections::VecDeque;
 
@@ -20,50 +20,56 @@ struct CommitMark {
     last_offset: i64,
 }
 
-/// The marks of a lane.
+/// The committed and the durable position of a lane.
 #[derive(Debug)]
 pub struct Frontier {
     applied: Lsn,
     durable: Lsn,
     durable_offset: Option<i64>,
+    /// The last offset that `advance_offset` returned.
+    released_offset: Option<i64>,
     committed: VecDeque<CommitMark>,
     applied_commit_time_us: Option<i64>,
     transactions_applied: u64,
 }
 
 impl Frontier {
-    /// Starts at what the subscriber has flushed.
+    /// Starts at the position that the subscriber has flushed.
     pub fn new(position: &Position) -> Self {
         Self {
             applied: position.end_lsn,
             durable: position.end_lsn,
             durable_offset: None,
+            released_offset: None,
             committed: VecDeque::new(),
             applied_commit_time_us: None,
             transactions_applied: 0,
         }
     }
 
-    /// The head committed.
+    /// Starts again at the position that a takeover has found. The count of transactions stays.
+    pub(crate) fn restart(&mut self, position: &Position) {
+        *self = Self {
+            transactions_applied: self.transactions_applied,
+            ..Self::new(position)
+        };
+    }
+
+    /// Advances the frontier to a unit that has just committed.
     pub fn committed(&mut self, unit: &Unit, ending: &Ending) {
         debug_assert!(ending.end_lsn > self.applied, "commits out of order");
         self.applied = ending.end_lsn;
         self.applied_commit_time_us = Some(ending.commit_time_us).filter(|time| *time != 0);
         let applied = unit.transactions.iter().filter(|one| !one.is_only_kept());
         self.transactions_applied += applied.count() as u64;
-        let Ending {
-            end_lsn,
-            last_offset,
-            ..
-        } = *ending;
         self.committed.push_back(CommitMark {
-            end_lsn,
-            last_offset,
+            end_lsn: ending.end_lsn,
+            last_offset: ending.last_offset,
         });
     }
 
-    /// The subscriber has flushed the commits up to this end LSN. An answer that is older
-    /// than the last one says nothing new.
+    /// Advances the durable frontier: the subscriber has flushed the commits up to this end LSN.
+    /// A report that is older than the previous one has no effect.
     pub fn flushed(&mut self, lsn: Lsn) {
         while let Some(mark) = self.committed.pop_front_if(|mark| mark.end_lsn <= lsn) {
             self.durable = mark.end_lsn;
@@ -96,9 +102,19 @@ impl Frontier {
         self.transactions_applied
     }
 
-    /// The offset that may be committed; `open` is the first record of what is not committed.
+    /// The offset that may be committed. `open` is the first record of any uncommitted transaction.
     pub fn offset(&self, open: Option<i64>) -> Option<i64> {
         let durable = self.durable_offset?;
         Some(open.map_or(durable, |open| open.min(durable)))
+    }
+
+    /// Returns [`Frontier::offset`] if it has advanced since the last call.
+    pub(crate) fn advance_offset(&mut self, open: Option<i64>) -> Option<i64> {
+        let offset = self.offset(open);
+        if offset <= self.released_offset {
+            return None;
+        }
+        self.released_offset = offset;
+        offset
     }
 }

@@ -32,7 +32,7 @@ pub struct Wanted {
 }
 
 /// The conflict key that every unit of `gid` writes, so that these units run in order.
-pub(crate) fn touch(gid: &str) -> Touch {
+pub(crate) fn touch_gid(gid: &str) -> Touch {
     let mut digest = KeyDigest::new(GID_SEED);
     digest.bytes(gid.as_bytes());
     Touch {

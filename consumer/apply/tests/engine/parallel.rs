@@ -50,6 +50,40 @@ fn what_depends_runs_behind_on_the_same_connection() {
     are(&pool.commits(2), &["commit 3", "run 4 on 1"]);
 }
 
+/// The five transactions of docs/development/apply.md, as far as they start at once.
+fn start_the_manuals_example() -> Pool {
+    let mut pool = Pool::new(3);
+    are(&pool.updates(&[1]), &["run 1 on 0"]);
+    are(&pool.updates(&[2]), &["run 2 on 1"]);
+    are(&pool.updates(&[1]), &["run 3 on 0"]);
+    are(&pool.updates(&[3]), &["run 4 on 2"]);
+    are(&pool.updates(&[2, 3]), &NOTHING);
+    are(&pool.counted(2, false), &NOTHING);
+    are(&pool.counted(3, false), &NOTHING);
+    pool
+}
+
+#[test]
+fn the_manuals_example_commits_as_its_table_says() {
+    let mut pool = start_the_manuals_example();
+    are(&pool.counted(4, false), &NOTHING);
+    are(&pool.commits(1), &["commit 2"]);
+    are(&pool.commits(2), &["commit 3"]);
+    are(&pool.commits(3), &["commit 4", "run 5 on 2"]);
+    assert_eq!(pool.run(5).commit, Commit::InBurst);
+}
+
+#[test]
+fn the_manuals_failure_is_final_only_in_order() {
+    let mut pool = start_the_manuals_example();
+    are(&pool.fails(4, "23514"), &NOTHING);
+    are(&pool.commits(1), &["commit 2"]);
+    are(&pool.commits(2), &["commit 3", "run 4 on 0", "run 5 on 0"]);
+    are(&pool.commits(3), &NOTHING);
+    let done = pool.fails(4, "23514");
+    are(&done, &["the subscriber's tables may have changed"]);
+}
+
 #[test]
 fn an_error_ahead_of_its_turn_is_no_fact() {
     let mut pool = Pool::new(2);

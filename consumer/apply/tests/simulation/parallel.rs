@@ -9,7 +9,7 @@
 //! may go wrong but by itself: what runs side by side does not meet.
 //!
 //! In one run of a hundred, and in all runs of a profile of its own, the catalogue lies, so that
-//! the analyzer says `NO_CONFLICT` where there is one. Rule 0 must save the result. Where it
+//! the analyzer says `NO_CONFLICT` where there is one. The retry must save the result. If it
 //! cannot, the run says why: what went wrong was then neither an error, nor a row not found, nor a
 //! lock.
 

@@ -71,7 +71,7 @@ impl LocalEngine {
 
     fn end_epoch(&self, stop: &Stop) {
         let (events, loss) = &self.lost;
-        loss.tell(Failure::Definite(stop.clone()));
+        loss.record(Failure::Definite(stop.clone()));
         let _ = events.send(Event::SessionLost {
             worker: WorkerId(0),
         });

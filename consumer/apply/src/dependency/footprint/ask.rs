@@ -33,7 +33,7 @@ fn find_row_tuple(change: &Change) -> Option<(u32, &[u8])> {
 }
 
 /// The change's mapping and the tuple that identifies its row, if its old values must be read.
-pub(crate) fn asked<'a>(
+pub(crate) fn find_lookup_row<'a>(
     change: &'a Change,
     targets: &'a [Target],
 ) -> Option<(&'a std::sync::Arc<Mapped>, &'a [u8])> {
@@ -43,7 +43,7 @@ pub(crate) fn asked<'a>(
 }
 
 /// True if the change may affect any row, which invalidates all old values that were read earlier.
-pub(crate) fn forgets(change: &Change, targets: &[Target]) -> bool {
+pub(crate) fn invalidates_old_values(change: &Change, targets: &[Target]) -> bool {
     let Some((operation, table)) = FiringOperation::of(change) else {
         return matches!(change, Change::Truncate { .. });
     };

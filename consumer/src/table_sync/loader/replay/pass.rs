@@ -212,7 +212,7 @@ impl<'a> ReplayPass<'a> {
                     continue;
                 }
                 Output::Examine { until, .. } => PoolMessage::ExamineUntil(until),
-                Output::Action(action) => match PoolMessage::order_of(action) {
+                Output::Action(action) => match PoolMessage::convert_action(action) {
                     Ok((_, order)) => PoolMessage::Order(order),
                     Err(action) => {
                         self.act(action)?;

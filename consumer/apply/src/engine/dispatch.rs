@@ -1,0 +1,162 @@
+//! The scheduler's pass over the uncommitted units: sends each one that may run to a worker.
+//!
+//! `schedule::scheduler` explains which worker may take a unit. This module combines that rule with
+//! the DAG, and decides whether an attempt is *in order* (`schedule::commit_order`).
+
+use std::sync::Arc;
+
+use walbraid_schemas::lsn::Lsn;
+
+use super::coordinator::CommitCoordinator;
+use super::entry::{UnitAttempt, UnitEntry};
+use super::lanes::{is_settled, waits_for_peer};
+use crate::dependency::dag::Dag;
+use crate::protocol::action::Action;
+use crate::schedule::commit_order::{self, Commit, OnMissing};
+use crate::schedule::cross_lane::CrossLane;
+use crate::schedule::scheduler::{Bound, Scheduler, WorkerId};
+use crate::transaction::state::Step;
+
+/// What the other stages and policies require of a dispatch.
+#[derive(Debug)]
+pub(super) struct DispatchRules<'a> {
+    pub(super) dag: &'a Dag,
+    pub(super) lanes: &'a CrossLane,
+    pub(super) on_missing: OnMissing,
+    /// Units that start at or before this commit LSN use one statement for each change.
+    pub(super) singly_until: Lsn,
+    /// The head has failed, and its pause before the next attempt is not over.
+    pub(super) is_head_paused: bool,
+}
+
+/// Where a set of earlier units is running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EarlierUnits {
+    /// The set is empty.
+    None,
+    /// All are on this worker, and their COMMITs are sent.
+    On(WorkerId),
+    /// They are on several workers, or the COMMIT of one is not sent.
+    Scattered,
+}
+
+impl EarlierUnits {
+    fn add(self, entry: Option<&UnitEntry>) -> Self {
+        match entry.and_then(|entry| entry.attempt) {
+            Some(attempt) if attempt.commit_sent && self.precede_on(attempt.worker) => {
+                Self::On(attempt.worker)
+            }
+            _ => Self::Scattered,
+        }
+    }
+
+    /// Whether all of them commit before the next unit on `worker` starts.
+    fn precede_on(self, worker: WorkerId) -> bool {
+        self == Self::None || self == Self::On(worker)
+    }
+
+    /// Where a unit may run that must see their changes.
+    fn bound(self) -> Bound {
+        match self {
+            Self::None => Bound::Free,
+            Self::On(worker) => Bound::To(worker),
+            Self::Scattered => Bound::Nowhere,
+        }
+    }
+}
+
+impl Scheduler {
+    /// Sends every unit that may run now, oldest first. Returns whether it sent any.
+    pub(super) fn dispatch(
+        &mut self,
+        units: &mut CommitCoordinator,
+        rules: &DispatchRules<'_>,
+        actions: &mut Vec<Action>,
+    ) -> bool {
+        let mut has_sent = false;
+        let mut earlier = EarlierUnits::None;
+        let mut is_full = None;
+        for index in 0..units.len() {
+            if let Some(entry) = units.get(index).filter(|entry| !entry.is_sent()) {
+                if earlier == EarlierUnits::Scattered
+                    && *is_full.get_or_insert_with(|| self.is_full())
+                {
+                    break;
+                }
+                if (index > 0 || !rules.is_head_paused)
+                    && let Some(worker) =
+                        self.place(find_bound(entry, earlier, units, rules), entry.size_bytes)
+                    && let Some(entry) = units.get_mut(index)
+                    && let Some(run) = self.start_attempt(entry, worker, earlier, rules)
+                {
+                    actions.push(run);
+                    has_sent = true;
+                    is_full = None;
+                }
+            }
+            earlier = earlier.add(units.get(index));
+        }
+        has_sent
+    }
+
+    /// Assigns the unit to the worker, and returns the order to run it.
+    fn start_attempt(
+        &mut self,
+        entry: &mut UnitEntry,
+        worker: WorkerId,
+        earlier: EarlierUnits,
+        rules: &DispatchRules<'_>,
+    ) -> Option<Action> {
+        let is_next = earlier.precede_on(worker);
+        let is_in_order = is_next && is_settled(rules.lanes, &entry.unit);
+        let commit = commit_order::mode(is_in_order, rules.on_missing);
+        let commit_sent = commit == Commit::InBurst;
+        let queue = self.worker(worker)?;
+        if !entry.enter(Step::Sent) {
+            return None;
+        }
+        queue.takes(entry.unit.id, entry.size_bytes, commit_sent);
+        entry.attempt = Some(UnitAttempt {
+            worker,
+            is_in_order,
+            is_unsettled: is_next && !is_in_order,
+            commit_sent,
+        });
+        if entry.unit.is_open() {
+            entry.pieces.start(&entry.unit);
+        }
+        let first = entry.unit.transactions.first();
+        Some(Action::Run {
+            worker,
+            run: queue.run,
+            unit: Arc::clone(&entry.unit),
+            commit,
+            singly: first.is_some_and(|first| first.commit_lsn <= rules.singly_until),
+        })
+    }
+}
+
+/// Finds where a unit may run. It must follow its predecessors in the DAG, or all `earlier` units
+/// if it has to run in order.
+fn find_bound(
+    entry: &UnitEntry,
+    earlier: EarlierUnits,
+    units: &CommitCoordinator,
+    rules: &DispatchRules<'_>,
+) -> Bound {
+    let unit = &entry.unit;
+    if unit.mapping_error().is_some() || entry.lacks_pieces() || waits_for_peer(rules.lanes, unit) {
+        return Bound::Nowhere;
+    }
+    if earlier == EarlierUnits::None || entry.must_run_in_order() {
+        return earlier.bound();
+    }
+    let mut predecessors = EarlierUnits::None;
+    for edge in rules.dag.predecessors(unit.id) {
+        predecessors = predecessors.add(units.position(edge.unit).and_then(|at| units.get(at)));
+        if predecessors == EarlierUnits::Scattered {
+            break;
+        }
+    }
+    predecessors.bound()
+}
