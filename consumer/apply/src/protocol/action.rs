@@ -1,5 +1,5 @@
 //! The actions that the engine sends to its workers and its caller, which must execute them in
-//! order. A *run number* tells a worker's current orders from those sent before its last failure.
+//! order. `run` is a worker's generation number, which rises at each failure and each takeover.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub enum Action {
     Run {
         /// The worker that receives the order.
         worker: WorkerId,
-        /// The run number. After a failure in run n, the worker must drop all orders of runs <= n.
+        /// The worker's generation. After a failure in generation n, it drops all orders up to n.
         run: u64,
         /// The unit.
         unit: Arc<Unit>,
@@ -35,11 +35,11 @@ pub enum Action {
     Extend {
         /// The worker that receives the order.
         worker: WorkerId,
-        /// The worker's current run number.
+        /// The worker's current generation, which a failure or a takeover raises.
         run: u64,
         /// The unit.
         unit: UnitId,
-        /// The piece. The worker must send `Event::Consumed` when it has released the piece.
+        /// The piece. The worker must send `Event::Consumed` when it has freed the piece's memory.
         extension: Extension,
     },
     /// The engine orders a worker to commit the unit for which it sent `Event::Counted`. The worker
@@ -47,7 +47,7 @@ pub enum Action {
     Commit {
         /// The worker that receives the order.
         worker: WorkerId,
-        /// The worker's current run number.
+        /// The worker's current generation, which a failure or a takeover raises.
         run: u64,
         /// The unit.
         unit: UnitId,
@@ -57,7 +57,7 @@ pub enum Action {
     Abandon {
         /// The worker that receives the order.
         worker: WorkerId,
-        /// The worker's current run number.
+        /// The worker's current generation, which a failure or a takeover raises.
         run: u64,
         /// The unit.
         unit: UnitId,
@@ -68,10 +68,10 @@ pub enum Action {
     /// The engine needs another worker. The caller must open a session for the first worker without
     /// one, and answer with `Event::Joined` or `Event::Refused`.
     Connect,
-    /// The engine releases its last worker, which is idle. The caller must end that session and
-    /// release its replication origin, without sending `Event::SessionLost`.
+    /// The engine removes its highest-numbered worker, which is idle. The caller must end that
+    /// session and release its replication origin, without sending `Event::SessionLost`.
     Disconnect {
-        /// The worker to release. The next worker that joins gets the same number.
+        /// The worker to remove. The next worker that joins gets the same number.
         worker: WorkerId,
     },
     /// The engine needs old row values. The caller must run `old_values::query` on the subscriber,
@@ -111,7 +111,7 @@ pub enum Action {
         /// Why the takeover is needed.
         reason: TakeOver,
     },
-    /// The engine has a message that the caller should log. Each is sent once.
+    /// The engine has a message that the caller should log. It may recur after a takeover.
     Report(Report),
     /// The engine met a permanent error. The caller must stop the lane and report the error.
     Stop(Box<Stop>),
@@ -185,7 +185,7 @@ pub enum Report {
     Recovered {
         /// The cause of the last retry.
         cause: Cause,
-        /// The number of attempts that failed with a temporary error.
+        /// The number of attempts that met a temporary error and were followed by a pause.
         attempts: u32,
         /// The time from the first failure to the commit.
         for_ms: u64,

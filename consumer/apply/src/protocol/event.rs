@@ -49,15 +49,15 @@ pub enum Event {
     /// complete transactions before that record, and then stops the lane with this error.
     LogStop(Stop),
     /// The caller reports that earlier records were mapped to outdated table definitions, and later
-    /// ones to the current definitions. The engine requests a takeover to reread those it has not
-    /// sent. The caller may send this event early, but must then repeat it between those records.
+    /// ones to the current definitions. A takeover then rereads the outdated records that no worker
+    /// has. If the caller sends this early, it must repeat it after the last outdated record.
     TablesChanged,
     /// A worker reports that a unit's COMMIT returned. The engine advances its progress, or
     /// requests a takeover if the tag is `ROLLBACK`.
     Committed {
         /// The worker that sends the event.
         worker: WorkerId,
-        /// The run number of the order that this event answers.
+        /// The worker's generation, copied from the order. Failures and takeovers raise it.
         run: u64,
         /// The unit.
         unit: UnitId,
@@ -67,15 +67,15 @@ pub enum Event {
         busy_us: u64,
     },
     /// A worker has executed a unit that was sent with `Commit::WhenCounted`. The engine orders the
-    /// COMMIT in its turn, or a rollback if rows were missing and that result is not final.
+    /// COMMIT in its turn, or a rollback if `missing` is set and that result is not final.
     Counted {
         /// The worker that sends the event.
         worker: WorkerId,
-        /// The run number of the order that this event answers.
+        /// The worker's generation, copied from the order. Failures and takeovers raise it.
         run: u64,
         /// The unit.
         unit: UnitId,
-        /// Whether the worker skipped changes because their rows were not found.
+        /// Whether a change met a missing row or a conflict that an earlier unit might explain.
         missing: bool,
     },
     /// A worker reports that a unit failed, which also undoes the later units sent to that worker.
@@ -83,7 +83,7 @@ pub enum Event {
     Failed {
         /// The worker that sends the event.
         worker: WorkerId,
-        /// The run number of the order that this event answers.
+        /// The worker's generation, copied from the order. Failures and takeovers raise it.
         run: u64,
         /// The unit.
         unit: UnitId,
@@ -94,16 +94,16 @@ pub enum Event {
     Abandoned {
         /// The worker that sends the event.
         worker: WorkerId,
-        /// The run number of the order that this event answers.
+        /// The worker's generation, copied from the order. Failures and takeovers raise it.
         run: u64,
         /// The unit.
         unit: UnitId,
     },
-    /// A worker has released a piece from `Action::Extend`. The engine stops counting its bytes.
+    /// A worker has freed a piece from `Action::Extend`, so it leaves the engine's memory total.
     Consumed {
         /// The unit.
         unit: UnitId,
-        /// The size of the piece.
+        /// The size of the piece. The engine ignores this field.
         size_bytes: usize,
     },
     /// The caller reports a lost session. The engine requests a takeover, because the outcome of

@@ -8,6 +8,6 @@ pub type ReadId = u64;
 pub struct OldRow {
     /// The position of the row's key among the requested keys, from 0.
     pub place: usize,
-    /// The hashes of the row's index keys, from [`crate::dependency::footprint::old_row`].
+    /// The row's index key hashes, from [`crate::dependency::footprint::old_row`], if known.
     pub hashes: Option<Box<[Option<u64>]>>,
 }

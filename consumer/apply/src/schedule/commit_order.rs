@@ -5,9 +5,9 @@
 //! in a measurement, that inverted 58 % of the commits.
 //!
 //! A unit is **in order** if each earlier unit has committed, or has its COMMIT queued on the same
-//! connection. It then sees all earlier changes and no later ones, or does not run at all, so its
-//! row counts are final. If missing rows are also skipped, nothing depends on those counts, and
-//! COMMIT is sent with the statements. In every other case, the row counts are read first.
+//! connection, and the other lanes have reached it. It then sees all earlier changes, or does not
+//! run at all, so its row counts are final. If missing rows are also skipped, the worker commits
+//! without asking the engine. In every other case, it reports the row counts first.
 
 use crate::schedule::scheduler::WorkerId;
 
@@ -24,7 +24,8 @@ pub enum OnMissing {
 /// When the COMMIT of a unit is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Commit {
-    /// Together with the statements, without waiting for their results.
+    /// Without a further order from the engine, and usually together with the statements. The
+    /// worker still reads the row counts first if a statement needs them, as a multi-row one may.
     InBurst,
     /// On the engine's order, after the worker has reported the row counts.
     WhenCounted,
@@ -48,7 +49,7 @@ pub fn mode(in_order: bool, on_missing: OnMissing) -> Commit {
 }
 
 /// Whether an executed unit on `worker` may commit now. `before` is the previous unit in commit
-/// order, or `None` if that one has committed.
+/// order, or `None` if no earlier unit is uncommitted.
 pub fn may_commit(worker: WorkerId, before: Option<Progress>) -> bool {
     before.is_none_or(|before| before.worker == worker && before.commit_sent)
 }

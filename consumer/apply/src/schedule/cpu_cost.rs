@@ -2,7 +2,8 @@
 //!
 //! Large rows, many tables and first plans make a unit slow although it waits for nothing. The
 //! estimate affects only the size of units and the moment at which more workers are tried.
-//! Some lookups are slow only in units too small to fold, and more workers would keep units small.
+//! Some row lookups are slow only in units too small to *fold* (to merge their changes into
+//! multi-row statements), and more workers would keep units small.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,7 @@ use walbraid_schemas::envelope::Change;
 use crate::mapping::{Mapped, table_of};
 use crate::transaction::unit::Unit;
 
-/// The cost of parsing, compressing and writing a row, for each byte and for each column.
+/// The cost of parsing, compressing and writing a row: per byte, and (`COLUMN_US`) per column.
 const BYTE_US: f64 = 0.1;
 const COLUMN_US: f64 = 0.5;
 /// The part of a row's cost that `pace::cheap_us` already includes.
@@ -21,9 +22,9 @@ const FEW_TABLES: usize = 8;
 /// The cost of planning a table's statements, in each of its first `PLANNED_UNITS` units.
 const PLAN_US: f64 = 1_000.0;
 const PLANNED_UNITS: u64 = 4;
-/// The additional planning cost for a table whose statements check their plans.
+/// The additional planning cost for a table whose statements verify that they use its key's index.
 const PLAN_CHECK_US: f64 = 10_000.0;
-/// The cost of finding one row without folding: by an ordered index scan, and without any index.
+/// The cost of one row's own lookup: by an ordered index scan, or (`TABLE_SCAN_US`) by no index.
 const KEY_SCAN_US: f64 = 100.0;
 const TABLE_SCAN_US: f64 = 2_000.0;
 /// The planning cost for each row of a table with many partitions, whose plans are not cached.
@@ -46,7 +47,7 @@ pub(crate) struct CpuEstimator {
 
 impl CpuEstimator {
     /// Estimates a unit's extra CPU time. `changes` includes the changes that arrived after the
-    /// unit was sent. `is_small` means that the unit has too few changes to fold.
+    /// unit was sent. `is_small` means that it is too small for multi-row UPDATEs and DELETEs.
     pub(crate) fn estimate_extra_us(&mut self, unit: &Unit, changes: usize, is_small: bool) -> f64 {
         if self.tables_by_oid.len() > REMEMBERED_TABLES_MAX {
             self.tables_by_oid.clear();
@@ -100,7 +101,7 @@ impl CpuEstimator {
     }
 }
 
-/// Estimates the time that folding would save in finding the change's row.
+/// Estimates the time that a multi-row statement would save in finding the change's row.
 fn estimate_lookup_us(change: &Change, mapped: &Mapped) -> f64 {
     let allowed = mapped.batch().allowed;
     if !allowed.fold || matches!(change, Change::Insert { .. }) {

@@ -26,20 +26,20 @@ use crate::transaction::buffer::Buffer;
 use crate::transaction::record::Record;
 use crate::transaction::unit::Piece;
 
-/// How long a failed link waits for its peers before it is retried anyway. The cause of its error
-/// may have been fixed meanwhile, while an unrelated lane stays stopped.
+/// How long a failed transaction waits for other lanes before it is retried anyway. The cause of
+/// its error may have been fixed meanwhile, while an unrelated lane stays stopped.
 const RETRY_UNSETTLED_MS: u64 = 5_000;
 
-/// The progress that a lane reports to its peers.
+/// The progress that a lane reports to the engines of the other lanes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Watermark {
-    /// The end LSN of the lane's newest applied link.
+    /// The end LSN of the lane's newest applied link (a transaction, or another WAL event).
     pub applied: Lsn,
-    /// The lane has applied every link whose commit LSN is below this.
+    /// The lane has applied each of its transactions whose commit LSN is below this.
     pub reached: Lsn,
-    /// The publisher's timeline for `reached`. A later timeline can put links into a range that
-    /// heartbeats reported as empty.
+    /// The publisher's timeline for `reached`. A later timeline can put transactions into a range
+    /// that heartbeats reported as empty.
     pub timeline: u32,
 }
 
@@ -70,20 +70,20 @@ struct UncommittedLink {
     commit_lsn: Lsn,
     claim: i64,
     timeline: u32,
-    /// One bit for each peer that existed when the link was written.
+    /// One bit for each lane of another engine that existed when this transaction was written.
     peers: u64,
-    /// The link is settled once every peer has reached this LSN.
+    /// Once all other lanes have applied up to this LSN, this transaction's errors can be final.
     settled_at: Lsn,
     floor: Lsn,
     after: Vec<Dependency>,
-    /// If set, the link is not released until it is settled, for this reason.
+    /// If set, why this transaction may not start until all other lanes have reached `settled_at`.
     waits_for_all: Option<WaitReason>,
     /// `waits_for_all` is set only because an attempt failed, so that wait may time out.
     may_retry: bool,
     is_complete: bool,
 }
 
-/// The state saved before a part (one record of a link) is offered to the transaction buffer.
+/// The state saved before one record of a transaction is offered to the transaction buffer.
 pub(crate) struct OfferedPart {
     link: UncommittedLink,
     info: LaneInfo,
@@ -91,25 +91,25 @@ pub(crate) struct OfferedPart {
     end_lsn_before: Lsn,
 }
 
-/// One engine's view of the other lanes. Without peers it holds nothing back.
+/// One engine's view of the other lanes. If this engine applies all lanes, it holds nothing back.
 #[derive(Debug, Default)]
 pub(crate) struct CrossLane {
-    /// One bit for each lane that this engine applies. It is zero if there are no peers.
+    /// One bit for each lane that this engine applies. It is zero if there is no other engine.
     own: u64,
     watermarks: Vec<Watermark>,
     /// The offset and lane information of each record that the engine has not processed yet.
     announced: VecDeque<(i64, LaneInfo)>,
     links: VecDeque<UncommittedLink>,
-    /// The number of released links at the front of `links`.
+    /// How many entries at the front of `links` need not wait for another lane any more.
     released: usize,
-    /// The end LSN and the `settled_at` of the newest link that was read completely.
+    /// The end LSN and the `settled_at` of the newest transaction that was read completely.
     previous: Option<(Lsn, Lsn)>,
     pub(crate) timeline: u32,
-    /// The commit LSN of a link that waits for all peers if it is reread. Kept across takeovers.
+    /// The commit LSN of a transaction that waits for all lanes if reread. Kept across takeovers.
     deferred: Option<(Lsn, WaitReason)>,
-    /// The commit LSN of a link that the engine's caller has read but is holding back.
+    /// The commit LSN of a transaction that the engine's caller has read but not yet passed on.
     pub(crate) withheld_lsn: Lsn,
-    /// Whether the engine's caller is waiting for the peers to reach an LSN.
+    /// Whether the engine's caller is waiting for the other lanes to reach an LSN.
     pub(crate) is_caller_waiting: bool,
     coverage: KeyCoverage,
     first_table: Option<Arc<str>>,
@@ -117,7 +117,6 @@ pub(crate) struct CrossLane {
 }
 
 impl CrossLane {
-    /// Sets the lanes that this engine applies. All others become its peers.
     pub(crate) fn set_own_lanes(&mut self, own: &[u32]) {
         self.own = own.iter().fold(0, |set, lane| set | bit(*lane));
     }
@@ -126,7 +125,7 @@ impl CrossLane {
         self.own != 0
     }
 
-    /// Forgets all links, and also the peers' progress, which a crashed subscriber may have lost.
+    /// Forgets all transactions, and the other lanes' progress, which a subscriber crash may undo.
     pub(crate) fn restart(&mut self) {
         self.waits.end_wait();
         *self = Self {
@@ -233,7 +232,7 @@ impl CrossLane {
         })
     }
 
-    /// Keeps the waits of a part that `buffer` accepted, and drops a link that `buffer` discarded.
+    /// Keeps the waits of a record that `buffer` accepted, and drops a transaction it discarded.
     pub(crate) fn after_record(&mut self, offered: Option<OfferedPart>, buffer: &Buffer) {
         if let Some(offered) = offered {
             self.accept(offered, buffer);
@@ -271,7 +270,8 @@ impl CrossLane {
         Some(link)
     }
 
-    /// Makes the newest link wait for all peers if the producer tracked too few keys for `piece`.
+    /// Makes the newest transaction wait for all other lanes if `piece` can conflict on the
+    /// subscriber in a way that the producer did not track.
     pub(crate) fn check_key_coverage(&mut self, piece: &Piece) {
         let Some(link) = self.links.back_mut() else {
             return;
@@ -283,7 +283,7 @@ impl CrossLane {
         }
     }
 
-    /// Makes the oldest link wait for all peers, because it failed before it was settled.
+    /// Makes the oldest transaction wait for all other lanes, because it failed while they lagged.
     pub(crate) fn defer_oldest(&mut self, table: Option<Arc<str>>) {
         if let Some(link) = self.links.front_mut() {
             let reason = WaitReason::new(table, RETRY);
@@ -294,8 +294,8 @@ impl CrossLane {
         }
     }
 
-    /// Returns whether the newest link has an unmet wait. If so, the link will wait for all peers
-    /// when it is reread, so that none of its later parts can interrupt it a second time.
+    /// Returns whether the newest transaction must wait for another lane. If so, it will wait for
+    /// all lanes when it is reread, so that none of its later records can interrupt it again.
     pub(crate) fn defer_newest_if_held(&mut self) -> bool {
         let Some(wait) = self.links.back().and_then(|link| self.unmet_wait(link)) else {
             return false;
@@ -304,7 +304,7 @@ impl CrossLane {
         true
     }
 
-    /// The time at which the oldest link is retried after a failure, even if it is not settled.
+    /// When the oldest transaction is retried after a failure, even if other lanes still lag.
     pub(crate) fn retry_at_ms(&self) -> Option<u64> {
         let wait = self.waits.current.as_ref()?;
         self.links
@@ -331,7 +331,7 @@ impl CrossLane {
             .update(now_ms, unmet.filter(|_| self.released == 0));
     }
 
-    /// The commit LSN of the oldest link that is not released.
+    /// The commit LSN of the oldest transaction that must still wait for another lane.
     pub(crate) fn held_from(&self) -> Option<Lsn> {
         self.links.get(self.released).map(|link| link.commit_lsn)
     }
@@ -345,7 +345,7 @@ impl CrossLane {
             .is_none_or(|link| self.lagging_peer(link, link.settled_at).is_none())
     }
 
-    /// Whether each peer with a lane number below `lanes` has reached `lsn`.
+    /// Whether each lane of another engine, among the first `lanes`, has reached `lsn`.
     pub(crate) fn have_reached(&self, lanes: u32, lsn: Lsn, timeline: u32) -> bool {
         let mut peers = (0..lanes).filter(|lane| self.has_peers() && self.own & bit(*lane) == 0);
         peers.all(|lane| {
@@ -354,12 +354,12 @@ impl CrossLane {
         })
     }
 
-    /// Whether some link is released and not committed.
+    /// Whether the oldest uncommitted transaction exists and need not wait for another lane.
     pub(crate) fn has_work(&self) -> bool {
         self.released > 0
     }
 
-    /// Whether every link that was read is committed.
+    /// Whether every transaction that was read is committed.
     pub(crate) fn is_empty(&self) -> bool {
         self.links.is_empty()
     }
@@ -371,13 +371,13 @@ impl CrossLane {
         }
     }
 
-    /// The watermark of an engine that has applied and read up to these LSNs.
+    /// The progress to report to other lanes, if the engine has applied and read up to these LSNs.
     pub(crate) fn watermark(&self, applied: Lsn, read: Lsn) -> Watermark {
         let reached = self.links.front().map_or(read, |link| link.commit_lsn);
         Watermark::new(applied, reached, self.timeline)
     }
 
-    /// Describes the dependencies on other lanes of the link with this commit LSN.
+    /// Describes the dependencies on other lanes of the transaction with this commit LSN.
     pub(crate) fn describe_dependencies(&self, commit_lsn: Lsn) -> Vec<String> {
         let Some(link) = self.find_link(commit_lsn) else {
             return Vec::new();

@@ -38,9 +38,9 @@ impl Workers {
     }
 }
 
-/// The most time that a target transaction takes without waiting: for its commit, and per change.
+/// The most time that a subscriber transaction takes without waiting: per commit, and per change.
 const CHEAP_US: (f64, f64) = (150.0, 40.0);
-/// The number of workers for each multiple of the cheap cost that a transaction takes.
+/// The wanted number of workers is this times a transaction's time, divided by its `cheap_us`.
 const WORKERS_PER_COST: f64 = 2.0;
 /// The range of a unit's target duration with several workers. Long units need fewer commits and
 /// round trips, but conflict with each other more often.
@@ -50,15 +50,15 @@ const PARALLEL_UNIT_US: (f64, f64) = (2_000.0, 32_000.0);
 const PARALLEL_UNIT_FACTORS: (f64, f64) = (1.02, 0.83);
 const NEWEST_UNIT_WEIGHT: f64 = 1.0 / 16.0;
 const CHEAP_UNITS_BEFORE_SHRINKING: u32 = 64;
-/// A single worker's unit: its time limit, and the number of transactions that it may always take.
-/// The short limit applies while other workers may join, because they must wait for that unit.
+/// A single worker's unit: its time limit, and the number of transactions that this limit always
+/// allows. `SHORT_UNIT` applies after a slow unit if workers may join, as they must wait for it.
 const SERIAL_UNIT: (f64, usize) = (200_000.0, 256);
 const SHORT_UNIT: (f64, usize) = (15_000.0, 4);
 /// A unit of many tables may take this much longer for each table, up to a limit. Otherwise no
 /// table would have enough rows for a batch.
 const TABLE_ALLOWANCE_US: f64 = 1_000.0;
 const ALLOWANCE_MAX_US: f64 = 600_000.0;
-/// Limits a unit's growth, because one cheap transaction does not predict the next two thousand.
+/// The most that a unit may exceed recent ones, as one cheap transaction does not predict 2,000.
 const GROWTH_FACTOR_MAX: usize = 8;
 
 /// The most time that these commits and changes take on a server that does not wait.
@@ -75,7 +75,7 @@ pub(crate) fn is_slow(busy_us: f64, cheap_us: f64) -> bool {
 #[derive(Debug)]
 pub struct Pace {
     workers: Workers,
-    /// Moving averages of one transaction's measured time, and of its cost without waiting.
+    /// The moving average of a transaction's measured time. `cheap_us` is that without waiting.
     transaction_us: Option<f64>,
     cheap_us: f64,
     last_transaction_us: f64,
@@ -138,7 +138,7 @@ impl Pace {
         }
     }
 
-    /// Keeps serial units large. Call it after [`Self::worked`] if the unit did not wait.
+    /// Keeps a single worker's units large. Call it after [`Self::worked`] unless the unit waited.
     pub(crate) fn keep_unit_size(&mut self, extra_tables: usize) {
         self.table_allowance_us = (TABLE_ALLOWANCE_US * extra_tables as f64).min(ALLOWANCE_MAX_US);
         self.is_last_unit_slow = false;

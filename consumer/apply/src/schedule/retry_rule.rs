@@ -3,7 +3,8 @@
 //! An error or a missing row may be due to an earlier unit that has not committed yet. So such a
 //! result is final only at the *head*, the oldest uncommitted unit, and only if the attempt began
 //! with its predecessor's effects visible. That holds if its BEGIN was sent after the predecessor's
-//! COMMIT had returned, or if that COMMIT ran before it on the same connection.
+//! COMMIT had returned, or if that COMMIT ran before it on the same connection. With several
+//! lanes, the others must also have applied all earlier transactions.
 //!
 //! Temporary errors, such as a shutdown, a lack of resources or a deadlock, are never final. The
 //! unit runs again after a pause that grows up to a limit. Retries are counted by [`Cause`].
@@ -36,15 +37,16 @@ pub enum Cause {
     System,
     /// An error was not final, because an earlier transaction may not have been visible yet.
     NotHead,
-    /// A missing row was not final, because an earlier transaction may not have been visible yet.
+    /// A missing row or a conflict was not final, because an earlier transaction might explain it.
     NotFound,
     /// The unit was rolled back because it held a lock for which an earlier unit waited.
     Blocked,
-    /// The unit was rolled back to free its worker or its locks, which an earlier one may need.
+    /// The unit was rolled back to free its worker or its locks, which an earlier unit may need.
     MadeWay,
     /// The subscriber's table definitions may have changed since the catalog was read.
     Shape,
-    /// A multi-row statement failed, or a guarded group met a change from another stream.
+    /// A multi-row statement failed. Or the unit had several transactions of a stream that compares
+    /// commit times, and had to be split because the subscriber has another stream.
     Batch,
 }
 
@@ -102,7 +104,7 @@ pub enum Verdict {
     Desynchronized,
     /// A table definition may have changed. The lane stops if rereading the catalog does not help.
     Shape,
-    /// Once the error is final, it stops the lane with a stop of this kind.
+    /// Once the error is final and every remedy has failed, the lane stops with this kind.
     Definite(StopKind),
 }
 

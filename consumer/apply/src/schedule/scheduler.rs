@@ -44,7 +44,7 @@ pub struct Given {
 pub struct Worker {
     /// The worker's session is open.
     pub joined: bool,
-    /// The run number of new orders. It rises when a failure or a takeover voids earlier ones.
+    /// The worker's generation. A failure or a takeover raises it, which voids older events.
     pub run: u64,
     /// The worker's uncommitted units, oldest first.
     pub units: Vec<Given>,
@@ -54,7 +54,7 @@ pub struct Worker {
     pub holds: Option<UnitId>,
     /// The end LSN of the last unit that this worker committed.
     pub committed: Lsn,
-    /// A unit that the worker is rolling back. It gets no other unit until it has confirmed that.
+    /// A unit that the worker is rolling back. The worker gets no other until it has finished.
     pub abandoning: Option<UnitId>,
 }
 
@@ -83,7 +83,7 @@ impl Worker {
         }
     }
 
-    /// Starts a new run number, and removes a failed unit and all later ones from the queue.
+    /// Raises the worker's generation, and removes a failed unit and all later ones from its queue.
     /// Returns the removed units, or `None` if the failed unit was not in the queue.
     pub fn sweep_from(&mut self, unit: UnitId) -> Option<Vec<UnitId>> {
         self.run += 1;
@@ -91,7 +91,7 @@ impl Worker {
         let from = self.position(unit)?;
         let swept = self.units.split_off(from);
         self.size_bytes -= swept.iter().map(|one| one.size_bytes).sum::<usize>();
-        // A held unit is always the last one, so it was removed too.
+        // A unit whose COMMIT is not sent is always the last one, so it was removed too.
         self.holds = None;
         Some(swept.iter().map(|one| one.id).collect())
     }
@@ -124,7 +124,7 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// Creates the pool. All sessions count as open if their number is fixed, otherwise the first.
+    /// Creates the pool. With a fixed size, all sessions count as open; otherwise only the first.
     pub fn new(workers: Workers, limits: InFlightLimits) -> Self {
         let mut scheduler = Self {
             workers: (0..workers.most()).map(|_| Worker::default()).collect(),
@@ -183,8 +183,8 @@ impl Scheduler {
             .map_or(0, |last| last + 1)
     }
 
-    /// Closes and returns the last open worker, if it is idle and its commits are durable. The
-    /// first worker always stays.
+    /// Marks the highest-numbered open session as closed and returns its worker, if that worker is
+    /// idle and its commits are durable. The first worker always stays.
     pub fn dismiss(&mut self, durable: Lsn) -> Option<WorkerId> {
         let last = self.joined().checked_sub(1).filter(|last| *last > 0)?;
         let worker = self.workers.get_mut(last)?;
@@ -226,12 +226,11 @@ impl Scheduler {
         (self.limits.units_max.max(1) * self.effective).saturating_sub(unfinished)
     }
 
-    /// Whether a report belongs to a run that a failure or a takeover has voided.
+    /// Whether an event answers an order from before the worker's last failure or takeover.
     pub(crate) fn is_stale(&self, id: WorkerId, run: u64) -> bool {
         self.workers.get(id.0).is_none_or(|one| one.run != run)
     }
 
-    /// Notes that a worker has confirmed the rollback of a unit.
     pub(crate) fn finish_abandon(&mut self, id: WorkerId, run: u64, unit: UnitId) {
         if let Some(worker) = self.worker(id).filter(|worker| worker.run == run) {
             worker.abandoning.take_if(|abandoned| *abandoned == unit);
@@ -243,7 +242,7 @@ impl Scheduler {
         self.workers.get_mut(id.0)
     }
 
-    /// Empties all queues and raises all run numbers. Only the initial sessions count as open.
+    /// Empties all queues and voids all earlier orders. Only the initial sessions count as open.
     pub fn clear(&mut self) {
         for (number, worker) in self.workers.iter_mut().enumerate() {
             *worker = Worker {

@@ -8,22 +8,23 @@
 
 use crate::schedule::pace::{cheap_us, is_slow};
 
-/// A baseline needs this much busy time of one worker, as a session's first statements are slow.
+/// One worker is measured for this much busy time before a trial, as a session starts slowly.
 const BASELINE_US: f64 = 150_000.0;
 const SAMPLE_DURATION_MS: u64 = 700;
-/// After this many samples the baseline is measured again, because the workload may have changed.
+/// After this many samples of several workers, one is measured again, as the workload may change.
 const SAMPLES_MAX: u32 = 40;
 const SPEEDUP_MIN: f64 = 1.1;
-/// The pause after the first failed trial. It grows fourfold with each further failure.
+/// The pause after several workers first proved no faster than one. It grows fourfold each time.
 const FIRST_PAUSE_MS: u64 = 1_000;
 const PAUSE_MAX_MS: u64 = 60_000;
-/// On a busy host, small units look slow. So a cheap unit of this size blocks trials for a while.
+/// On a busy host, small units look slow. So a fast unit of this size delays extra workers.
 const LARGE_UNIT_TRANSACTIONS: usize = 256;
 const CHEAP_PAUSE_MS: u64 = 3_000;
-/// How long large guarded groups must be slow before a trial. The first groups also build plans.
+/// How long large guarded groups (units of several transactions that compare commit times) must be
+/// slow before more workers are tried. The first groups are slow because they build plans.
 const SLOW_GROUPS_US: u64 = 400_000;
-/// How long one worker must lag with CPU-heavy work before a trial. `PLANNING_FACTOR` times a new
-/// session's planning time is added.
+/// How long one worker must lag with CPU-heavy work before more are tried. `PLANNING_FACTOR` times
+/// a new session's planning time is added.
 const HEAVY_BACKLOG_US: f64 = 5_000_000.0;
 const PLANNING_FACTOR: f64 = 10.0;
 
@@ -72,7 +73,7 @@ impl ParallelSample {
 /// Compares the throughput of several workers with that of one.
 #[derive(Debug, Default)]
 pub(crate) struct ScalingProbe {
-    /// The *baseline* is a single worker's recent work: its size, its cheap cost and its busy time.
+    /// The size of a single worker's recent work, which is the *baseline* for several workers.
     baseline_size: f64,
     baseline_cheap_us: f64,
     baseline_us: f64,
@@ -81,7 +82,7 @@ pub(crate) struct ScalingProbe {
     pause_ms: u64,
     paused_until_ms: u64,
     cheap_until_ms: u64,
-    /// The busy time of the large guarded groups since the last one that was not slow.
+    /// The busy time of the consecutive slow units that count toward `SLOW_GROUPS_US`.
     slow_groups_us: u64,
     /// The busy time of slow units during a backlog, minus the busy time of all other units.
     backlog_us: f64,
@@ -106,12 +107,12 @@ impl ScalingProbe {
         self.is_backlog_long
     }
 
-    /// Whether trials are suspended, after a failed trial or after recent cheap work.
+    /// Whether extra workers are ruled out for now, as they did not help or recent work was fast.
     pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
         now_ms < self.paused_until_ms.max(self.cheap_until_ms)
     }
 
-    /// Whether several workers may run: trials are not suspended, and a full baseline is slow.
+    /// Whether several workers may run: no pause is in force, and one worker has proved slow.
     pub(crate) fn may_run_parallel(&self, now_ms: u64) -> bool {
         !self.is_paused(now_ms)
             && self.baseline_us >= BASELINE_US
@@ -131,8 +132,9 @@ impl ScalingProbe {
         self.sample = None;
     }
 
-    /// Records a guarded group; call it after [`Self::record_serial`]. Small groups check each change for
-    /// conflicts, so they are slow without waiting. More workers would keep them too small to fold.
+    /// Call this after [`Self::record_serial`] for a unit of several transactions that compare
+    /// commit times. Small ones check each change for conflicts, so they are slow without waiting.
+    /// More workers would keep them too small for multi-row statements.
     pub(crate) fn record_guarded_group(&mut self, now_ms: u64, work: UnitWork, can_fold: bool) {
         let busy_us = work.busy_us as f64;
         if can_fold || busy_us >= BASELINE_US {

@@ -19,7 +19,7 @@ use crate::keyplan::reason::SerialReason;
 use crate::mapping::{Mapped, Target};
 use crate::transaction::unit::Piece;
 
-/// The number of remembered mappings. A change whose mapping was forgotten counts as untracked.
+/// At this many table mappings, all are forgotten. A change that uses one waits for all lanes.
 const MAPPINGS_MAX: usize = 50_000;
 
 const SUBSCRIBER_CODE: &str = "subscriber_trigger";
@@ -70,7 +70,7 @@ impl KeyCoverage {
         self.names.get(&fingerprint).cloned()
     }
 
-    /// Returns a reason to wait if the tracked keys are not enough for a piece of the newest link.
+    /// Returns why a piece of the newest transaction needs more ordering than the producer gave it.
     pub(super) fn find_untracked(&self, piece: &Piece) -> Option<WaitReason> {
         let mut previous = None;
         let mut operations = piece.changes().iter().filter_map(FiringOperation::of);
@@ -117,7 +117,7 @@ impl RequiredKeys {
             let safe_slots = slots.filter(|slot| implies_publisher_equality(mapped, slot));
             (kind, safe_slots.map(|slot| slot.source).collect())
         };
-        // The omitted entry is the lookup by replica identity, which the producer always tracks.
+        // The filter omits the replica identity's key, which the producer always tracks.
         let indexes = plan.indexes.iter().filter(|one| one.space != plan.table());
         Self {
             fingerprint,

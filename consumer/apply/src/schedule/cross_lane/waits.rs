@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
 
-/// The link conflicts with everything.
+/// A wait's cause: the transaction is a barrier, which must follow all earlier ones in every lane.
 pub(super) const BARRIER: &str = "barrier";
-/// The link follows a barrier or a producer restart.
+/// A wait's cause: the other lanes must first reach an earlier barrier or producer restart.
 pub(super) const FLOOR: &str = "floor";
-/// The link failed or missed a row while other lanes were behind it.
+/// A wait's cause: the transaction failed or missed a row while other lanes lagged.
 pub(super) const RETRY: &str = "retry";
 
 /// Why a transaction depends on another lane.
@@ -38,7 +38,7 @@ impl fmt::Display for WaitReason {
     }
 }
 
-/// A wait that leaves an engine with nothing to apply.
+/// A wait for another lane that leaves an engine with nothing to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LaneWait {
@@ -58,7 +58,7 @@ pub struct LaneWait {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitCount {
-    /// The number of transactions with this dependency, whether or not they had to wait.
+    /// The transactions with this dependency, even if they did not wait. `floor` is rarely counted.
     pub transactions: u64,
     /// How often this dependency left the engine with nothing to apply.
     pub waits: u64,
@@ -70,9 +70,9 @@ pub struct WaitCount {
 pub(crate) struct CrossLaneWaits {
     pub(crate) current: Option<LaneWait>,
     pub(crate) totals: BTreeMap<WaitReason, WaitCount>,
-    /// The number of transactions, by lane and by the table of their first change.
+    /// The number of transactions, except prepared ones, by lane and by their first table.
     pub(crate) routed: BTreeMap<(u32, Arc<str>), u64>,
-    /// The commit LSN of the newest counted link, so that rereading counts nothing twice.
+    /// The commit LSN of the newest counted transaction, so that rereading counts nothing twice.
     pub(super) counted_lsn: Lsn,
     counted_until_ms: u64,
 }
