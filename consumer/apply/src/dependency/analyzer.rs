@@ -1,4 +1,4 @@
-//! The dependency analyzer: finds the earlier uncommitted units that a unit must wait for.
+//! The conflict hash, in which the engine's `DependencyAnalyzer` finds a unit's predecessors.
 //!
 //! [`crate::dependency::footprint`] finds a unit's conflict keys. For each key, the conflict hash
 //! holds the last writer, and the units that have read or freed the key since. A unit's entries are
@@ -11,8 +11,8 @@
 //! | Free | no unit | Write or Take |
 //! | Take | the writer, the freers | (nothing) |
 //!
-//! One key, [`LANE`], represents the whole lane. A unit that must run alone writes it: a barrier, a
-//! unit whose keys are unknown, or a unit that exceeds the limit on keys. All other units read it.
+//! One key, [`LANE`], represents the whole lane. Every unit reads it. A unit that must run alone
+//! writes it instead: a barrier, or a unit whose keys are unknown, too many, or were not computed.
 //!
 //! Units are analyzed in lane order, so a unit waits only for earlier ones, even if hashes collide.
 
@@ -121,7 +121,7 @@ impl Hasher for IdentityHasher {
 }
 
 impl ConflictHash {
-    /// Creates a hash for up to `touches_max` touches. A unit that does not fit runs alone.
+    /// Creates a hash for `touches_max` key accesses in all. A unit that does not fit runs alone.
     pub fn new(touches_max: usize) -> Self {
         Self {
             entries: HashMap::default(),
@@ -236,7 +236,7 @@ impl ConflictHash {
         }
     }
 
-    /// The number of touches that are recorded for uncommitted units.
+    /// The number of key accesses (reads, writes and frees) recorded for uncommitted units.
     pub fn touches(&self) -> usize {
         self.touches
     }
@@ -281,7 +281,7 @@ impl KeyEntry {
     }
 }
 
-/// Units commit in order, so the search usually ends at the first element.
+/// Removes `unit`. The oldest unit commits first, so it is usually the first element.
 fn remove_unit(units: &mut Vec<UnitId>, unit: UnitId) {
     if let Some(place) = units.iter().position(|one| *one == unit) {
         units.remove(place);

@@ -34,9 +34,9 @@ pub struct Footprint {
     pub touches: Vec<Touch>,
     /// Whether `touches` is complete, or the unit must run alone.
     pub scope: Scope,
-    /// If `scope` is [`Scope::Lane`], the table that caused this; 0 for an unmapped table.
+    /// The last table that forced the unit to run alone ([`Scope::Lane`]); 0 if it is unmapped.
     pub alone: SpaceId,
-    /// The tables and indexes that were touched as a whole, and why; listed once per transaction.
+    /// Each transaction's tables and indexes that have one key for all rows or values, and why.
     pub serial: Vec<(SpaceId, SerialReason)>,
     /// The number of transactions that have an entry in `serial`.
     pub serial_transactions: u64,
@@ -80,7 +80,7 @@ pub fn add(transaction: &Transaction, old: &mut dyn OldValues, footprint: &mut F
     footprint.serial_transactions += u64::from(is_serial);
 }
 
-/// Adds each table that a piece of a large transaction changes as a whole, without reading rows.
+/// Adds a whole-table key for each table that a large transaction's piece may touch. Reads no row.
 pub fn add_tables(piece: &Piece, footprint: &mut Footprint) {
     if piece.mapping_error().is_some() {
         footprint.scope = Scope::Lane(SerialReason::Unmapped);
@@ -112,7 +112,7 @@ pub(crate) fn plans(transaction: &Transaction) -> impl Iterator<Item = &Plan> {
     mapped.map(|mapped| mapped.conflict())
 }
 
-/// Names `space` as `schema.table` or `schema.table (index)`, if the transaction's plans know it.
+/// Names the OID `space` as `schema.table` or `schema.table (index)`, if the transaction knows it.
 pub fn space_name(space: SpaceId, transaction: &Transaction) -> Option<Arc<str>> {
     plans(transaction).find_map(|plan| plan.name(space).cloned())
 }

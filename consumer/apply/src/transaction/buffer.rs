@@ -1,6 +1,7 @@
 //! The transaction buffer: assembles a lane's records and row fragments into transactions.
 //!
-//! The chain reader ([`walbraid_schemas::chain`]) classifies each record, and the buffer holds the
+//! A **link** is one WAL event, such as a transaction or a PREPARE, and its records are **parts**.
+//! The chain reader ([`walbraid_schemas::chain`]) detects duplicates and gaps. The buffer holds the
 //! parts of the arriving link until it is complete. A transaction that exceeds the memory limit is
 //! emitted early, as an **open** transaction, and its other pieces follow one by one. If it stops
 //! growing, it times out and is rolled back. If it then grows after all, the topic is read again.
@@ -107,7 +108,8 @@ pub struct Buffer {
     cache_bytes_max: usize,
     last_request: u64,
     transaction_memory_bytes: usize,
-    /// The claim offset and options hash of the last link, as the lane's row will store them.
+    /// The last complete transaction's producer claim (the offset of the record by which its
+    /// producer took over the lane) and options hash. Only used to set `Ending::claim_changed`.
     claim: (i64, Option<i64>),
     commit_time_us: i64,
     notice: Option<Notice>,
@@ -121,7 +123,7 @@ impl Buffer {
             link: None,
             awaited: None,
             cache: PreparedCache::default(),
-            // Only half of a transaction's limit: the cache duplicates records that are in memory.
+            // Half the limit, because a PREPARE is held twice: decoded here, and raw in its unit.
             cache_bytes_max: transaction_memory_bytes / 2,
             last_request: 0,
             transaction_memory_bytes,
@@ -131,7 +133,7 @@ impl Buffer {
         }
     }
 
-    /// Prepares for records from another offset. Returns true if this voids an open transaction.
+    /// Prepares for reading from another offset. Returns true if it discards an open transaction.
     pub fn restart(&mut self, start: Start) -> bool {
         self.reader.restart(start);
         if let Some(awaited) = &mut self.awaited {
@@ -417,7 +419,7 @@ impl Buffer {
         }
     }
 
-    /// The time at which the open transaction times out, unless it grows or is read from the store.
+    /// When the open transaction times out if no record arrives; `None` while the store is read.
     pub fn idle_at_ms(&self, run_idle_timeout_ms: u64) -> Option<u64> {
         if self.awaits() {
             return None;
@@ -429,23 +431,23 @@ impl Buffer {
         Some(link.grew_at_ms.saturating_add(run_idle_timeout_ms))
     }
 
-    /// The Kafka offset of the first record of the arriving link, if there is one.
+    /// The Kafka offset of the first record of the arriving transaction, if there is one.
     pub fn first_offset(&self) -> Option<i64> {
         self.link.as_ref().map(|link| link.transaction.first_offset)
     }
 
-    /// The approximate memory use of the arriving link and the cached prepared transactions.
+    /// The approximate memory use of the arriving transaction and of cached prepared transactions.
     pub fn size_bytes(&self) -> usize {
         let link = self.link.as_ref().map_or(0, ArrivingLink::size_bytes);
         link + self.cache.size_bytes()
     }
 
-    /// The LSN up to which the lane is known to have no link after the last one that was read.
+    /// The LSN up to which the lane is known to have no transaction beyond those already read.
     pub fn quiet_until(&self) -> Lsn {
         self.reader.quiet_until()
     }
 
-    /// The chain position after the last link that was read.
+    /// The position after the last transaction that was read completely, applied or not.
     pub fn position(&self) -> Position {
         self.reader.position()
     }
@@ -499,7 +501,8 @@ impl ArrivingLink {
         prepare.size_bytes += record.len() as u64;
         if let Some(changes) = changes.filter(|_| !prepare.skips_cache) {
             prepare.changes_bytes += changes.size_bytes();
-            // Parked changes need the LSN of the COMMIT PREPARED, so they cannot be cached.
+            // Changes to a table that is being copied are saved with their commit LSN, which is not
+            // known before the COMMIT PREPARED. They cannot be cached.
             prepare.skips_cache =
                 prepare.changes_bytes > changes_bytes_max || has_parked(changes.targets());
             prepare.changes.push(Arc::new(changes));
@@ -534,7 +537,7 @@ impl ArrivingLink {
         Some(Arc::new(StoreCall { gid, xid, act }))
     }
 
-    /// Returns the part's changes; `None` if it has none, or only an unfinished fragment.
+    /// Returns a record's changes; `None` if it has none, or holds a non-final fragment of one.
     fn read_part(
         &mut self,
         part: Part,

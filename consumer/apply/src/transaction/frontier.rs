@@ -87,22 +87,22 @@ impl Frontier {
         self.durable
     }
 
-    /// True if every commit is durable.
+    /// True if the subscriber has flushed every unit that has committed.
     pub fn is_durable(&self) -> bool {
         self.committed.is_empty()
     }
 
-    /// Commit time, on the publisher, of the newest committed transaction.
+    /// The publisher's commit time of the newest transaction that was applied, if it is known.
     pub fn applied_commit_time_us(&self) -> Option<i64> {
         self.applied_commit_time_us
     }
 
-    /// Transactions committed since the start.
+    /// Transactions applied since the engine started, not counting PREPARE and ROLLBACK PREPARED.
     pub fn transactions_applied(&self) -> u64 {
         self.transactions_applied
     }
 
-    /// The offset that may be committed. `open` is the first record of any uncommitted transaction.
+    /// The Kafka offset that may be committed. `open` is the lowest offset not yet applied, if any.
     pub fn offset(&self, open: Option<i64>) -> Option<i64> {
         let durable = self.durable_offset?;
         Some(open.map_or(durable, |open| open.min(durable)))

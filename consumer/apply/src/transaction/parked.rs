@@ -61,7 +61,7 @@ pub fn park(
                     continue;
                 }
             }
-            // Parked tables stay in the TRUNCATE's list, so that its statement avoids them.
+            // Tables being copied stay in the list, which selects a statement that skips them.
             Change::Truncate {
                 tables,
                 restart_identity,
@@ -102,7 +102,7 @@ pub fn park(
     kept
 }
 
-/// Appends `change` to the table's last pack, or to a new pack if the table definition differs.
+/// Appends `change` to the table's last parked row, or starts a new row if the definition differs.
 fn append_to_pack(
     packs: &mut Vec<ParkedPack>,
     table: u32,

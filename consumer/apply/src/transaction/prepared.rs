@@ -2,8 +2,8 @@
 //!
 //! A PREPARE TRANSACTION applies no rows. Its unit writes its records to the **store** of prepared
 //! transactions on the subscriber. The unit of the COMMIT PREPARED, possibly much later, applies
-//! the rows and replaces the records with a marker. A ROLLBACK PREPARED deletes the records. The
-//! rows, the store and the lane's progress change in one target transaction.
+//! the rows, deletes the records, and marks the gid as applied. A ROLLBACK PREPARED only deletes.
+//! The rows, the store and the lane's progress change in one target transaction.
 //!
 //! A COMMIT PREPARED usually follows at once, so `PreparedCache` saves reading the store. The cache
 //! is bounded, and may drop an entry at any time, because the store has the same changes.
@@ -31,7 +31,7 @@ pub struct Wanted {
     pub from: u32,
 }
 
-/// The conflict key that every unit of `gid` writes, so that these units run in order.
+/// The conflict key that every unit of `gid` writes, so that they run one after another.
 pub(crate) fn touch_gid(gid: &str) -> Touch {
     let mut digest = KeyDigest::new(GID_SEED);
     digest.bytes(gid.as_bytes());
@@ -42,7 +42,7 @@ pub(crate) fn touch_gid(gid: &str) -> Touch {
     }
 }
 
-/// The mapped changes of recently prepared transactions, by gid.
+/// The changes of recently prepared transactions, by gid, mapped to the subscriber's tables.
 #[derive(Debug, Default)]
 pub(crate) struct PreparedCache {
     by_gid: HashMap<Arc<str>, CachedPrepared>,

@@ -14,9 +14,9 @@ pub struct Record {
     pub size_bytes: usize,
     /// The decoded value.
     pub envelope: Envelope,
-    /// The mapping of each table in `Part::tables`. Empty if the record is not a part, or if its
-    /// link was already applied.
+    /// The subscriber's table for each entry of `Part::tables`. Empty if the record is not part of
+    /// a transaction (a heartbeat, for example), or if its transaction was already applied.
     pub targets: Vec<Target>,
-    /// For a PREPARE, the undecoded value, with any schemas that must be stored too; else empty.
+    /// For a PREPARE, the bytes to store: the undecoded value and any Avro schemas. Else empty.
     pub payload: Bytes,
 }

@@ -7,8 +7,8 @@
 //!                         UNKNOWN ─────────▶ SERIAL ◀───────┘
 //! ```
 //!
-//! A unit is SERIAL if its keys are unknown, or if an attempt failed or blocked an earlier unit. An
-//! invalid transition is a broken invariant, and stops the engine.
+//! A unit becomes SERIAL if its conflict keys are unknown, or if an attempt failed, missed rows or
+//! blocked an earlier unit. An invalid transition is a bug, and stops the engine.
 
 /// The state of a transaction (`Receiving`, `Buffered`) or of a unit (all others).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum State {
     Analyzing,
     /// The analysis could not determine the unit's dependencies.
     Unknown,
-    /// The unit waits to run in order: it starts only after all earlier units have committed.
+    /// The unit waits until each earlier unit has committed, or has its COMMIT on the same worker.
     Serial,
     /// The unit waits for its predecessors and for a worker.
     Ready,

@@ -28,11 +28,11 @@ pub enum StoreAct {
         /// The total size of the stored records.
         size_bytes: u64,
     },
-    /// Deletes the records of a transaction whose rows were applied, and leaves a marker.
+    /// Deletes the records of an applied transaction. A row remains that marks the gid as applied.
     Commit,
     /// Deletes the prepared transaction without applying it.
     Rollback {
-        /// The end LSN of the PREPARE; `0/0` if the transaction may be absent from the store.
+        /// The PREPARE's end LSN; `0/0` if the producer did not see it, so the store may lack it.
         prepare_end_lsn: Lsn,
     },
 }

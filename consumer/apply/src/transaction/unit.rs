@@ -25,7 +25,7 @@ pub struct Piece {
     size_bytes: usize,
     truncates: bool,
     defers: bool,
-    /// The clock skew that the stream allows, if it compares commit times.
+    /// The clock skew that the stream allows, if it resolves conflicts by comparing commit times.
     skew_ms: Option<u64>,
     mapping_error: Option<Arc<MappingError>>,
     stored: Option<StoredRecord>,
@@ -154,24 +154,24 @@ fn find_mapping_error<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a 
     }
 }
 
-/// A link of the chain, such as a transaction, a PREPARE, its COMMIT or ROLLBACK, or a message.
+/// One WAL event (a *link*), such as a transaction, PREPARE, COMMIT PREPARED or logical message.
 #[derive(Clone, Debug)]
 pub struct Transaction {
-    /// The kind of link.
+    /// The kind of WAL event.
     pub kind: LinkKind,
     /// The publisher's transaction id.
     pub xid: u32,
-    /// The start of the WAL record that ends the link: its commit, PREPARE or message.
+    /// The start LSN of the last WAL record, such as the commit, the PREPARE or the message.
     pub commit_lsn: Lsn,
-    /// The commit time on the publisher, in microseconds since 1970; 0 if the link has none.
+    /// The commit time on the publisher, in microseconds since 1970; 0 if there is none.
     pub commit_time_us: i64,
-    /// The global id, if the link belongs to a prepared transaction.
+    /// The global id, if this is a PREPARE, COMMIT PREPARED or ROLLBACK PREPARED.
     pub gid: Option<Arc<str>>,
     /// The replication origin, if the transaction was replicated to the publisher.
     pub origin: Option<Origin>,
     /// The transaction's changes; for a PREPARE, the records to store.
     pub pieces: Vec<Arc<Piece>>,
-    /// The Kafka offset of the link's first record.
+    /// The Kafka offset of the transaction's first record.
     pub first_offset: i64,
     /// Where the transaction ends; `None` while its records are still arriving.
     pub ending: Option<Ending>,
@@ -182,21 +182,21 @@ pub struct Transaction {
 pub struct Ending {
     /// End LSN: the progress that the target transaction records.
     pub end_lsn: Lsn,
-    /// The last transaction's commit time. A non-transactional message has the previous link's.
+    /// The commit time. A non-transactional message inherits the last one read, or else has 0.
     pub commit_time_us: i64,
     /// The Kafka offset of the last record.
     pub last_offset: i64,
-    /// The chain reader's position after the link. The lane's row stores it if `claim_changed`.
+    /// The position from which reading resumes afterwards. `walbraid.progress` stores it.
     pub position: Position,
-    /// True if the claim in `position` differs from the previous transaction's. The same target
-    /// transaction must then update the lane's row.
+    /// True if `position` has another claim or options hash than the previous transaction's. A
+    /// claim is the record by which a producer takes over the lane. The workers ignore this flag.
     pub claim_changed: bool,
     /// The operation on the store of prepared transactions that commits with the unit, if any.
     pub store: Option<Arc<StoreCall>>,
 }
 
 impl Transaction {
-    /// True if this link is the PREPARE TRANSACTION of `gid`.
+    /// True if this is the PREPARE TRANSACTION of `gid`.
     pub fn prepares(&self, gid: &str) -> bool {
         self.kind == LinkKind::Prepare && self.gid.as_deref() == Some(gid)
     }
@@ -220,7 +220,7 @@ impl Transaction {
         }
     }
 
-    /// True for PREPARE and ROLLBACK PREPARED, which change the store and apply no rows.
+    /// True for PREPARE and ROLLBACK PREPARED, which apply no rows: they only change the store.
     pub fn is_only_kept(&self) -> bool {
         matches!(self.kind, LinkKind::Prepare | LinkKind::RollbackPrepared)
     }
@@ -253,8 +253,8 @@ impl Transaction {
 
 /// The publisher transactions that are applied as one target transaction.
 ///
-/// The target transaction always writes, if only the lane's progress. Rows may be missing, so it is
-/// not known beforehand whether any of the changes writes.
+/// The target transaction always writes at least the lane's progress. The changes themselves may
+/// write nothing, because their rows may be missing on the subscriber.
 #[derive(Clone, Debug)]
 pub struct Unit {
     /// The unit's id.
@@ -274,13 +274,13 @@ impl Unit {
         self.transactions.iter().all(Transaction::is_only_kept)
     }
 
-    /// True if the unit was formed before its last piece arrived. The rest follows in extensions.
+    /// True if the unit was formed before its last piece arrived. [`Extension`]s carry the rest.
     pub fn is_open(&self) -> bool {
         self.ending().is_none()
     }
 
-    /// The allowed clock skew if the unit is a *guarded group*: it has several transactions of a
-    /// stream that compares commit times.
+    /// The allowed clock skew, if the unit has several transactions and its stream resolves
+    /// conflicts by comparing commit times (a *guarded group*). Otherwise `None`.
     pub(crate) fn group_skew_ms(&self) -> Option<u64> {
         if self.transactions.len() < 2 {
             return None;
@@ -296,7 +296,7 @@ impl Unit {
             .map_or(0, |transaction| transaction.first_offset)
     }
 
-    /// True if some transaction of the unit changes the claim that the lane's row holds.
+    /// True if any transaction of the unit has [`Ending::claim_changed`] set.
     pub fn claim_changed(&self) -> bool {
         let changed = |transaction: &Transaction| {
             transaction
@@ -307,7 +307,7 @@ impl Unit {
         self.transactions.iter().any(changed)
     }
 
-    /// The unit's mapping error, if any. A transaction that has one never shares a unit.
+    /// Why a change cannot be mapped to the subscriber, if so. Its transaction has its own unit.
     pub fn mapping_error(&self) -> Option<&Arc<MappingError>> {
         self.transactions.first()?.mapping_error()
     }

@@ -1,4 +1,4 @@
-//! Refuses parts that this version cannot apply.
+//! Refuses parts (the records of a transaction) that this version cannot apply.
 
 use walbraid_schemas::envelope::{LinkKind, Part};
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -8,7 +8,7 @@ pub(super) fn find_refusal(part: &Part) -> Option<Stop> {
     let at = part.commit_lsn;
     let (what, is_prepared) = match part.kind {
         LinkKind::Transaction | LinkKind::Message => return None,
-        // The caller has applied the schema change, and passes on an empty link to keep the chain.
+        // The consumer has applied the schema change, and sends it empty so that no gap appears.
         LinkKind::Ddl
             if part.changes.is_empty() && part.fragment.is_none() && part.gid.is_none() =>
         {

@@ -1,12 +1,12 @@
 //! The window: the queue of transactions that wait to be grouped into units.
 //!
-//! Transactions leave in lane order as soon as a worker has room; the window need not fill first.
+//! Transactions leave in lane order, when the engine takes them; the window need not fill first.
 //! If the workers have room for all of them, each becomes a unit of its own. Otherwise a unit takes
 //! as many as [`GroupLimits`] allows. Only the last transaction may be open (too large to buffer,
 //! and still arriving). It grows here until it is taken for a unit.
 //!
 //! These never share a unit: open transactions, those with a TRUNCATE, a deferred trigger or a
-//! mapping error, and links other than transactions and messages.
+//! mapping error, schema changes, and PREPARE, COMMIT PREPARED and ROLLBACK PREPARED.
 
 use std::collections::VecDeque;
 

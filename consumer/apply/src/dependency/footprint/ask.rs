@@ -42,7 +42,7 @@ pub(crate) fn find_lookup_row<'a>(
     mapped.conflict().asks.then_some((mapped, tuple))
 }
 
-/// True if the change may affect any row, which invalidates all old values that were read earlier.
+/// True if the change may affect arbitrary rows, which invalidates all old values read earlier.
 pub(crate) fn invalidates_old_values(change: &Change, targets: &[Target]) -> bool {
     let Some((operation, table)) = FiringOperation::of(change) else {
         return matches!(change, Change::Truncate { .. });
@@ -79,7 +79,7 @@ pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut LookupScratch
     }
 }
 
-/// The text of each column of the row's key, in lookup order; `None` if a value is missing.
+/// The text of each key column, in the order of `Mapped::lookup`; `None` if a value is missing.
 pub(crate) fn key_texts(
     mapped: &Mapped,
     tuple: &[u8],

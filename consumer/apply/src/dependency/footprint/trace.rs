@@ -2,14 +2,14 @@
 //!
 //! 1. Each change **reads** its table's key. A TRUNCATE, or a change whose keys are not fully
 //!    known, **writes** that key instead, and so conflicts with all other changes to the table.
-//! 2. Each change **writes** its row's old and new key, so changes to one row run in order.
+//! 2. Each change **writes** its row's old and new key, so changes to one row keep their order.
 //! 3. In each other unique index, a change **writes** the value that it removes and the value that
 //!    it adds. If the removed value is unknown, the change **frees** the index. A change that adds
 //!    a value also **takes** from the index, and so waits for all earlier frees. Takes need not
 //!    wait for takes, nor frees for frees: two rows never hold the same value, so a new value was
 //!    either unused or removed by an earlier change.
 //! 4. An UPDATE that changes no column of such an index touches no key of that index.
-//! 5. If a foreign key is checked, a child row **reads** the referenced value and the parent's
+//! 5. If the subscriber checks a foreign key, a child **reads** the referenced value and the parent
 //!    table. The parent **writes** that value when it is inserted, deleted or given a new key. The
 //!    value has its own conflict key, so the parent's other columns can change concurrently. A
 //!    child that drops an unknown reference **frees** the references, and a parent that removes a
@@ -403,7 +403,7 @@ impl FootprintTracer<'_> {
         })
     }
 
-    /// Saves the new value for `record_row`, if `index` needs it. Returns false if it is unknown.
+    /// Saves `value` if the index's old values are read. Returns false only if it is then unknown.
     fn push_new_hash(&mut self, index: &PlannedIndex, value: IndexValue) -> bool {
         if index.wanted {
             self.scratch.new_hashes.push(match value {
@@ -460,7 +460,7 @@ impl FootprintTracer<'_> {
         match value {
             IndexValue::Hash(key) => {
                 self.touch(key, Access::Write, index.space);
-                // The row's key and unhashed indexes are never freed, so they need no take.
+                // No change frees the row-identifying index, or one whose values share one key.
                 if !index.row && index.hashed {
                     self.touch(index.freed, Access::Take, index.space);
                 }
@@ -520,7 +520,7 @@ impl FootprintTracer<'_> {
         }
     }
 
-    /// Reports the index as serial if all its values share one conflict key.
+    /// Lists the index in `Footprint::serial` if all its values share one conflict key.
     fn report_index(&mut self, index: &PlannedIndex) {
         if let Some(reason) = &index.serial {
             self.report_serial(index.space, reason);

@@ -1,4 +1,5 @@
-//! Builds transactions from rows of `walbraid.parked`, which have already passed the chain reader.
+//! Builds transactions from `walbraid.parked`, which holds the changes that arrived while their
+//! table was being copied. They were already checked for duplicates and gaps.
 
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ impl ParkedRecord {
 }
 
 impl Buffer {
-    /// Adds a parked row. End LSNs are not parked, so a transaction ends at its commit LSN plus 1.
+    /// Adds a row of `walbraid.parked`. The row has no end LSN, so the commit LSN plus 1 is used.
     pub(crate) fn replay(&mut self, record: ParkedRecord, out: &mut Vec<Buffered>) {
         let Parked {
             xid,
