@@ -8,17 +8,17 @@
 //! **The caller's duties.** It executes the outputs of one [`Engine::handle`] in order, before the
 //! next call. After [`Action::SeekBack`] and [`Action::TakeOver`], it discards the records that it
 //! has fetched. A worker executes its orders in sequence. When a unit fails, the worker drops all
-//! later runs on that connection, and the engine counts them as undone. That includes runs that
-//! were sent before the failure was known (see [`Action::Run`]).
+//! later orders that were sent before the engine knew of the failure (see [`Action::Run`]), and the
+//! engine counts their units as undone.
 //!
-//! **Guarantees.** The committed units are always a prefix of the log. A committed offset never
-//! passes the first record of anything that is not durable. A failure stops the lane only if it is
-//! final (`schedule::retry_rule`), and everything before it is committed by then.
+//! **Guarantees.** Units commit in the lane's order, without a gap. A committed offset never passes
+//! the first record of anything that is not durable. A unit's error stops the lane only if it is
+//! final (`schedule::retry_rule`), and all earlier units are committed by then.
 //!
-//! **Memory.** Fetching pauses when uncommitted records exceed `buffer_bytes_max`. A transaction
+//! **Memory.** Fetching pauses above `buffer_bytes_max`, if waiting can free memory. A transaction
 //! larger than `transaction_memory_bytes` becomes an open unit, which its worker applies piece by
-//! piece as it arrives. The pieces are not kept, so a retry reads them from the log again. A single
-//! row cannot be bounded, because its fragments must be joined before it is applied.
+//! piece as it arrives. The pieces are not kept, so a retry reads them from the topic again. A
+//! single row cannot be bounded, because its fragments must be joined before it is applied.
 
 mod analysis;
 mod config;
@@ -121,8 +121,8 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Creates an engine that continues after the subscriber's flushed progress: the end LSN of
-    /// the last link, and that link's claim.
+    /// Creates an engine that continues after `position`: the last transaction that is durable on
+    /// the subscriber, or the start of the stream.
     pub fn new(config: Config, position: Position) -> Self {
         Self {
             phase: EnginePhase::Applying,
@@ -206,7 +206,7 @@ impl Engine {
         self.set_alarm(now_ms, actions);
     }
 
-    /// Takes one event and appends its actions. [`Engine::handle`] also takes the newer inputs.
+    /// Takes one event and appends its actions. [`Engine::handle`] takes any [`Input`].
     pub fn step(&mut self, now_ms: u64, event: Event, actions: &mut Vec<Action>) {
         if !self.is_applying() {
             return;
@@ -229,8 +229,8 @@ impl Engine {
             .add_actions(actions.get(before..).unwrap_or_default());
     }
 
-    /// Continues after a takeover, from the progress that it found. Every uncommitted transaction
-    /// is forgotten, whoever requested the takeover: it is read again, unless it did commit.
+    /// Continues after a takeover, from the subscriber's progress in `position`. The engine forgets
+    /// all transactions that it holds. Those after `position` must be read again.
     pub fn resume(&mut self, position: Position) {
         self.discard_uncommitted();
         self.buffer = Buffer::new(position, self.config.transaction_memory_bytes);
@@ -250,7 +250,7 @@ impl Engine {
         event: Event,
         actions: &mut Vec<Action>,
     ) -> Option<Box<Record>> {
-        // An alarm that has gone off no longer counts as set.
+        // Forget the requested wake-up if its time has come, so that `set_alarm` requests the next.
         self.wake_at_ms.take_if(|at_ms| *at_ms <= now_ms);
         match event {
             Event::Record(record) if !self.buffer.awaits() => return Some(record),
@@ -369,7 +369,7 @@ impl Engine {
         }
     }
 
-    /// Runs the scheduler, and returns whether it sent a unit.
+    /// Sends the units that may run to workers, and returns whether it sent any.
     fn schedule_units(&mut self, now_ms: u64, actions: &mut Vec<Action>) -> bool {
         let unsent = self.coordinator.oldest_unsent();
         let Some(next) = unsent.filter(|_| !self.mapping_trust.is_outdated()) else {

@@ -1,8 +1,8 @@
 //! Dependency analysis: finds each unit's conflict keys, and the units that it must wait for.
 //!
 //! Units are analyzed in commit order. `dependency::footprint` computes the keys of a transaction,
-//! with old values that the resolver has read from the subscriber. The conflict hash then maps each
-//! key to the uncommitted units that touch it.
+//! with old values that the resolver has read from the subscriber. `ConflictHash` then maps each
+//! key to the uncommitted units that use it.
 
 use std::sync::Arc;
 
@@ -23,7 +23,6 @@ use crate::transaction::prepared;
 use crate::transaction::unit::{Piece, Unit};
 use crate::transaction::window::Window;
 
-/// A new unit with the result of its analysis.
 #[derive(Debug)]
 pub(super) struct AnalyzedUnit {
     pub(super) entry: UnitEntry,
@@ -37,7 +36,7 @@ pub(super) struct DependencyAnalyzer {
     hash: ConflictHash,
     /// The keys of the unit that is being analyzed. The allocation is reused.
     footprint: Footprint,
-    /// A larger unit gets one key for each table, instead of keys for its rows.
+    /// A unit above this size gets one conflict key for each table, instead of keys for its rows.
     unit_bytes_max: usize,
     pub(super) resolver: Resolver,
     pub(super) tally: Tally,
@@ -57,8 +56,8 @@ impl DependencyAnalyzer {
         }
     }
 
-    /// Requests the old values that the window's transactions need. Returns how many of the oldest
-    /// transactions wait for no answer. Neither one worker nor a lone transaction needs old values.
+    /// Requests the old values that the window's transactions need, and returns how many of the
+    /// oldest ones wait for no answer. `usize::MAX` means all, as with one worker or transaction.
     pub(super) fn count_ready(
         &mut self,
         now_ms: u64,
@@ -121,8 +120,8 @@ impl DependencyAnalyzer {
         }
     }
 
-    /// Puts the unit's keys into `footprint`. If it needs keys and is an open unit that changes
-    /// rows, it becomes a barrier for now, and its tables are returned.
+    /// Puts the unit's keys into `footprint`. An open unit that changes rows conflicts with every
+    /// unit for now. If `needs_keys` is true, the tables that it has changed so far are returned.
     fn find_keys(
         &mut self,
         unit: &Unit,
@@ -164,7 +163,7 @@ impl DependencyAnalyzer {
         }
     }
 
-    /// Rebuilds the DAG from the uncommitted units, after one was split, dropped or completed.
+    /// Rebuilds the DAG, after the head was split, or an open unit was dropped or fully read.
     pub(super) fn rebuild_dag(&mut self, units: &CommitCoordinator, dag: &mut Dag) {
         self.hash.clear();
         dag.clear();

@@ -17,7 +17,7 @@ pub struct Config {
     pub stream: String,
     /// How many connections apply changes.
     pub workers: Workers,
-    /// The limit on key accesses by all uncommitted units. A unit that would exceed it runs alone.
+    /// The most uses of conflict keys by all uncommitted units. A unit beyond that runs alone.
     pub conflict_keys_max: usize,
     /// Whether to read from the subscriber the old values that pgoutput omits. That happens only
     /// while several workers apply.
@@ -28,17 +28,17 @@ pub struct Config {
     pub group: GroupLimits,
     /// How much uncommitted work one worker may have.
     pub in_flight: InFlightLimits,
-    /// A larger transaction is applied while it arrives. This must be at least
+    /// A transaction above this size is applied while it arrives. The size must be at least
     /// `in_flight.bytes_max`, so that no unit is queued after such a transaction on its worker.
     pub transaction_memory_bytes: usize,
-    /// Fetching pauses when uncommitted records take more memory than this.
+    /// Fetching pauses if uncommitted records take more memory, and waiting can free some of it.
     pub buffer_bytes_max: usize,
     /// A transaction that is applied while it arrives is rolled back on the subscriber if it has
     /// not grown for this long.
     pub run_idle_timeout_ms: u64,
     /// How long an idle worker keeps its session, unless the number of workers is fixed.
     pub spare_ms: u64,
-    /// The pauses between attempts of a unit.
+    /// The pauses before the head runs again after a transient error.
     pub back_off: BackOff,
 }
 

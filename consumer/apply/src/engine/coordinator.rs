@@ -1,8 +1,8 @@
 //! The commit coordinator: holds the uncommitted units in commit order, and releases their COMMITs.
 //!
-//! The oldest of these units is the *head*. Only the head can be removed as committed, so the
-//! committed units are always a prefix of the log. `schedule::commit_order` has the rule for the
-//! next COMMIT, and [`rollback`] takes units back from their workers.
+//! The oldest of these units is the *head*. Only the head can be removed as committed, so units
+//! commit in the lane's order, without a gap. `schedule::commit_order` has the rule for the next
+//! COMMIT, and [`rollback`] takes units back from their workers.
 
 mod blocked_head;
 mod rollback;
@@ -27,7 +27,7 @@ use crate::transaction::window::Window;
 /// The distance between unit ids. The parts of a split unit take the ids in between.
 const ID_STRIDE: u64 = 1 << 20;
 
-/// The oldest unit that no worker has.
+/// The oldest unit that waits to be sent to a worker.
 #[derive(Clone, Debug)]
 pub(super) struct UnsentUnit {
     pub(super) is_head: bool,
@@ -114,7 +114,7 @@ impl CommitCoordinator {
         })
     }
 
-    /// Numbers the next unit. Ids rise in commit order.
+    /// Makes a unit of these transactions, with the next id. Ids rise in commit order.
     pub(super) fn number_unit(&mut self, transactions: Vec<Transaction>) -> Unit {
         self.last_id += ID_STRIDE;
         let id = UnitId(self.last_id);
@@ -125,8 +125,8 @@ impl CommitCoordinator {
         self.units.push_back(entry);
     }
 
-    /// Replaces the head, which no worker has, by one unit for each of its transactions. Each of
-    /// them keeps all the keys of the head.
+    /// Replaces the head, which must not be on a worker, by one unit for each of its transactions.
+    /// Each new unit gets all the conflict keys of the head.
     pub(super) fn split_head(&mut self) {
         let Some(head) = self.units.pop_front() else {
             return;
@@ -140,7 +140,7 @@ impl CommitCoordinator {
         }
     }
 
-    /// Notes that a worker no longer holds the oldest piece that was added to an open unit.
+    /// Notes that the worker of an open unit has consumed the oldest piece in its queue.
     pub(super) fn release_piece(&mut self, unit: UnitId) {
         if let Some(entry) = self.position(unit).and_then(|index| self.get_mut(index)) {
             entry.pieces.consume_oldest();
@@ -208,13 +208,13 @@ impl CommitCoordinator {
         self.iter().filter(|entry| entry.is_sent()).count()
     }
 
-    /// Whether a large unit is running, and a later unit or transaction exists.
+    /// Whether a large unit is on a worker, and a later unit or transaction follows it.
     pub(super) fn runs_large_before_others(&self, window: &Window) -> bool {
         let large = self.iter().position(|one| one.is_large && one.is_sent());
         large.is_some_and(|index| !window.is_empty() || index + 1 < self.len())
     }
 
-    /// The memory that only further records can free: the start of a running open unit.
+    /// The memory of a running open unit's first pieces, which only further records can free.
     pub(super) fn pinned_bytes(&self) -> usize {
         let pinned = self.iter().filter(|one| one.is_open() && one.is_sent());
         pinned.map(|entry| entry.size_bytes).sum()

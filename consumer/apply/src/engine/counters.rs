@@ -16,21 +16,22 @@ use crate::dependency::footprint::{self, Footprint, Scope, SpaceId};
 use crate::keyplan::reason::SerialReason;
 use crate::transaction::unit::{Transaction, Unit};
 
-/// How many tables, keys and reasons each get their own count. Further ones are only in the totals.
+/// The most entries in each map of a `Tally`. Further tables, keys and reasons are only in totals.
 const SPACES_MAX: usize = 4_096;
 
-/// The counts since the engine was created.
+/// The results of dependency analysis, counted since the engine was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Units formed.
+    /// The units formed, except those whose transactions were all counted before a takeover.
     pub units: u64,
     /// Transactions that were not analyzed, because one connection applied them in order.
     pub in_order: u64,
-    /// Transactions by the dependence of their unit, in the order of [`Dependence::ALL`].
+    /// Analyzed transactions by their unit's dependence, in the order of [`Dependence::ALL`].
     pub transactions: [u64; Dependence::ALL.len()],
-    /// Analyzed transactions that ran alone, or had one key for a whole table or index.
+    /// Analyzed transactions that had to run alone, or had one key for a whole table or index. Such
+    /// a key is not counted if the unit was formed as the head.
     pub serial_transactions: u64,
-    /// Transactions that waited for one that ran alone.
+    /// Transactions that had to wait for an earlier unit that ran alone, or was not analyzed.
     pub behind_alone: u64,
     /// The total time that connections spent on committed units.
     pub busy_us: u64,
@@ -45,18 +46,18 @@ pub struct Tally {
     serial: HashMap<(SpaceId, SerialReason), SerialTally>,
 }
 
-/// The transactions that change a table.
+/// The counts of the analyzed transactions that change one table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableTally {
     /// `schema.table`.
     pub name: Arc<str>,
-    /// By the dependence of their unit, in the order of [`Dependence::ALL`].
+    /// The number of transactions for each dependence of their unit, as in [`Dependence::ALL`].
     pub transactions: [u64; Dependence::ALL.len()],
-    /// The number of the last counted transaction. Several of its pieces may name the table.
+    /// `Tally::analyzed` when the table was last counted, so that a transaction counts only once.
     newest: u64,
 }
 
-/// The name of a conflict key, and the table that it belongs to.
+/// The name of a table or index on which units can conflict, and the table that it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
     /// `schema.table`, or `schema.table (index)`.
@@ -67,16 +68,16 @@ pub struct Named {
     pub table_name: Arc<str>,
 }
 
-/// The transactions that waited because of a key.
+/// The count of transactions that had to wait for an earlier unit because of one table or index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyTally {
-    /// The key.
+    /// The table or index of the conflict key.
     pub key: Named,
     /// The number of transactions.
     pub transactions: u64,
 }
 
-/// The transactions that ran alone, or touched a table or index as a whole.
+/// The count of transactions that ran alone, or had one conflict key for a whole table or index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SerialTally {
     /// The table or index, or `None` if the reason concerns no table of the subscriber.
@@ -86,17 +87,17 @@ pub struct SerialTally {
 }
 
 impl Tally {
-    /// Tables that were changed.
+    /// The tables that analyzed transactions changed; at most 4,096.
     pub fn tables(&self) -> impl Iterator<Item = (SpaceId, &TableTally)> {
         self.tables.iter().map(|(space, tally)| (*space, tally))
     }
 
-    /// Keys that were waited for.
+    /// The tables and indexes on which a unit had to wait for an earlier one; at most 4,096.
     pub fn keys(&self) -> impl Iterator<Item = (SpaceId, &KeyTally)> {
         self.keys.iter().map(|(space, tally)| (*space, tally))
     }
 
-    /// The serial transactions, by table or index and by reason.
+    /// The counts of [`SerialTally`], by table or index and by reason; at most 4,096 entries.
     pub fn serial(&self) -> impl Iterator<Item = (SpaceId, &SerialReason, &SerialTally)> {
         let entries = self.serial.iter();
         entries.map(|((space, reason), tally)| (*space, reason, tally))
@@ -119,14 +120,13 @@ impl Tally {
         uncounted
     }
 
-    /// Counts a unit that was not analyzed.
     pub(super) fn count_in_order(&mut self, unit: &Unit) {
         self.in_order += self.count_unit(unit).len() as u64;
     }
 
-    /// Counts an analyzed unit. A new head (`is_head`) runs at once whatever its keys are, and no
-    /// old values were read for it, so its coarse keys do not count as serial. Later units that
-    /// wait for it are counted under the key that they wait for.
+    /// Counts an analyzed unit. A new head (`is_head`) runs at once whatever its keys are, and may
+    /// have had no old values read, so its keys for whole tables or indexes do not count as serial.
+    /// Later units that wait for it are counted under the key that they wait for.
     pub(super) fn count_analyzed(
         &mut self,
         unit: &Unit,
@@ -168,8 +168,8 @@ impl Tally {
         }
     }
 
-    /// The footprint does not say which transaction an entry belongs to. If only a part of the unit
-    /// is uncounted, each key is therefore counted at most once for each transaction of that part.
+    /// Counts the unit's keys for whole tables or indexes. `footprint` does not say whose they are,
+    /// so each counts at most `uncounted` times, the number of transactions that are new.
     fn count_serial_keys(&mut self, unit: &Unit, footprint: &Footprint, uncounted: usize) {
         let mut seen: HashMap<_, usize> = HashMap::new();
         for entry @ (space, reason) in &footprint.serial {
@@ -253,7 +253,7 @@ impl Tally {
     }
 }
 
-/// Finds the name of a key space among the unit's tables.
+/// Finds the name of the table or index `space` among the unit's tables.
 fn find_name(unit: &Unit, space: SpaceId) -> Option<Named> {
     let mut plans = unit.transactions.iter().flat_map(footprint::plans);
     plans.find_map(|plan| {

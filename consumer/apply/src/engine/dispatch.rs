@@ -17,7 +17,6 @@ use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::scheduler::{Bound, Scheduler, WorkerId};
 use crate::transaction::state::Step;
 
-/// What the other stages and policies require of a dispatch.
 #[derive(Debug)]
 pub(super) struct DispatchRules<'a> {
     pub(super) dag: &'a Dag,
@@ -29,14 +28,14 @@ pub(super) struct DispatchRules<'a> {
     pub(super) is_head_paused: bool,
 }
 
-/// Where a set of earlier units is running.
+/// Where the uncommitted units are that a unit must follow: its predecessors, or all earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EarlierUnits {
-    /// The set is empty.
+    /// There are no such earlier units.
     None,
-    /// All are on this worker, and their COMMITs are sent.
+    /// All those earlier units are on this worker, and their COMMITs are sent.
     On(WorkerId),
-    /// They are on several workers, or the COMMIT of one is not sent.
+    /// Those earlier units are on several workers, or one of them or its COMMIT is not sent yet.
     Scattered,
 }
 
@@ -50,12 +49,12 @@ impl EarlierUnits {
         }
     }
 
-    /// Whether all of them commit before the next unit on `worker` starts.
+    /// Whether all these earlier units commit before the next unit on `worker` starts.
     fn precede_on(self, worker: WorkerId) -> bool {
         self == Self::None || self == Self::On(worker)
     }
 
-    /// Where a unit may run that must see their changes.
+    /// The workers on which a unit may run if it must see the changes of these earlier units.
     fn bound(self) -> Bound {
         match self {
             Self::None => Bound::Free,

@@ -10,7 +10,8 @@ use crate::schedule::scheduler::{Scheduler, WorkerId};
 use crate::transaction::state::{State, Step};
 use crate::transaction::unit::{Ending, Extension, Transaction, Unit, UnitId};
 
-/// Identifies the attempt that a worker reports on.
+/// Identifies the attempt that a worker reports on. `run` is the worker's generation, copied from
+/// the order. A failure or a takeover raises the generation, which voids older reports.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AttemptId {
     pub(super) worker: WorkerId,
@@ -18,14 +19,13 @@ pub(super) struct AttemptId {
     pub(super) unit: UnitId,
 }
 
-/// An attempt to apply a unit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnitAttempt {
     pub(super) worker: WorkerId,
     /// The attempt sees the changes of all earlier units: when it was sent, each of them had
     /// committed, or had its COMMIT queued on the same worker.
     pub(super) is_in_order: bool,
-    /// The attempt would be in order, but other lanes had earlier transactions to apply.
+    /// The attempt follows this lane's earlier units, but other lanes may not have caught up.
     pub(super) is_unsettled: bool,
     pub(super) commit_sent: bool,
 }
@@ -34,12 +34,13 @@ pub(super) struct UnitAttempt {
 pub(super) struct UnitEntry {
     pub(super) unit: Arc<Unit>,
     pub(super) state: State,
-    /// A step that did not fit the state. The engine stops if it finds one.
+    /// A state transition that was not allowed. That is a bug, and stops the lane.
     misstep: Option<Step>,
     pub(super) dependence: Dependence,
-    /// The unit's keys are unknown, or it has failed, missed rows or blocked an earlier unit.
+    /// The unit must run in order: its keys are unknown, or it failed, missed rows, or was rolled
+    /// back to release its locks.
     is_serial: bool,
-    /// The unit is open, or too large for an analysis of its rows.
+    /// The unit was open when it was formed, or is too large to get conflict keys for its rows.
     pub(super) is_large: bool,
     /// The unit truncates a table. That blocks the table's readers on the subscriber until it
     /// commits, so it must not start before its turn.
@@ -49,16 +50,15 @@ pub(super) struct UnitEntry {
     pub(super) open_tables: Option<OpenUnitTables>,
     /// `None` while no worker has the unit.
     pub(super) attempt: Option<UnitAttempt>,
-    /// Pieces went to the worker without being kept, so a retry must read them from the log.
+    /// Pieces went to the worker without being kept, so a retry must read them from the topic.
     pub(super) is_extended: bool,
-    /// The ending of an extended unit, once its last piece has arrived.
+    /// Where the transaction ends, if its last piece arrived while a worker had the unit.
     pub(super) ending: Option<Ending>,
     pub(super) size_bytes: usize,
     pub(super) pieces: SentPieces,
 }
 
 impl UnitEntry {
-    /// Creates the entry of a unit that has left the window and was analyzed.
     pub(super) fn new(unit: Arc<Unit>, touches: UnitTouches, dependence: Dependence) -> Self {
         let state = if unit.is_open() {
             State::Receiving
@@ -138,8 +138,8 @@ impl UnitEntry {
         Some(())
     }
 
-    /// After the last piece of an open unit, replaces its barrier by the keys of its tables.
-    /// Returns false if the unit must remain a barrier.
+    /// After an open unit's last piece, makes later units wait for it only if they use its tables.
+    /// Returns false if all of them must still wait.
     pub(super) fn narrow_to_tables(&mut self) -> bool {
         let Some(touches) = self.open_tables.take().and_then(OpenUnitTables::finish) else {
             return false;
@@ -151,7 +151,7 @@ impl UnitEntry {
         true
     }
 
-    /// Orders the unit's worker, if it has one, to roll it back. It must be that worker's last.
+    /// Orders the unit's worker, if any, to roll it back. The unit must be last in that queue.
     pub(super) fn abandon(&mut self, scheduler: &mut Scheduler, actions: &mut Vec<Action>) {
         if let Some(attempt) = self.attempt.take()
             && let Some(worker) = scheduler.worker(attempt.worker)
@@ -180,7 +180,7 @@ impl UnitEntry {
         self.attempt.is_some_and(|attempt| !attempt.commit_sent)
     }
 
-    /// Whether the unit was rolled back after it had been extended.
+    /// Whether the unit was undone after it got pieces that were not kept, so it must be reread.
     pub(super) fn lacks_pieces(&self) -> bool {
         self.is_extended && !self.is_sent()
     }

@@ -1,6 +1,6 @@
 //! The engine's extensible entry point, and the settings that a caller can change while it runs.
 //!
-//! [`Event`], [`Action`] and [`Record`] are released and cannot grow. A new input, output or
+//! [`Event`], [`Action`] and [`Record`] are stable API and cannot grow. A new input, output or
 //! per-record field belongs in [`Input`], [`Output`] or [`InputRecord`].
 
 use walbraid_schemas::lanes::LaneInfo;
@@ -14,13 +14,13 @@ use crate::schedule::scheduler::WorkerId;
 use crate::transaction::record::Record;
 use crate::transaction::unit::Unit;
 
-/// A mapped record and everything that the topic stores with it.
+/// A record that is mapped to the subscriber's tables, with its information about other lanes.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct InputRecord {
     /// The record.
     pub record: Box<Record>,
-    /// How a part relates to the other lanes, if the stream has several.
+    /// What the record's transaction depends on in other lanes, if the stream has several.
     pub lane_info: Option<LaneInfo>,
 }
 
@@ -39,20 +39,21 @@ impl From<Box<Record>> for InputRecord {
 pub enum Input {
     /// An event.
     Event(Event),
-    /// The next record of the log.
+    /// The next record of the topic.
     Record(InputRecord),
-    /// The next parked row of a copied table, in commit order. It takes effect with the next event,
-    /// so that rows that were read together can share a unit. An engine that takes these takes no
-    /// records, and its `run_idle_timeout_ms` must be `u64::MAX`.
+    /// The next row of `walbraid.parked` in commit order: changes set aside during a table copy. It
+    /// takes effect with the next event, so that rows read together can share a unit. An engine
+    /// that takes such rows takes no records, and its `run_idle_timeout_ms` must be `u64::MAX`.
     Parked(ParkedRecord),
     /// The progress of all lanes, indexed by lane. It takes effect with the next event or record,
     /// and [`Engine::resume`] forgets it.
     Watermarks(Vec<Watermark>),
-    /// The caller has passed on every link before this commit LSN and holds that link back, so
-    /// peers need not wait for it to be read. It causes no output.
+    /// The caller holds back the transaction with this commit LSN, and has passed on all earlier
+    /// ones. The engine can then report progress up to that LSN to other lanes. There is no output.
     Withheld(Lsn),
-    /// The rest of the log needs a new merge of the lanes. The engine commits what precedes this
-    /// input, and then returns [`Output::Remerge`].
+    /// No further record follows, for example because the caller must merge a different set of
+    /// lanes. The engine commits the whole transactions that it has, then returns
+    /// [`Output::Remerge`].
     Remerge,
 }
 
@@ -71,8 +72,8 @@ impl From<Event> for Input {
 pub enum Output {
     /// An action.
     Action(Action),
-    /// The worker must detect conflicts. It precedes the [`Action::Run`] that needs it, and occurs
-    /// only after [`Engine::detect_conflicts`].
+    /// The worker must detect and resolve unique violations. This output precedes the
+    /// [`Action::Run`] that needs it, and occurs only after [`Engine::detect_conflicts`].
     #[non_exhaustive]
     Examine {
         /// The worker.
@@ -80,8 +81,8 @@ pub enum Output {
         /// The commit LSN of the last transaction that needs detection.
         until: Lsn,
     },
-    /// Everything before [`Input::Remerge`] is committed. The engine ignores events and records
-    /// until [`Engine::resume`].
+    /// Every whole transaction before [`Input::Remerge`] is committed. The engine ignores events
+    /// and records until [`Engine::resume`].
     Remerge,
 }
 
@@ -150,7 +151,7 @@ impl Engine {
         self.retries.examines(unit)
     }
 
-    /// Tells the engine the Unix time, so that it knows its lag. Without it no unit waits to fill.
+    /// Tells the engine the Unix time. Without it, no unit waits for more transactions.
     pub fn set_time(&mut self, now_ms: u64, unix_us: i64) {
         self.unit_sizer.epoch_us = Some(unix_us - now_ms as i64 * 1_000);
     }
@@ -161,7 +162,8 @@ impl Engine {
         self.unit_sizer.is_distant = is_distant;
     }
 
-    /// Tells the engine whether the subscriber would refuse groups, because of another stream.
+    /// Tells the engine whether each transaction needs its own unit. That is so if this stream
+    /// compares commit times, and the subscriber has another stream.
     #[doc(hidden)]
     pub fn set_refuses_groups(&mut self, refuses_groups: bool) {
         self.unit_sizer.refuses_groups = refuses_groups;

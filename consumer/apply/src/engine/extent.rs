@@ -7,11 +7,11 @@ use crate::transaction::unit::{Piece, Unit};
 /// The size of a transaction, or of a part of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// The number of records in the log.
+    /// The number of pieces: one for each Kafka record, or for each change that spans several.
     pub records: u64,
     /// The number of changes.
     pub changes: u64,
-    /// The approximate size in the log.
+    /// The approximate size in memory.
     pub bytes: u64,
 }
 

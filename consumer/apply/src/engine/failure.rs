@@ -2,20 +2,21 @@
 //!
 //! The first of these cases that applies to a failure decides:
 //!
-//! 1. The head is a guarded group that met a lock or another stream. It runs again at once. It is
-//!    split if it met another stream, or a lock for the second time.
-//! 2. A session is in an unexpected state. All sessions are reopened, but only once, because a
-//!    trigger can raise the same error.
+//! 1. The head is a *guarded group* (several transactions of a stream that compares commit times),
+//!    and met a lock, or found that the subscriber has another stream. It runs again at once. It is
+//!    split, unless this was its first failure on a lock.
+//! 2. A session is in an unexpected state. A takeover reopens all sessions, but only once for a
+//!    transaction, because a trigger can raise the same error.
 //! 3. The error is transient, such as a deadlock, a shutdown or a full disk. The head runs again
 //!    after a pause, and any other unit when its turn comes. There are two exceptions. A statement
 //!    for many rows that is cancelled twice may always exceed `statement_timeout`, so case 6
 //!    applies. If the server lacks resources, the unit may need too many locks, so 6 or 7 applies.
 //! 4. The unit did not run in order, so the error is not final. It runs again in order.
-//! 5. The error is a unique violation. The unit runs again with conflict detection.
+//! 5. The error is a unique violation. The unit runs again with conflict detection, if enabled.
 //! 6. A statement for many rows failed. The unit runs again with one statement for each change.
 //! 7. The unit has several transactions. It is split, so that those before the failing one commit,
 //!    and the stop names one xid.
-//! 8. A table may have changed, which can explain any error. The catalog is read again, once.
+//! 8. A table may have changed, which can explain any error. A takeover rereads the catalog, once.
 //! 9. The lane stops.
 
 use walbraid_schemas::envelope::LinkKind;
@@ -87,7 +88,7 @@ impl Engine {
             _ if self.retries.try_conflict_detection(unit, failure) => {}
             _ if self.retries.try_singly(unit, failure, actions) => {
                 if failed.must_read_again {
-                    // Each retry of a large transaction is slow, so this one also covers case 8.
+                    // A reread of a large transaction is slow, so also reread the catalog now.
                     return self.reread_catalog(first.commit_lsn, actions);
                 }
             }
@@ -109,8 +110,8 @@ impl Engine {
         }
     }
 
-    /// Handles case 1, and returns whether it applies. A guarded group cannot wait for a lock, so
-    /// even a brief one fails it.
+    /// Retries a failed head of several transactions whose commit times are compared. Such a unit
+    /// cannot wait for a lock, nor run beside another stream. Returns false for any other failure.
     fn retry_guarded_group(
         &mut self,
         now_ms: u64,
@@ -186,14 +187,13 @@ impl Engine {
         self.analyzer.rebuild_dag(&self.coordinator, &mut self.dag);
     }
 
-    /// Handles `Event::TablesChanged`.
     pub(super) fn outdate_mappings(&mut self) {
         let is_buffered = self.buffer.forget_mapped();
         let is_waiting = is_buffered || self.intake.has_held() || !self.window.is_empty();
         self.mapping_trust.outdate(is_waiting, &self.coordinator);
     }
 
-    /// Handles a head that cannot be mapped to the subscriber's tables, as in cases 8 and 9.
+    /// Handles a head that does not fit the subscriber's tables: rereads the catalog, then stops.
     pub(super) fn refuse_unmapped_head(
         &mut self,
         commit_lsn: Lsn,
@@ -224,8 +224,8 @@ impl Engine {
         self.stop(stop, actions);
     }
 
-    /// Adds the transaction to a stop, with the offer to skip it. A parked transaction cannot be
-    /// skipped, and has no end LSN to report.
+    /// Names the transaction in a stop error, and offers to skip it if that is possible. One from
+    /// `walbraid.parked` cannot be skipped, and has no end LSN to report.
     fn locate_stop(&self, transaction: &Transaction, cause: Stop) -> LaneStop {
         let stream = &self.config.stream;
         if self.intake.is_replay {
@@ -249,7 +249,7 @@ impl Engine {
         located
     }
 
-    /// Keeps the stop's facts for [`Engine::take_located_stop`].
+    /// Saves the error with its details for [`Engine::take_located_stop`], and returns the error.
     pub(super) fn keep_located_stop(&mut self, located: LaneStop) -> Stop {
         self.located_stop.insert(located).stop.clone()
     }

@@ -1,8 +1,8 @@
 //! Groups the window's transactions into units, and decides how large a unit may be.
 //!
-//! A consumer that keeps pace with a producer that is catching up would form many small units,
-//! which do not fold. So while old transactions arrive quickly, a unit gets time to fill. Both
-//! conditions are needed: a skewed clock alone must not add latency.
+//! A consumer that keeps pace with a producer that is catching up would form many small units, too
+//! small to merge the changes of each row. So while old transactions arrive quickly, a unit waits
+//! for more. Both conditions are needed: a skewed clock alone must not add latency.
 
 use super::Engine;
 use super::entry::UnitEntry;
@@ -10,19 +10,19 @@ use crate::protocol::action::Action;
 use crate::transaction::unit::Unit;
 use crate::transaction::window::GroupLimits;
 
-/// The lag from which a unit may wait to fill.
+/// A unit may wait for more transactions only if its first one committed at least this long ago.
 const LAG_US: i64 = 1_000_000;
-/// The longest time that a unit waits to fill.
+/// The longest time that a unit waits for more transactions.
 const FILL_MS: u64 = 100;
-/// Records per [`FILL_MS`] that make waiting worthwhile.
+/// A unit waits for more transactions only if this many records arrive within [`FILL_MS`].
 const BURST_RECORDS: u32 = 100;
 /// A single worker is kept busy by this many queued transactions, or by two full units if those
 /// have fewer. More would only delay a change in the pool's size.
 const QUEUED_MAX: usize = 2_048;
-/// The queue for a distant subscriber is this many times longer, because most of it is in transit.
+/// With long round trips, a single worker's queue is this many times longer: most is in transit.
 const DISTANT_FACTOR: usize = 4;
-/// How long no group is formed after the subscriber has refused one. By then, the caller has
-/// reported the other stream through `Engine::set_refuses_groups`.
+/// How long each transaction gets its own unit after the subscriber has refused a unit of several.
+/// By then, the caller has reported the cause, another stream, through `set_refuses_groups`.
 const UNGROUPED_MS: u64 = 5_000;
 
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(super) enum WindowOutput {
     Nothing,
 }
 
-/// Tracks the arrival rate of records, and the subscriber's limits on groups.
+/// Tracks the arrival rate of records, and whether a unit may have several transactions.
 #[derive(Debug, Default)]
 pub(super) struct UnitSizer {
     counted_since_ms: u64,
@@ -49,7 +49,7 @@ pub(super) struct UnitSizer {
     pub(super) is_distant: bool,
     /// Until this time, each transaction is a unit of its own.
     ungrouped_until_ms: u64,
-    /// The subscriber would refuse every group.
+    /// Each transaction needs its own unit; see `Engine::set_refuses_groups`.
     pub(super) refuses_groups: bool,
 }
 
@@ -58,7 +58,7 @@ impl UnitSizer {
         self.ungrouped_until_ms = now_ms + UNGROUPED_MS;
     }
 
-    /// Counts a buffered record. A transaction that cannot be grouped ends a burst.
+    /// Counts a record toward the arrival rate. `ends_burst` resets that rate to zero.
     pub(super) fn count_arrival(&mut self, now_ms: u64, ends_burst: bool) {
         self.records += 1;
         if ends_burst {
@@ -75,8 +75,8 @@ impl UnitSizer {
 }
 
 impl Engine {
-    /// Takes the next unit from the window, if the scheduler has room for one. Its transactions
-    /// wait neither for another lane nor for old values.
+    /// Takes the next unit from the window, if the scheduler has room for one. It leaves out the
+    /// transactions that still wait for another lane, or for old values from the subscriber.
     pub(super) fn take_unit(&mut self, now_ms: u64, actions: &mut Vec<Action>) -> WindowOutput {
         let Some(limits) = self.choose_limits(now_ms) else {
             return WindowOutput::Nothing;
@@ -107,7 +107,7 @@ impl Engine {
         }
     }
 
-    /// Restarts the time to fill a unit, and reports the newest unit to the pool's measurements.
+    /// Restarts the next unit's time to wait for transactions, and shows the pool the newest unit.
     pub(super) fn note_newest_unit(&mut self, now_ms: u64) {
         self.unit_sizer.formed_ms = now_ms;
         if let Some(entry) = self.coordinator.newest() {

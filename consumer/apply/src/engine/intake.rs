@@ -1,7 +1,7 @@
 //! Feeds records to the buffer, moves its output to the window, and pauses fetching.
 //!
 //! While the buffer waits for a prepared transaction from the store, it can take no record from the
-//! log. Such input is held here, in order.
+//! topic. Records that arrive meanwhile are held here, in order.
 
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ use crate::transaction::unit::Extension;
 pub(super) enum LogEnd {
     /// The next record cannot be used.
     Stop(Stop),
-    /// The lanes must be merged again.
+    /// The caller must restart its reading, for example to merge a different set of lanes.
     Remerge,
 }
 
@@ -45,13 +45,13 @@ pub(super) struct RecordIntake {
     held: VecDeque<HeldInput>,
     /// A running sum, because the size is needed at every event.
     held_bytes: usize,
-    /// Once set, records are ignored. It takes effect when all earlier ones are committed.
+    /// If set, further records are ignored. The engine ends when the earlier transactions commit.
     pub(super) log_end: Option<LogEnd>,
     /// The caller was told to pause fetching.
     pub(super) is_paused: bool,
-    /// The transactions are parked changes, and do not come from the log.
+    /// The engine applies changes from `walbraid.parked`, which were set aside during a table copy.
     pub(super) is_replay: bool,
-    /// The COMMIT PREPARED for which the lane was last taken over. It outlasts that takeover.
+    /// The last COMMIT PREPARED that caused a takeover, because the store lacked its transaction.
     pub(super) missing_prepare: Option<MissingPrepare>,
     /// The buffer's output, until `fill_window` moves it on.
     pub(super) buffered: Vec<Buffered>,
@@ -124,7 +124,7 @@ impl Engine {
         self.intake.buffered = buffered;
     }
 
-    /// Returns `None` if no unit is open.
+    /// Adds the next piece to the open unit. Returns `None` if no unit is open.
     fn extend_open_unit(&mut self, extension: Extension, actions: &mut Vec<Action>) -> Option<()> {
         let entry = self.coordinator.open_unit()?;
         let is_last = extension.ending.is_some();
@@ -146,7 +146,7 @@ impl Engine {
         }
     }
 
-    /// Notes that the next records come from another position in the log.
+    /// Handles a seek: drops the held records, and a transaction that was arriving from the topic.
     pub(super) fn restart_reading(&mut self, start: Start, actions: &mut Vec<Action>) {
         self.intake.drop_held();
         self.lanes.discard_after_seek();
@@ -187,8 +187,8 @@ impl Engine {
         let total = self.buffered_bytes();
         let arriving = self.intake.held_bytes + self.buffer.size_bytes();
         let freeable = total - arriving - self.coordinator.pinned_bytes();
-        // Held records wait for an earlier PREPARE to commit, which needs no record. But once the
-        // store has been asked, fetching must resume: its answer comes through the same channel.
+        // If the store has not been asked yet, the wait is for a PREPARE to commit, which needs no
+        // record. After the request, fetching must resume: the answer uses the records' channel.
         let awaits_prepare = self.buffer.wants().is_some();
         if self.intake.is_paused {
             if total <= limit / 4 * 3 || (freeable <= limit / 8 && !awaits_prepare) {

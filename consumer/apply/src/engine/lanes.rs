@@ -1,15 +1,15 @@
-//! The engine's part in dependency order, where other engines apply the other lanes.
+//! Coordinates an engine with its *peers*: the lanes of its stream that other engines apply.
 //!
 //! `schedule::cross_lane` decides what may run. This file holds the interface for the caller, and
 //! makes sure that no unit keeps its locks while it waits for another lane:
 //!
-//! 1. The head fails or misses a row before it is settled. It waits for all lanes, and the units
-//!    behind it roll back. A group is split first, since a peer may wait for its first half.
-//! 2. A later part of a running large transaction has an unmet wait. The transaction rolls back,
-//!    is read again, and then waits for all lanes before it starts.
-//! 3. A worker waits for a lock outside its own engine. The holder may be another engine's unit
-//!    whose head waits for one of ours, a cycle that the server cannot see. Our later units roll
-//!    back.
+//! 1. The head fails or misses a row before all peers have caught up with it. It waits for them,
+//!    and later units roll back. A head of several transactions is split first, because a peer may
+//!    wait for one of them.
+//! 2. A later record of a running open unit must wait for a peer. The transaction rolls back, is
+//!    read again, and then waits for all peers before it starts.
+//! 3. The head waits for a lock outside its own engine. The holder may be another engine's unit,
+//!    whose head waits for this engine: a cycle that the server cannot see. Later units roll back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,18 +29,18 @@ use crate::transaction::unit::Unit;
 /// In `Event::Blocked`: a lock holder that is not one of the engine's workers.
 pub const OTHER_SESSION: WorkerId = WorkerId(usize::MAX);
 
-/// How urgently an engine needs its peers' progress, in rising order.
+/// How urgently an engine needs the progress of other engines' lanes, in rising order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Activity {
-    /// The engine has committed everything that it has read.
+    /// The engine has committed everything that it has read, or does not share the stream.
     #[default]
     Idle,
     /// The engine is applying transactions.
     Applying,
-    /// The engine is applying its last transactions before one that waits for a peer.
+    /// The engine is applying its last transactions before one that waits for another lane.
     NearWait,
-    /// The engine can apply nothing until a peer advances.
+    /// The engine can apply nothing until another engine's lane advances.
     Waiting,
 }
 
@@ -51,27 +51,27 @@ impl Engine {
         self.lanes.set_own_lanes(own);
     }
 
-    /// Passes [`super::InputRecord::lane_info`] just before the record, for [`Engine::step`].
+    /// Gives the engine a record's `lane_info`. Call it before [`Engine::step`] gets that record.
     pub fn announce(&mut self, record: &Record, info: LaneInfo) {
         if self.intake.log_end.is_none() {
             self.lanes.announce(record, info);
         }
     }
 
-    /// Has the effect of [`super::Input::Watermarks`].
+    /// Tells the engine the progress of all lanes, as [`super::Input::Watermarks`] does.
     pub fn learn(&mut self, watermarks: &[Watermark]) {
         self.lanes.merge_watermarks(watermarks);
     }
 
-    /// Has the effect of [`super::Input::Withheld`].
+    /// Tells the engine that the caller holds a transaction back; see [`super::Input::Withheld`].
     pub fn withhold(&mut self, commit_lsn: Lsn) {
         self.lanes.withheld_lsn = commit_lsn;
     }
 
-    /// The progress of each of this engine's lanes. Requires [`Engine::share_lanes`].
+    /// The progress to report for all of this engine's lanes. Requires [`Engine::share_lanes`].
     pub fn watermark(&self) -> Watermark {
         let read = self.buffer.quiet_until();
-        // After a stop, records before the withheld link may have been dropped.
+        // After a stop, records may have been dropped, so `withheld_lsn` does not count as read.
         let read = match self.intake.log_end {
             None if self.is_applying() => read.max(self.lanes.withheld_lsn),
             _ => read,
@@ -79,8 +79,8 @@ impl Engine {
         self.lanes.watermark(self.frontier.applied(), read)
     }
 
-    /// Whether every link that the engine has received is committed, and each peer among the first
-    /// `lanes` has reached `lsn` on `timeline`. Until then, the engine counts as waiting for them.
+    /// Whether every whole transaction received is committed, and each other engine's lane below
+    /// `lanes` has reached `lsn` on `timeline`. Until they have, the engine counts as waiting.
     pub fn settle(&mut self, lanes: u32, lsn: Lsn, timeline: u32) -> bool {
         let is_drained = self.is_applying()
             && self.intake.log_end.is_none()
@@ -88,13 +88,13 @@ impl Engine {
             && self.coordinator.is_empty()
             && !self.buffer.awaits();
         let peers = &mut self.lanes;
-        // The withheld link can be the first record, and peers trust progress only on its timeline.
+        // The engine may have seen no record yet, and other engines check its progress's timeline.
         peers.timeline = peers.timeline.max(timeline);
         peers.is_caller_waiting = !peers.have_reached(lanes, lsn, timeline);
         is_drained && !peers.is_caller_waiting
     }
 
-    /// How urgently this engine needs its peers' progress.
+    /// How urgently this engine needs the progress of other engines' lanes.
     pub fn activity(&self) -> Activity {
         let lanes = &self.lanes;
         match self.window.get(0) {
@@ -111,17 +111,17 @@ impl Engine {
         self.lanes.waits.current.as_ref()
     }
 
-    /// The dependencies on other lanes since the engine was created.
+    /// The counts of dependencies on other lanes, by reason, since the engine was created.
     pub fn lane_waits(&self) -> &BTreeMap<WaitReason, WaitCount> {
         &self.lanes.waits.totals
     }
 
-    /// The transactions read so far, by lane and by the table whose row selected that lane.
+    /// The number of transactions read, by lane and by the first table that each one changes.
     pub fn routed(&self) -> &BTreeMap<(u32, Arc<str>), u64> {
         &self.lanes.waits.routed
     }
 
-    /// Checks the buffer's output before it can reach a worker (case 2).
+    /// Checks whether new pieces must wait for other lanes. A running open unit is then read again.
     pub(super) fn check_lanes(&mut self, output: &Buffered, actions: &mut Vec<Action>) {
         match output {
             Buffered::Transaction(transaction) => {
@@ -140,7 +140,7 @@ impl Engine {
         }
     }
 
-    /// Handles a head that was undone after an attempt that was not settled (case 1).
+    /// Makes the undone head wait for all other lanes, because it failed while they were behind it.
     pub(super) fn defer_head(&mut self, actions: &mut Vec<Action>) {
         let Some(head) = self.coordinator.head() else {
             return;
@@ -160,7 +160,7 @@ impl Engine {
         }
     }
 
-    /// Whether the head waits for a lock that another engine may hold (case 3).
+    /// Whether the head waits for a lock that another engine may hold.
     pub(super) fn may_wait_for_peer_lock(&self, waits: &[(WorkerId, WorkerId)]) -> bool {
         let head = self.coordinator.head().and_then(|head| head.attempt);
         let is_blocked = head.is_some_and(|head| waits.contains(&(head.worker, OTHER_SESSION)));

@@ -1,8 +1,8 @@
 //! The progress of a transaction that is applied while it arrives.
 //!
 //! A piece that is added to a running unit counts as sent once its worker has consumed it. The
-//! transaction's size is known only at its last piece. Until then, the end of the log gives a lower
-//! bound for the percentage: the transaction has at most the records from its first to that end.
+//! transaction's size is known only at its last piece. Until then, the percentage is estimated from
+//! the number of records between its first one and the current end of the topic.
 
 use walbraid_schemas::envelope::LinkKind;
 
@@ -14,11 +14,11 @@ use super::extent::Extent;
 pub struct Large {
     /// The transaction's name in messages.
     pub name: String,
-    /// It is a PREPARE: its records go to the store, and no row is applied.
+    /// The transaction is a PREPARE: its records go to the store, and no row is applied.
     pub is_only_kept: bool,
-    /// The offset of its first record, unless the records come from the store.
+    /// The Kafka offset of its first record, or `None` for a COMMIT PREPARED.
     pub first_offset: Option<i64>,
-    /// The part that was sent to the subscriber.
+    /// How much of the transaction was sent to the subscriber. Its first pieces count at once.
     pub sent: Extent,
     /// Its whole size, once its last record was read.
     pub whole: Option<Extent>,
@@ -46,8 +46,8 @@ impl Large {
         Some(self.sent.bytes * 100 / whole.bytes.max(1))
     }
 
-    /// A lower bound for the percentage of its records that was sent, counting only those before
-    /// `end_offset`, the current end of the log.
+    /// The records sent, as a percentage of those from the transaction's first up to `end_offset`,
+    /// the end of the topic. That is a lower bound if the whole transaction is in the topic.
     pub fn percent_at_least(&self, end_offset: i64) -> Option<u64> {
         let records = end_offset.checked_sub(self.first_offset?)?;
         let records = u64::try_from(records).ok()?.max(self.sent.records);

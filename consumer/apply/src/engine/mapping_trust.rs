@@ -3,7 +3,7 @@
 //! A record is mapped when it is read. If a table changes afterwards, the old mapping may cause no
 //! error, yet cut values to a column's former width. So after `Event::TablesChanged`, no outdated
 //! unit is sent. The units that were already sent may commit, and then a takeover reads the rest
-//! from the log again. A sent unit that needs a retry is read again too.
+//! from the topic again. A sent unit that needs a retry is read again too.
 
 use walbraid_schemas::lsn::Lsn;
 
@@ -11,19 +11,19 @@ use super::coordinator::CommitCoordinator;
 
 #[derive(Debug, Default)]
 pub(super) struct MappingTrust {
-    /// Some change that no worker has was mapped to a former table definition.
+    /// A change that was not sent to a worker yet was mapped to an outdated table definition.
     is_outdated: bool,
     /// The units up to this commit LSN were formed with mappings that are now outdated.
     outdated_until: Lsn,
     /// The commit LSN of the last transaction whose failure made the engine reread the catalog.
     reread_for: Option<Lsn>,
-    /// A failure ended this epoch, and may have come from a change that no check has seen.
+    /// A failure caused a takeover, and any table may have changed unnoticed: all are mapped again.
     distrusts_all: bool,
 }
 
 impl MappingTrust {
-    /// Marks everything that was read so far as outdated. `has_waiting_changes` is true if some of
-    /// it is not in a unit yet.
+    /// Marks the mappings of all records read so far as outdated. `has_waiting_changes` is true if
+    /// some of their changes are not in a unit yet.
     pub(super) fn outdate(&mut self, has_waiting_changes: bool, units: &CommitCoordinator) {
         self.is_outdated |= has_waiting_changes;
         if let Some(newest) = units.newest().and_then(|one| one.unit.transactions.last()) {
@@ -31,7 +31,7 @@ impl MappingTrust {
         }
     }
 
-    /// Whether the log must be read again now: something is outdated, and no worker has the head.
+    /// Whether to reread the topic now: an unsent change is outdated, and no worker has the head.
     pub(super) fn needs_reread(&mut self, units: &CommitCoordinator) -> bool {
         let unsent = units.oldest_unsent();
         self.is_outdated |= unsent.is_some_and(|next| next.commit_lsn <= self.outdated_until);

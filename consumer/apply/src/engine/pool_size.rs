@@ -67,7 +67,7 @@ impl WorkerPoolSize {
         }
     }
 
-    /// Sets how many workers get units, requests a missing session, and closes unneeded ones.
+    /// Sets how many workers get units, and asks the caller to open or close sessions to match.
     pub(super) fn resize(
         &mut self,
         now_ms: u64,
@@ -115,8 +115,8 @@ impl WorkerPoolSize {
         (demand.until_ms <= now_ms).then(|| std::mem::replace(demand, next).needed)
     }
 
-    /// Updates the wanted number of workers after a commit. Units that were formed for a single
-    /// worker run alone even after others have joined, so they do not count against those.
+    /// Updates the wanted number of workers after a commit. A unit that was formed for a single
+    /// worker runs alone even if others have joined since, so it is measured as serial work.
     pub(super) fn measure_commit(
         &mut self,
         now_ms: u64,
@@ -161,7 +161,7 @@ impl WorkerPoolSize {
         }
     }
 
-    /// Counts a unit that was formed for this many `workers`.
+    /// Notes a new unit for the measurements. `workers` is how many workers currently get units.
     pub(super) fn count_unit(&mut self, entry: &UnitEntry, workers: usize) {
         if workers == 1 {
             self.last_serial = Some(entry.unit.id);
@@ -203,7 +203,7 @@ impl WorkerPoolSize {
         self.demand = None;
     }
 
-    /// The end of the current sample of demand.
+    /// When the current period ends, after which the workers that it did not need are released.
     pub(super) fn until_ms(&self) -> Option<u64> {
         self.demand.as_ref().map(|demand| demand.until_ms)
     }

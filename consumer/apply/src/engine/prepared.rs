@@ -1,18 +1,18 @@
 //! Reads the changes of a COMMIT PREPARED from the store, if the buffer no longer has them.
 //!
-//! The store is asked once the unit of the PREPARE has committed. Earlier units continue meanwhile.
-//! Later records are held, because the lane has one order.
+//! The store is asked only after the unit of the PREPARE has committed. Earlier units continue
+//! meanwhile. Later records are held, because the lane has one order.
 //!
 //! If the store lacks the transaction, the subscriber may just have lost its newest commits in a
 //! crash that no session has reported yet. So the engine first takes the lane over, which finds the
 //! durable progress and reads the lost transactions again. If the store still lacks it, the lane
-//! stops after all earlier units have committed. A PREPARE that was committed again can be lost in
-//! the next crash, so it earns another takeover.
+//! stops after all earlier units have committed. But if the PREPARE was stored again meanwhile, a
+//! second crash may have lost it, so another takeover is allowed.
 //!
-//! The exception is a COMMIT PREPARED whose producer saw no PREPARE. The log has no gap, so a
+//! The exception is a COMMIT PREPARED whose producer saw no PREPARE. The topic has no gap, so a
 //! PREPARE with changes would have reached the store. The transaction therefore had no changes, and
 //! an empty unit takes its place without a takeover. If a crash did empty the store, it also ended
-//! the workers' sessions: that unit cannot commit, and the log is read again.
+//! the workers' sessions: that unit cannot commit, and the topic is read again.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(super) struct MissingPrepare {
 }
 
 impl Engine {
-    /// Asks the store for the awaited transaction, unless its PREPARE is still uncommitted.
+    /// Asks the store for a waiting COMMIT PREPARED's changes, unless its PREPARE is uncommitted.
     pub(super) fn request_prepared(&mut self, actions: &mut Vec<Action>) {
         if let Some(gid) = self.buffer.wants()
             && !self.window.prepares(&gid)
@@ -82,7 +82,7 @@ impl Engine {
         }
     }
 
-    /// Completes the awaited transaction without changes. Returns false if it must have had some.
+    /// Treats the waiting COMMIT PREPARED as empty. Returns false if it must have had changes.
     fn accept_empty_prepare(&mut self, actions: &mut Vec<Action>) -> bool {
         let report = self.buffer.awaited().map(|one| Report::NothingPrepared {
             gid: one.gid.as_deref().unwrap_or_default().to_owned(),
@@ -94,13 +94,13 @@ impl Engine {
         is_empty
     }
 
-    /// Allows another takeover if the committed unit has stored the missing transaction again.
+    /// Allows another takeover instead of a stop, if this unit stored the missing PREPARE again.
     pub(super) fn forget_missing_prepare(&mut self, committed: &Unit) {
         let missing = &mut self.intake.missing_prepare;
         missing.take_if(|missing| prepares(committed, &missing.gid));
     }
 
-    /// Takes the lane over when a transaction is first missing, and stops it the second time.
+    /// Requests a takeover if the store lacks a transaction, and stops the lane the second time.
     fn report_missing_prepare(&mut self, detail: &str, actions: &mut Vec<Action>) {
         let Some(transaction) = self.buffer.awaited() else {
             return;

@@ -29,10 +29,9 @@ pub const TRANSACTIONS_MAX: usize = 1_000;
 /// The most edges, and the most table names, that are kept for a unit.
 const NAMES_MAX: usize = 32;
 
-/// How many attempts of a unit are kept.
 const ATTEMPTS_MAX: usize = 32;
 
-/// The recorded units.
+/// A record of how some consecutive units were applied, for `walbraid dag`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recording {
     /// When the recording began.
@@ -52,30 +51,31 @@ pub struct RecordedUnit {
     pub id: UnitId,
     /// The xid and the commit LSN of each of its transactions.
     pub transactions: Vec<(u32, Lsn)>,
-    /// Names of the tables that it changes, each once.
+    /// The names of the first 32 distinct tables in the records that the unit had when formed.
     pub tables: Vec<Arc<str>>,
     /// The number of its changes that have arrived.
     pub changes: usize,
-    /// The result of its analysis, or `None` if a single worker made that needless.
+    /// The result of its dependency analysis, or `None` if that was skipped for a single worker.
     pub dependence: Option<Dependence>,
-    /// Its predecessors that were uncommitted when it was formed, and its waits for other lanes.
+    /// Up to 32 edges: to its then uncommitted predecessors, and for its waits for other lanes.
     pub edges: Vec<RecordedEdge>,
-    /// The number of further edges, which are not kept.
+    /// The number of edges that did not fit into `edges`.
     pub edges_left_out: usize,
     /// When the unit was formed.
     pub formed_ms: u64,
-    /// Its first attempts, oldest first.
+    /// Its first 32 attempts, oldest first.
     pub attempts: Vec<RecordedAttempt>,
     /// The unit failed, and each of its transactions became a unit of its own.
     pub is_split: bool,
 }
 
-/// An edge to an earlier unit.
+/// A unit's dependency on an earlier unit, or on another lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedEdge {
-    /// The earlier unit; it may have been formed before the recording began.
+    /// The earlier unit, which may predate the recording. The id is 0 for a wait for another lane.
     pub unit: UnitId,
-    /// The key that both units touch, or `None` if one of them must run alone or in order.
+    /// The table or index on which the units conflict, or a description of the wait for another
+    /// lane. `None` if one of the units must run alone or in order.
     pub key: Option<Arc<str>>,
 }
 
@@ -86,9 +86,9 @@ pub struct RecordedAttempt {
     pub worker: WorkerId,
     /// When the unit was sent.
     pub sent_ms: u64,
-    /// When the worker reported the row counts, if the COMMIT waited for them.
+    /// When the worker reported the row counts to the engine, if it did.
     pub counted_ms: Option<u64>,
-    /// When the COMMIT was sent, unless it was sent with the statements.
+    /// When the engine ordered the COMMIT. `None` also if the worker needed no such order.
     pub turn_ms: Option<u64>,
     /// When the attempt ended.
     pub ended_ms: Option<u64>,
@@ -105,7 +105,8 @@ pub enum AttemptEnd {
     Open,
     /// The unit committed.
     Committed,
-    /// The unit failed with this SQLSTATE, or with `not_found` or `unmapped`.
+    /// The unit failed. The text is a SQLSTATE, `not_found` (a row was missing), or `unmapped` (no
+    /// statement could be built).
     Failed(Arc<str>),
     /// The unit was undone, because an earlier one on its worker failed.
     Swept,
@@ -141,7 +142,7 @@ impl RecordedUnit {
         }
     }
 
-    /// Whether the unit has committed, or was replaced by its parts.
+    /// Whether the unit has committed, or was split into one unit for each transaction.
     fn is_finished(&self) -> bool {
         let committed = |attempt: &RecordedAttempt| attempt.end == AttemptEnd::Committed;
         self.is_split || self.attempts.iter().any(committed)
@@ -160,7 +161,7 @@ impl Recording {
         })
     }
 
-    /// Ends an open attempt, and returns its number.
+    /// Ends a running attempt, and returns its sequence number in the recording.
     fn end_attempt(&mut self, now_ms: u64, id: AttemptId, end: AttemptEnd) -> Option<u64> {
         let attempt = self.find_open_attempt(id)?;
         attempt.ended_ms = Some(now_ms);
@@ -199,7 +200,7 @@ impl Recording {
         self.units.push(recorded);
     }
 
-    /// Adds a new unit that holds a recorded transaction: it is a part of a unit that was split.
+    /// Records `unit` if it resulted from the split of a recorded unit.
     fn add_split_part(&mut self, now_ms: u64, unit: &Unit) {
         let commit_lsn = unit.transactions.first().map(|first| first.commit_lsn);
         let holds = |whole: &&mut RecordedUnit| {

@@ -14,7 +14,6 @@ use crate::transaction::unit::{Transaction, Unit};
 
 const UNIQUE_VIOLATION: &str = "23505";
 
-/// The retries of a head after transient errors.
 #[derive(Clone, Debug)]
 struct HeadRetry {
     /// The commit LSN of the head's first transaction.
@@ -33,9 +32,9 @@ pub(super) struct RetryTracker {
     singly_until: Lsn,
     /// Transactions up to this commit LSN run with conflict detection; `None` disables that.
     pub(super) examine_until: Option<Lsn>,
-    /// The sessions were already reopened once for the transactions up to this commit LSN.
+    /// For transactions up to this commit LSN, an unexpected session state has caused a takeover.
     reconnected_until: Lsn,
-    /// The first commit LSN of the last guarded group that failed on a lock.
+    /// The first commit LSN of the last unit that `is_second_lock_failure` has noted.
     locked_group: Option<Lsn>,
 }
 
@@ -60,8 +59,8 @@ impl RetryTracker {
         self.counts[cause as usize] += times as u64;
     }
 
-    /// Delays the next attempt of the head, which starts with `first`. Returns a report only for
-    /// its first failure.
+    /// Delays the next attempt of the head, whose first transaction is `first`. Returns a report to
+    /// log, unless that head has had a transient error before.
     pub(super) fn pause_head(
         &mut self,
         now_ms: u64,
@@ -125,7 +124,7 @@ impl RetryTracker {
         retry.filter(|retry| retry.commit_lsn == commit_lsn)
     }
 
-    /// Notes that a guarded group failed on a lock. Returns true if it has done so before.
+    /// Notes that the unit starting with `first` failed on a lock. Returns true if it did before.
     pub(super) fn is_second_lock_failure(&mut self, first: &Transaction) -> bool {
         self.locked_group.replace(first.commit_lsn) == Some(first.commit_lsn)
     }
@@ -174,8 +173,8 @@ impl RetryTracker {
     /// After a unique violation, turns conflict detection on for the unit's next attempt. Returns
     /// false if that does not apply, or was already tried.
     pub(super) fn try_conflict_detection(&mut self, unit: &Unit, failure: &Failure) -> bool {
-        // Folding alone violates an index if rows swap unique values. Plain statements rule that
-        // out at a fraction of the cost of detection.
+        // Merging each row's changes can itself violate an index, if rows swap unique values. A
+        // retry with one statement per change rules that out, and costs far less than detection.
         let may_be_folded =
             matches!(failure, Failure::Batch { .. }) && Sharing::of(unit, false).folds(unit);
         let starts = failure.sqlstate() == Some(UNIQUE_VIOLATION)

@@ -13,19 +13,19 @@ use crate::transaction::state::State;
 pub struct Status {
     /// End LSN of the newest committed transaction.
     pub applied_lsn: Lsn,
-    /// End LSN of the newest transaction whose commit the subscriber has flushed.
+    /// End LSN of the newest transaction whose commit counts as durable on the subscriber.
     pub flushed_lsn: Lsn,
-    /// The log has no unread transaction up to this LSN, as a heartbeat or a transaction has shown.
+    /// The lane has no unread transaction up to this LSN, as a heartbeat or a transaction showed.
     pub quiet_until_lsn: Lsn,
-    /// Everything that was read is committed and flushed.
+    /// Everything that was read is committed and durable.
     pub is_drained: bool,
     /// The publisher's commit time of the newest transaction committed since the last takeover.
     pub applied_commit_time_us: Option<i64>,
-    /// Transactions committed since the engine was created.
+    /// Transactions committed since the engine was created, except PREPARE and ROLLBACK PREPARED.
     pub transactions_applied: u64,
     /// Transactions that wait to become units.
     pub window_transactions: usize,
-    /// Bytes read and not committed.
+    /// The approximate memory of uncommitted records, and of cached prepared transactions.
     pub buffered_bytes: usize,
     /// Uncommitted units.
     pub units: usize,
@@ -33,13 +33,13 @@ pub struct Status {
     pub units_in_flight: usize,
     /// Workers that currently get units.
     pub workers: usize,
-    /// The average time that a transaction keeps its connection busy.
+    /// A moving average of the time that one publisher transaction keeps its connection busy.
     pub transaction_us: Option<u64>,
     /// The cost of reading old values from the subscriber.
     pub old_values: Cost,
     /// The state of the oldest uncommitted unit.
     pub head: Option<State>,
-    /// Why the producer stopped, if it wrote that to the log.
+    /// Why the producer stopped, if it wrote that to the topic.
     pub notice: Option<Notice>,
     /// The oldest transaction that is applied while it arrives.
     pub large: Option<Large>,
@@ -95,37 +95,37 @@ impl Engine {
         &self.analyzer.tally
     }
 
-    /// How many key accesses the conflict hash holds for uncommitted units. The limit is
-    /// `conflict_keys_max`, plus one for each unit that runs alone because of that limit.
+    /// How many uses of conflict keys are recorded for uncommitted units. The limit is
+    /// `conflict_keys_max`, plus one for each unit that runs alone.
     pub fn conflict_touches(&self) -> usize {
         self.analyzer.count_touches()
     }
 
-    /// The publisher's commit time of the oldest transaction that was read and is not committed.
+    /// The publisher's commit time of the oldest uncommitted transaction, unless it is or was open.
     pub fn oldest_commit_time_us(&self) -> Option<i64> {
         let oldest = match self.coordinator.head() {
             Some(head) => head.unit.transactions.first(),
             None => self.window.get(0),
         };
-        // A logical message outside a transaction has no time.
+        // The time is 0 for a non-transactional message, if no record with a time came before it.
         Some(oldest?.ending.as_ref()?.commit_time_us).filter(|time| *time != 0)
     }
 
-    /// Whether all tables must be mapped again, and not only those that were reported as changed.
+    /// Whether the takeover must reread every table's definition, not only those known as changed.
     #[doc(hidden)]
     pub fn distrusts_mappings(&self) -> bool {
         self.mapping_trust.distrusts_all()
     }
 
-    /// The last stop that the engine has built for a transaction, with the facts for which
-    /// `Action::Stop` has no field.
+    /// Takes the last stop error that concerns a transaction, with the details, such as its xid,
+    /// for which `Action::Stop` has no field.
     #[doc(hidden)]
     pub fn take_located_stop(&mut self) -> Option<LaneStop> {
         self.located_stop.take()
     }
 
-    /// Starts to record the next `transactions`, at most [`super::TRANSACTIONS_MAX`]. An earlier
-    /// recording is discarded. A takeover discards this one.
+    /// Starts to record how the next `transactions` are applied, up to [`super::TRANSACTIONS_MAX`].
+    /// An earlier recording is discarded. A takeover discards this one.
     pub fn begin_recording(&mut self, now_ms: u64, transactions: usize) {
         self.recorder.begin(now_ms, transactions);
     }

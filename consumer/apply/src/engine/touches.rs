@@ -1,9 +1,9 @@
 //! The conflict keys that are kept with a unit.
 //!
 //! A large transaction has one key for each table, because keys for its rows would exceed the
-//! memory limit. While it arrives, its remaining tables are unknown, so it starts in order as a
-//! barrier. That delays nothing, because no later transaction has been read yet. After its last
-//! piece, only units that touch one of its tables wait for it.
+//! memory limit. While it arrives, its remaining tables are unknown, so it conflicts with every
+//! unit, and starts in order. No later unit is delayed, because none has been read yet. After its
+//! last piece, only units that use one of its tables wait for it, unless it must run alone.
 
 use std::collections::HashSet;
 
@@ -19,7 +19,7 @@ pub(super) struct UnitTouches {
 }
 
 impl UnitTouches {
-    /// The touches of a unit that runs alone, and therefore needs no keys.
+    /// The value for a unit that conflicts with every other unit, and therefore needs no keys.
     pub(super) fn everything() -> Self {
         Self {
             scope: Scope::Barrier,

@@ -20,9 +20,11 @@ pub(in crate::engine) struct FailedUnit {
     pub(in crate::engine) is_head: bool,
     /// The unit is the head and ran in order, so no missing predecessor explains its error.
     pub(in crate::engine) is_final: bool,
-    /// The error would be final, but other lanes had earlier transactions to apply.
+    /// The head ran after this lane's earlier units, but possibly before earlier transactions of
+    /// other lanes. Its error is therefore not final.
     pub(in crate::engine) is_unsettled: bool,
-    /// This unit, or one that it undid, had pieces that are no longer in memory.
+    /// This unit, or a later one that was undone with it, must be read from the topic again,
+    /// because its pieces were not kept.
     pub(in crate::engine) must_read_again: bool,
 }
 
@@ -40,7 +42,7 @@ pub(in crate::engine) enum CountVerdict {
 }
 
 impl CommitCoordinator {
-    /// Judges a unit whose statements have all been executed.
+    /// Decides from a unit's row counts whether it may commit in its turn, or is rolled back.
     pub(in crate::engine) fn judge_row_counts(
         &mut self,
         id: AttemptId,
@@ -72,7 +74,7 @@ impl CommitCoordinator {
     }
 
     /// Takes a failed unit, and all later units on its worker, back from that worker. Returns
-    /// `None` if the report is stale, or if the unit was already rolled back.
+    /// `None` if an earlier failure, a takeover or a rollback has already undone that attempt.
     pub(in crate::engine) fn undo_failed(
         &mut self,
         id: AttemptId,
@@ -106,7 +108,7 @@ impl CommitCoordinator {
         Some(failed)
     }
 
-    /// Rolls back each unit whose lock an earlier unit waits for. Returns how many.
+    /// Rolls back each unit that blocks an earlier one and has no COMMIT sent. Returns how many.
     pub(in crate::engine) fn roll_back_blockers(
         &mut self,
         waits: &[(WorkerId, WorkerId)],
@@ -126,8 +128,8 @@ impl CommitCoordinator {
         rolled_back
     }
 
-    /// Rolls back every unit after the head that may hold locks until its turn. Each then runs in
-    /// order, so that it cannot take the same lock before the head again. Returns how many.
+    /// Rolls back each unit after the head that was sent, but has no COMMIT sent. Returns how many.
+    /// Each then runs in order, so that it cannot take a lock before the head again.
     pub(in crate::engine) fn roll_back_later_units(
         &mut self,
         scheduler: &mut Scheduler,
