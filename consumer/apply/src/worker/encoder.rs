@@ -42,7 +42,7 @@ pub(super) struct ChangeEncoder {
     may_await_counts: bool,
     /// A round trip to the subscriber costs more than checking the row counts in SQL.
     pub(super) is_distant: bool,
-    /// The unit's statements check their own row counts, so that COMMIT need not wait for them.
+    /// The unit's batches fail on a wrong row count, so COMMIT need not wait for their counts.
     checks_in_sql: bool,
     pub(super) guards: Guards,
     group: GroupGuard,
@@ -184,7 +184,7 @@ impl ChangeEncoder {
         if operation == CountedOperation::Truncate {
             out.expecting(reply).truncate(&statement, place);
         } else {
-            // A mark belongs to a stream, and only a table's conflict handling names the stream.
+            // A missed UPDATE marks its table out of sync. Only conflict handling names the stream.
             let marked = mapped.filter(|mapped| {
                 operation == CountedOperation::Update && mapped.handling().is_some()
             });
@@ -226,7 +226,7 @@ impl ChangeEncoder {
         form: Form,
         expected: ExpectedCount,
     ) -> (&'a Statement, bool) {
-        // An INSERT writes its row or fails, so COMMIT need not wait for its row count.
+        // Only UPDATE and DELETE need a check: INSERT and COPY write all their rows or fail.
         if form != Form::Copy && self.checks_in_sql {
             return (statement.checking_form(expected), true);
         }
@@ -234,7 +234,7 @@ impl ChangeEncoder {
         (statement, false)
     }
 
-    /// Writes one statement for each row of a run that is too short for a batch.
+    /// Writes one statement for each row of `run`, which has too few rows to be worth a batch.
     fn write_rows(&mut self, run: &Run, out: &mut StatementOutput<'_, impl Sink>) {
         self.write_postponed(out);
         let is_marked = run.form() == Form::Update && run.mapped().handling().is_some();

@@ -15,7 +15,7 @@ use crate::resolution::Resolved;
 use crate::sql::statement::Expect;
 use crate::transaction::unit::{Extension, Unit};
 
-/// The number of missing rows that are logged individually for one unit. The rest are only counted.
+/// The maximum number of missing rows that are logged individually for one unit.
 const MISSING_LOGGED_MAX: usize = 20;
 
 #[derive(Debug)]
@@ -23,12 +23,12 @@ pub(super) struct UnitInFlight {
     pub(super) attempt: OrderedAttempt,
     pub(super) summary: Summary,
     pub(super) timer: BusyTimer,
-    /// The lane's count of lock timeouts when the unit began.
+    /// The lane's count of consecutive lock timeouts when the unit began.
     pub(super) lock_timeouts: u32,
     /// The OIDs of the tables to mark as out of sync, because an UPDATE found no row.
     pub(super) missed_updates: BTreeSet<u32>,
-    /// A statement found its row but did not change it, for example because of a trigger. That is
-    /// no missing row, unless the unit ran before an earlier unit had committed.
+    /// A statement left a row unchanged although it exists, for example because of a trigger. The
+    /// row does not count as missing, but the result is final only if the unit ran in order.
     has_kept_row: bool,
     changes: SentChanges,
     /// The referenced tables in which a change has removed a key, which fires foreign key actions
@@ -129,8 +129,8 @@ impl UnitInFlight {
         }
     }
 
-    /// True if the unit's result might differ had it run after all earlier units. An applied change
-    /// to a row of another origin does not count: its result is the same as without a conflict.
+    /// True if the unit missed a row, left one unchanged or had a conflict, which running in order
+    /// might avoid. A change that was applied to another origin's row is exempt: it ends the same.
     pub(super) fn may_depend_on_order(&self) -> bool {
         let mut resolved = self.summary.resolved.iter();
         self.summary.counts.missing() > 0
@@ -241,7 +241,7 @@ impl BusyTimer {
         self.busy_us.is_some()
     }
 
-    /// Returns the busy time, excluding time before `last_commit_us`. Later calls return the same.
+    /// Returns the busy time since the start or `last_commit_us`. The first call fixes the result.
     pub(super) fn stop(&mut self, last_commit_us: u64, now_us: u64) -> u64 {
         self.resume(now_us);
         let from_us = self.started_us.max(last_commit_us) + self.paused_us;

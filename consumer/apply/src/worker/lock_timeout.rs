@@ -5,10 +5,9 @@
 //!
 //! - Other sessions may hold the lock in turns, such as overlapping reads of a table that is to be
 //!   truncated. A unit that times out loses its place in the lock queue, and may never get the
-//!   lock. So each timeout doubles the limit for the lane's units, until one of them commits.
-//! - The retry of an open unit rereads its transaction from the start, so a lock held for eleven
-//!   seconds could cost an hour's work. Its limit therefore grows to between half and all of its
-//!   age.
+//!   lock. So each timeout, up to ten, doubles the limit for the lane's units until one commits.
+//! - The retry of an open unit rereads its transaction from the start, so one timeout could cost an
+//!   hour's work. Its limit therefore grows to between half and all of the time that it has run.
 
 const POSTGRES_MAX_MS: u64 = i32::MAX as u64;
 

@@ -5,9 +5,9 @@
 //! - A burst ends with Flush. Sync is requested only when no reply is due, or after an error, and
 //!   nothing is written until it is answered. With two Syncs in flight, the second burst would run
 //!   and commit after a COMMIT of the first had failed.
-//! - Nothing is written between COMMIT and BEGIN; it would become part of the next transaction.
+//! - No statement is written between COMMIT and BEGIN; it would join the next transaction.
 //! - COMMIT is part of the burst only if nothing depends on the unit's row counts.
-//! - When a unit fails, all orders with its run number are dropped. The server skips those sent.
+//! - A failure drops all orders of the same generation (`run`). The server skips those it has.
 //!
 //! Races:
 //! 1. *An error arrives while later units are being written.* Writing stops at the next full sink.
@@ -72,7 +72,7 @@ pub enum Next {
     Send,
     /// Cancel the running statement, and wait until the server has received the cancel request.
     Cancel,
-    /// Send Sync, roll back, close these statements, and call [`Worker::rolled_back`].
+    /// Send Sync, roll back, close these prepared statements, and call [`Worker::rolled_back`].
     Rollback(Vec<String>),
     /// Send Sync, wait for its reply, and call [`Worker::synced`].
     Sync,
@@ -153,7 +153,7 @@ impl Worker {
         self.orders.push(order);
     }
 
-    /// Makes the worker detect and resolve unique violations in the units up to this commit LSN.
+    /// Makes the worker treat unique violations as conflicts in the units up to this commit LSN.
     pub fn examine_until(&mut self, commit_lsn: Lsn) {
         self.writer.examine_until(commit_lsn);
     }
@@ -318,12 +318,12 @@ impl Worker {
                 return Ok(());
             }
             Reply::Error(error) => {
-                // Replace a recorded failure, which may be a later unit's, but not a rerun request.
                 let rollback = self.rollback.get_or_insert_default();
                 rollback.is_aborted = true;
                 rollback.is_lock_timeout = error.is_lock_timeout();
                 let failure = error.into_failure(self.pending.front());
                 self.writer.statement_failed(batched, &failure);
+                // Replace a recorded failure, which may be a later unit's, but not a rerun request.
                 if !rollback.failure.as_deref().is_some_and(is_rerun_request) {
                     rollback.failure = Some(Box::new(failure));
                 }
@@ -348,7 +348,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Runs when no reply is due. An open unit pauses its timer; a held unit reports its outcome.
+    /// Runs when no reply is due. Pauses an open unit's timer, or reports the outcome of a unit
+    /// that waits for the engine's order to commit.
     fn on_all_answered(&mut self, now_us: u64, sink: &mut impl Sink) {
         let Some(flight) = self.flights.front_mut() else {
             return;
@@ -412,7 +413,7 @@ impl Worker {
         rollback.is_some_and(|rollback| rollback.is_aborted || self.pending.is_empty())
     }
 
-    /// Returns true if the server is running a statement of the abandoned unit, but only once.
+    /// Whether to cancel now: the server is running the abandoned unit, and no cancel was sent yet.
     fn take_cancel(&mut self) -> bool {
         let (Some(rollback), Some(oldest)) = (&mut self.rollback, self.flights.front()) else {
             return false;
@@ -442,7 +443,7 @@ impl Worker {
         self.take_cancel()
     }
 
-    /// Follows [`Next::Rollback`]. Reports the oldest unit in flight, and drops the later ones.
+    /// Call after [`Next::Rollback`]. Reports the oldest unit in flight; drops the later ones.
     pub fn rolled_back(&mut self, sink: &mut impl Sink) {
         self.synced();
         let (Some(rollback), Some(flight)) = (self.rollback.take(), self.flights.pop_front())

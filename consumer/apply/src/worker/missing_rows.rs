@@ -1,4 +1,4 @@
-//! Describes the rows that plain statements did not find, for the conflict table.
+//! Describes rows that statements without conflict detection missed, for `walbraid.conflicts`.
 //!
 //! A row count arrives after its change was written, so the unit's changes are kept until then.
 
@@ -20,7 +20,7 @@ const EXTENSIONS_BYTES_MAX: usize = 4 << 20;
 /// The size limit for one unit's descriptions of missing rows. Further rows are only counted.
 const DESCRIBED_BYTES_MAX: usize = 4 << 20;
 
-/// A row that a plain UPDATE or DELETE did not find.
+/// A row that an UPDATE or DELETE without conflict detection did not find.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MissingRow {

@@ -12,7 +12,7 @@ use crate::transaction::unit::{Extension, Unit, UnitId};
 pub enum Order {
     /// Apply a unit.
     Run {
-        /// The run number, which tells current orders from those sent before a failure.
+        /// The run number: a per-worker generation, which a failure or a takeover raises.
         run: u64,
         /// The unit that this order is for.
         unit: Arc<Unit>,
@@ -23,7 +23,7 @@ pub enum Order {
     },
     /// Apply the next piece of the open unit, whose transaction is still arriving.
     Extend {
-        /// The run number, which tells current orders from those sent before a failure.
+        /// The run number: a per-worker generation, which a failure or a takeover raises.
         run: u64,
         /// The unit that this order is for.
         unit: UnitId,
@@ -32,12 +32,12 @@ pub enum Order {
     },
     /// Commit the unit whose row counts the worker has reported.
     Commit {
-        /// The run number, which tells current orders from those sent before a failure.
+        /// The run number: a per-worker generation, which a failure or a takeover raises.
         run: u64,
     },
     /// Roll a unit back, even if it is waiting for a lock.
     Abandon {
-        /// The run number, which tells current orders from those sent before a failure.
+        /// The run number: a per-worker generation, which a failure or a takeover raises.
         run: u64,
         /// The unit that this order is for.
         unit: UnitId,
@@ -79,7 +79,7 @@ pub(super) struct OrderedAttempt {
 #[derive(Debug, Default)]
 pub(super) struct OrderQueue {
     queue: VecDeque<Order>,
-    /// Orders up to this run number were sent before a unit's failure was known, and are dropped.
+    /// The generation (`run`) of the last failed unit. Orders up to that generation are dropped.
     failed_run: Option<u64>,
 }
 
@@ -94,7 +94,7 @@ impl OrderQueue {
         self.queue.pop_front()
     }
 
-    /// Takes the order that commits or abandons the `held` unit, wherever it is in the queue.
+    /// Takes the `Commit` or `Abandon` order for which `held` waits, wherever it is in the queue.
     pub(super) fn pop_decision(&mut self, held: OrderedAttempt) -> Option<Order> {
         let decides = |order: &Order| matches!(order, Order::Commit { .. }) || order.abandons(held);
         let index = self.queue.iter().position(decides)?;
@@ -119,7 +119,7 @@ impl OrderQueue {
         found
     }
 
-    /// Drops the orders with a run number up to `run`, including those that arrive later.
+    /// Drops the orders of the worker's generations up to `run`, including those that arrive later.
     pub(super) fn fail(&mut self, run: u64) {
         self.failed_run = Some(run);
         self.queue.retain(|order| order.run() > run);

@@ -1,5 +1,4 @@
-//! The values that the workers of a lane share. They affect only speed and lock timeouts, so a
-//! stale value is harmless.
+//! State shared by a lane's workers. It affects only speed, lock timeouts and diagnostics.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
@@ -18,7 +17,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// The tables that are slow to apply, the slowest first.
+    /// Up to 20 tables that are slow to apply, the slowest first.
     #[doc(hidden)]
     pub fn list_slow_tables(&self) -> Vec<TableSlowness> {
         self.lock_times().list_slow()
@@ -28,7 +27,7 @@ impl Peers {
         self.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the workers' round trips to the subscriber are long.
+    /// Whether a round trip to the subscriber takes 10 ms or more, as a worker last reported.
     #[doc(hidden)]
     pub fn is_distant(&self) -> bool {
         self.is_distant.load(Relaxed)
@@ -54,7 +53,8 @@ impl Peers {
         self.lock_timeouts.load(Relaxed)
     }
 
-    /// Counts a timeout. `before` is the count at the unit's start, so concurrent waits count once.
+    /// Counts a lock timeout, unless the count has changed from `before`, its value at the unit's
+    /// start. Concurrent waits therefore count once.
     pub(super) fn lock_timed_out(&self, before: u32) {
         let count = &self.lock_timeouts;
         let _ = count.compare_exchange(before, before.saturating_add(1), Relaxed, Relaxed);

@@ -35,23 +35,24 @@ pub(super) enum ExpectedReply {
         /// On a conflict the statement changes no row, and the unit must then be rerun.
         may_rerun: bool,
     },
-    /// The statement that rolls back an orphaned prepared transaction with this gid.
+    /// The statement that removes an unapplied transaction from the store, as its gid is reused.
     Orphan(Arc<str>),
     Batch {
         operation: CountedOperation,
-        /// The number of rows that a join must change. `None` for COPY, which writes all or fails.
+        /// The rows that an UPDATE or DELETE must change. `None` for COPY: it writes all or fails.
         rows: Option<u64>,
         /// The statement fails if its row count is wrong, so the count in its reply is not used.
         is_checked: bool,
         mapped: Arc<Mapped>,
     },
-    /// A statement for the net changes of a fold or for a postponed change, or a check for those.
+    /// A statement for net changes (a row's changes merged into one) or for a postponed change, or
+    /// a check that such merging or postponing was safe.
     Net {
         /// The number of rows that the statement must affect.
         rows: u64,
         /// The statement fails if its row count is wrong, so the count in its reply is not used.
         is_checked: bool,
-        /// The source changes to count. Only the first statement of a fold has them.
+        /// The publisher's changes to count. Of a table's merged changes, the first reply has all.
         folded: FoldedCounts,
         mapped: Arc<Mapped>,
     },

@@ -2,7 +2,8 @@
 //! is released API, which walbraid itself does not use.
 //!
 //! A worker can rerun a transaction to examine a unique violation. A library user cannot, so on a
-//! table with conflict handling every change gets a guarded statement.
+//! table with conflict handling every row change gets a guarded (conflict-detecting) statement. A
+//! TRUNCATE gets one only under `last_update_wins`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

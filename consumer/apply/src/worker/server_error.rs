@@ -17,7 +17,7 @@ const LOCK_NOT_AVAILABLE: &str = "55P03";
 /// The message of `walbraid.request_rerun`.
 const RERUN_MESSAGE: &str = "walbraid retries this transaction with conflict checks";
 
-/// Builds the failure of `walbraid.request_rerun`, for a conflict that a row count reveals.
+/// Builds the error that `walbraid.request_rerun` raises, for a conflict that a row count reveals.
 pub(super) fn rerun_request(place: Place) -> Failure {
     let error = ServerFailure {
         sqlstate: "23505".to_owned(),
@@ -31,7 +31,7 @@ pub(super) fn rerun_request(place: Place) -> Failure {
     }
 }
 
-/// Whether the failure requests a rerun. A change was then omitted, so later statements may fail.
+/// Whether a conflict asks for a rerun. Its change was not applied, so later statements may fail.
 pub(super) fn is_rerun_request(failure: &Failure) -> bool {
     matches!(failure, Failure::Server { error, .. } if error.message == RERUN_MESSAGE)
 }
@@ -173,7 +173,7 @@ fn ambiguous_row(place: Place, mapped: &Mapped) -> Failure {
          set REPLICA IDENTITY FULL on the publisher's table and its partitions for future changes.";
     Failure::Server {
         error: ServerFailure {
-            // `invalid_column_reference`, which the server raises if no unique index matches.
+            // `invalid_column_reference`, which ON CONFLICT raises if no unique index matches.
             sqlstate: "42P10".to_owned(),
             message: format!(
                 "several rows of relation {relation} of the subscriber have the publisher's key: \

@@ -1,5 +1,4 @@
-//! The worker's output. Every argument is borrowed, so a driver can encode rows straight into its
-//! send buffer.
+//! The worker's output. Row data is borrowed, so a driver can encode it into its send buffer.
 
 use walbraid_schemas::lsn::Lsn;
 
@@ -26,10 +25,10 @@ pub struct Prepared<'a> {
 /// One statement on the store of prepared transactions. A sink must handle every variant.
 #[derive(Clone, Copy, Debug)]
 pub enum StoreRequest<'a> {
-    /// Rolls back an unapplied transaction that was prepared under this gid before this LSN. The
-    /// reply's row count is 1 if there was such a transaction.
+    /// Removes from the store an unapplied transaction that was prepared under this gid before this
+    /// LSN. The reply's row count is 1 if there was such a transaction.
     RollbackOrphan(&'a str, Lsn),
-    /// Drops the marker of a transaction that committed under this gid before this LSN.
+    /// Deletes the store's row that says this gid was applied before this LSN, to free the gid.
     AcknowledgeBefore(&'a str, Lsn),
     /// Stores one record of a prepared transaction.
     AddRecord(&'a StoredRecord),
@@ -65,7 +64,7 @@ pub trait Sink {
         all: &'a Parameters,
     );
 
-    /// Applies the change at `place`, with [`Statement::parameters`] of `all`.
+    /// Runs a statement, usually for the change at `place`. Binds [`Statement::parameters`].
     fn change(&mut self, prepared: Prepared<'_>, all: &Parameters, place: Place);
 
     /// Applies the change at `place`, with every value in text format.
@@ -74,7 +73,7 @@ pub trait Sink {
     /// Applies the TRUNCATE at `place`. The statement is used once and has no parameters.
     fn truncate(&mut self, statement: &Statement, place: Place);
 
-    /// Applies several changes with one COPY or join.
+    /// Applies several changes of one table with one COPY, or one UPDATE or DELETE over arrays.
     fn batch(&mut self, prepared: Prepared<'_>, run: &Run);
 
     /// Runs a statement that is used once, has no parameters and belongs to no change. The default
@@ -114,9 +113,10 @@ pub trait Sink {
     /// Reports a committed unit, for metrics and the log.
     fn applied(&mut self, summary: &Summary);
 
-    /// Reports the missing row that is about to make a unit fail.
+    /// Reports a row that was not found, just before its unit fails under `on_missing = "error"`.
     fn unresolved(&mut self, _row: &MissingRow) {}
 
-    /// Reports a tombstone feedback message in the transaction that commits at this LSN.
+    /// Reports a `walbraid.feedback` logical message, by which nodes agree to prune tombstones.
+    /// The LSN is the commit LSN of the message's transaction.
     fn feedback(&mut self, _commit_lsn: Lsn, _content: &[u8]) {}
 }

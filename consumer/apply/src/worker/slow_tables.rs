@@ -12,7 +12,7 @@ use crate::mapping::Mapped;
 use crate::table::keys::{Call, Firing};
 use crate::table::lookup::Lookup;
 
-/// A table is slow from this time per change on. The second limit applies if no cause is known.
+/// The time per change at which a table is slow, if a cause is known. Otherwise `OTHER_CAUSE_US`.
 const KNOWN_CAUSE_US: u64 = 200;
 const OTHER_CAUSE_US: u64 = 1_000;
 /// The total measured time that is needed before a table can be reported as slow.
@@ -52,7 +52,7 @@ pub struct TableSlowness {
 /// Kinds are averaged separately, so that many fast INSERTs do not hide a few slow DELETEs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct StatementKind {
-    /// `None` for net changes, and for a statement that only finds a row.
+    /// `None` for merged or postponed changes, and for a statement that only finds a row.
     operation: Option<CountedOperation>,
     finds_rows: bool,
 }
@@ -85,7 +85,7 @@ impl TimeSum {
     }
 }
 
-/// The measurements of a table since it was last mapped.
+/// The measurements of a table since its definition was last loaded.
 #[derive(Debug)]
 struct TimedTable {
     mapped: Arc<Mapped>,
@@ -100,7 +100,7 @@ impl TimedTable {
         }
         let (cause, remedy) = find_cause(&self.mapped, kind).unzip();
         let mut remedy = remedy.unwrap_or_else(|| OTHER.to_owned());
-        // Statistics matter here: plans go unchecked for many partitions and keys such as arrays.
+        // Stale statistics can slow a lookup by key, as the worker cannot check every table's plan.
         if kind.operation != Some(CountedOperation::Insert)
             && matches!(self.mapped.lookup(), Lookup::Unique(_))
         {
@@ -223,7 +223,7 @@ fn find_cause(mapped: &Mapped, kind: StatementKind) -> Option<(&'static str, Str
         return Some(("function", remedy));
     }
     let hindrances = relation.hindrances;
-    // `fires` omits the triggers of foreign keys, and is not read at all for a single worker.
+    // `fires` omits the triggers of foreign keys, and is empty if no conflict keys are needed.
     let has_trigger = hindrances.trigger && relation.keys.fires.is_empty();
     let causes = [
         (lacks_key, "no_key", NO_KEY),

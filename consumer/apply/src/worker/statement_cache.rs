@@ -1,8 +1,8 @@
 //! The statements that one session has prepared, with least-recently-used eviction.
 //!
-//! A statement is prepared in the burst that first uses it, and evicted statements are closed in
-//! that burst too. After an error the server may have skipped either, so the worker closes and
-//! forgets every statement whose Parse or Close was not followed by a reply.
+//! Parse and Close messages are pipelined with the statements, so after an error the server may
+//! have skipped them. The worker then closes and forgets every statement whose Parse or Close was
+//! not followed by a reply.
 
 use std::collections::HashMap;
 

@@ -1,10 +1,10 @@
 //! Writes a unit's calls to the store of prepared transactions. They run in the unit's transaction.
 //!
-//! The publisher reuses a gid only after the earlier transaction has ended. So a PREPARE first
-//! rolls back an unapplied transaction that is still stored under its gid, and acknowledges an
-//! applied one. The acknowledgement comes last, because it locks the commit marker until COMMIT.
+//! The publisher reuses a gid only after the earlier transaction has ended. So a PREPARE removes
+//! what the store still has under its gid: an unapplied transaction, or the row that says that one
+//! was applied. That row is deleted last, because the deletion locks it until COMMIT.
 //!
-//! No call commits twice: progress commits with it, and the reader drops records up to there.
+//! No call commits twice: the lane's progress commits with it, and a restart continues after that.
 
 use std::sync::Arc;
 

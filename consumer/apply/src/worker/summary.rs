@@ -1,4 +1,4 @@
-//! The results of a unit, for metrics and the log. They are reported only after its commit.
+//! The results of a unit, which the worker reports after its commit, for metrics and logging.
 
 use std::sync::Arc;
 
@@ -19,13 +19,13 @@ pub struct Summary {
     pub transactions: Vec<SourceCommit>,
     /// Row counts.
     pub counts: Counts,
-    /// The first few rows that were not found.
+    /// The first 20 UPDATEs and DELETEs that found no row, for logging.
     pub missing: Vec<(Missing, Place)>,
-    /// The rows that were not found, with their values.
+    /// Missing rows with their values, up to about 4 MiB. Only for tables with conflict handling.
     pub missing_rows: Vec<MissingRow>,
     /// The conflicts that the subscriber resolved, each with its relation and how often it arose.
     pub resolved: Vec<(String, Resolved, u64)>,
-    /// The gid under which an orphaned prepared transaction was rolled back.
+    /// The gid of an unapplied transaction that was removed from the store, as a PREPARE reused it.
     pub orphan: Option<Arc<str>>,
 }
 
@@ -35,7 +35,7 @@ pub struct Summary {
 pub struct SourceCommit {
     /// The publisher's transaction id.
     pub xid: u32,
-    /// LSN of its commit record.
+    /// The LSN of the WAL record that ends it: a commit, a PREPARE or a standalone message.
     pub commit_lsn: Lsn,
     /// Microseconds since 1970 UTC. `None` for a standalone message or an unfinished transaction.
     pub commit_time_us: Option<i64>,
@@ -62,7 +62,7 @@ pub(super) enum CountedOperation {
     Truncate,
 }
 
-/// Rows that a unit wrote or did not find.
+/// Rows that a unit wrote or did not find. Changes that were merged into one count separately.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Counts {

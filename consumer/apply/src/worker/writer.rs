@@ -56,7 +56,7 @@ pub(super) struct UnitWriter {
     cursor: ChangeCursor,
     commit: Commit,
     ending: Option<Ending>,
-    /// The unit and size of the extension that is being written.
+    /// The open unit's ID and the size in bytes of its piece that is being written.
     extension: Option<(UnitId, usize)>,
     uses_custom_plans: bool,
 }
@@ -86,7 +86,7 @@ impl UnitWriter {
         self.encoder.is_distant = is_distant;
     }
 
-    /// Records a failure. `batched` is the statement's relation OID, if it was a batch or a fold.
+    /// Records a failure. `batched` is the table's OID for batched, merged or postponed changes.
     pub(super) fn statement_failed(&mut self, batched: Option<u32>, failure: &Failure) {
         if let Some(relation) = batched {
             self.encoder.fallbacks.record(relation, failure);
@@ -212,7 +212,7 @@ impl UnitWriter {
         }
     }
 
-    /// Drops the current unit. Forgets the `unconfirmed` statements, and returns their names.
+    /// Drops the current unit. Uncaches the `unconfirmed` prepared statements; returns their names.
     pub(super) fn reset(
         &mut self,
         unconfirmed: impl Iterator<Item = u64>,
@@ -239,10 +239,9 @@ fn set_lock_timeout(limit_ms: Option<u64>, out: &mut StatementOutput<'_, impl Si
     }
 }
 
-/// A generic plan locks every partition each time it runs. With thousands of partitions that takes
-/// seconds and can exhaust the lock table, whereas a custom plan locks only the row's partition.
-///
-/// A plain INSERT locks only its partition under any plan, so the other tables keep their plans.
+/// True if the piece may search a table with many partitions. A generic plan locks every partition
+/// each time it runs. With thousands of them that takes seconds and can exhaust the lock table,
+/// whereas a custom plan locks only the row's partition. A plain INSERT does so under any plan.
 fn needs_custom_plans(piece: &Piece, encoder: &ChangeEncoder) -> bool {
     let mut targets = piece.targets().iter().flatten();
     if !targets.any(|mapped| mapped.relation().hindrances.many_partitions) {

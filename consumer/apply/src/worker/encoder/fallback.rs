@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use crate::change::failure::Failure;
 
-/// The number of large units for which a fallback lasts.
+/// A table's batching stays restricted for this many large units (those with `Sharing::All`).
 const FALLBACK_UNITS: u32 = 32;
 
 /// `unique_violation` and `exclusion_violation`.
@@ -16,13 +16,13 @@ const COLLISIONS: [&str; 2] = ["23505", "23P01"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TableFallback {
-    /// Folded, but every UPDATE is kept, in its order.
+    /// A row's changes are still merged, but never into an UPDATE, so UPDATEs keep their order.
     Ordered,
-    /// Not folded. Only INSERTs are batched.
+    /// A row's changes are not merged. Only INSERTs are batched.
     Unfolded,
 }
 
-/// One worker's fallbacks by relation OID, each with the number of large units until it expires.
+/// One worker's limits on batching by table OID, each with the large units left until it expires.
 #[derive(Debug, Default)]
 pub(in crate::worker) struct Fallbacks(HashMap<u32, (TableFallback, u32)>);
 

@@ -1,4 +1,4 @@
-//! Holds changes back to fold them into one net change for each row, and writes the net changes.
+//! Merges each row's changes into one net change. A *fold* is one table's unwritten net changes.
 //!
 //! Invariant: the folds and batches that are held back at one time may be written in any order.
 
@@ -16,7 +16,7 @@ use crate::sql::count_check::{ExpectedCount, check_no_reader};
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
-/// All folds are written when they reach this size, which bounds what enters the sink at once.
+/// Merged changes are all written once they total this size, which bounds the sink's growth.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Debug, Default)]
@@ -39,7 +39,8 @@ impl Folding {
 }
 
 impl ChangeEncoder {
-    /// Returns true if it folded the change. Otherwise writes the folds that must precede it.
+    /// Merges the change into its table's unwritten net changes, and returns true. If it cannot, it
+    /// writes the net changes that must precede the change, and returns false.
     pub(super) fn fold(
         &mut self,
         change: &Change,
@@ -87,7 +88,7 @@ impl ChangeEncoder {
         added.is_some()
     }
 
-    /// Writes the folds that must precede a change of the table `before`, or all folds if `None`.
+    /// Writes the merged changes that must precede a change of table `before`, or all if `None`.
     pub(super) fn write_folds(
         &mut self,
         before: Option<&Mapped>,

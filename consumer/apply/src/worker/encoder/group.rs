@@ -12,7 +12,7 @@ use crate::transaction::unit::Unit;
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
-/// After this many unfolded changes, a group checks whether other sessions wait for its locks.
+/// After this many unmerged changes, the unit checks whether other sessions wait for its locks.
 const WAITER_CHECK_CHANGES: u32 = 64;
 
 static AWAIT_COMMITS: LazyLock<Statement> = LazyLock::new(await_commits);
@@ -20,10 +20,10 @@ static YIELD_TO_WAITERS: LazyLock<Statement> = LazyLock::new(yield_to_waiters);
 
 #[derive(Debug, Default)]
 pub(super) struct GroupGuard {
-    /// The transaction with the latest commit time, if the unit is a guarded group.
+    /// The unit's latest transaction, if it has several and its stream compares commit times.
     latest: Option<TransactionSource>,
     changes_since_check: u32,
-    /// The statement that begins a group, with the clock skew that it allows.
+    /// The allowed clock skew in milliseconds, and the cached `walbraid.begin_group` call for it.
     begin: Option<(u64, Arc<Statement>)>,
 }
 
@@ -34,7 +34,7 @@ impl GroupGuard {
 }
 
 impl ChangeEncoder {
-    /// Call after BEGIN. Writes nothing unless the unit is a guarded group.
+    /// Call after BEGIN. Acts only if the unit has several transactions and compares commit times.
     pub(in crate::worker) fn begin_group(
         &mut self,
         unit: &Unit,
@@ -68,7 +68,8 @@ impl ChangeEncoder {
         self.call_if_group(&YIELD_TO_WAITERS, out);
     }
 
-    /// Lets the next statement see every local row that is older than the group.
+    /// If the unit has several transactions and compares commit times, makes the server wait until
+    /// local commits that are older than the unit's latest transaction are visible.
     pub(super) fn await_local_commits(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         self.call_if_group(&AWAIT_COMMITS, out);
     }

@@ -28,10 +28,10 @@ use crate::worker::summary::CountedOperation;
 /// Each cache of generated statements is emptied when it reaches this size.
 const STATEMENTS_MAX: usize = 2_500;
 
-/// After a rerun, this many units resolve conflicts in place instead of requesting another rerun.
+/// After a conflict forced a rerun, this many units resolve conflicts at once, without a rerun.
 const CAUTIOUS_UNITS: u32 = 1_000;
 
-/// After a rerun, this many units check each INSERT, instead of all INSERTs at the unit's end.
+/// After an INSERT seems to force a rerun, this many units check each INSERT, not all at their end.
 const ROW_CHECK_UNITS: u32 = 10_000;
 
 static STORE_SKIPPED: LazyLock<Statement> = LazyLock::new(store_skipped);
@@ -42,20 +42,20 @@ pub(in crate::worker) struct Guards {
     statements: HashMap<(u64, GuardedShape), Arc<Statement>>,
     folds: HashMap<(u64, ChangeVerb), Arc<Statement>>,
     pub(super) sources: Vec<TransactionSource>,
-    /// The OIDs of the tables that the unit has marked as `joined`.
+    /// The OIDs of the tables that the unit marked out of sync, for changes older than the stream.
     joined_tables: HashSet<u32>,
-    /// Up to this commit LSN, every change that can violate a unique index is guarded.
+    /// Up to this commit LSN, changes that can violate a unique index get conflict detection.
     pub(in crate::worker) examine_until: Lsn,
     examines: bool,
     /// The statements that check a unit's INSERTs at its end, by the tables that they cover.
     checks: HashMap<Vec<TableShape>, Statement>,
-    /// The number of units until UPDATEs and DELETEs are optimistic again (see `is_optimistic`).
+    /// The number of units until a conflict of an UPDATE or DELETE may again force a rerun.
     cautious_lookup_units: u32,
-    /// The number of units until INSERTs are optimistic again.
+    /// The number of units until a conflict of an INSERT may again force a rerun.
     cautious_units: u32,
-    /// The number of units until `defers_check` may be set again.
+    /// The number of units until INSERTs may again be checked for conflicts at the unit's end.
     row_check_units: u32,
-    /// The unit's INSERTs are plain, and one statement checks them at its end.
+    /// The unit's INSERTs detect no conflicts themselves; one statement checks them at its end.
     defers_check: bool,
     /// The tables with plain INSERTs that the statement at the unit's end must check.
     unchecked: Vec<Arc<Mapped>>,
@@ -90,10 +90,10 @@ impl Guards {
                 units.saturating_sub(1)
             };
         }
-        // An open unit is too large to risk a rerun at its end.
         self.defers_check = !self.examines
             && self.row_check_units == 0
             && self.sources.len() == 1
+            // An open unit is too large to risk a rerun at its end.
             && !unit.is_open();
         self.unchecked.clear();
     }
@@ -114,17 +114,17 @@ impl Guards {
         })
     }
 
-    /// Whether a guarded group can fold this table, if the table can be folded at all.
+    /// Whether merged changes of this table can be written with conflict detection. That uses a
+    /// join, which needs a key and locks each partition, so the table must not have many.
     pub(super) fn can_fold(&self, mapped: &Mapped) -> bool {
         let can_guard = |handling| can_guard_folds(mapped.column_map(), handling);
-        // A guarded join needs a key, and would lock every partition.
         !self.examines
             && !mapped.batch().allowed.is_keyless
             && !mapped.relation().hindrances.many_partitions
             && mapped.handling().is_some_and(can_guard)
     }
 
-    /// The statement for a guarded fold's net changes. `None` if the table has no conflict rules.
+    /// The conflict-detecting statement for merged changes. `None` without conflict handling.
     pub(super) fn fold_statement(
         &mut self,
         mapped: &Mapped,
@@ -148,7 +148,8 @@ impl Guards {
 }
 
 impl ChangeEncoder {
-    /// Marks the table as out of sync if the change committed before the stream was set up.
+    /// Marks the table as out of sync if the change committed before its stream was set up. That
+    /// time is known only if the stream compares commit times, and another one had run before it.
     pub(super) fn mark_if_older_than_stream(
         &mut self,
         mapped: &Mapped,
@@ -224,7 +225,7 @@ impl ChangeEncoder {
             return Ok(false);
         }
         if self.group.is_active() {
-            // `fold` has written the folds that must precede this change. The others may grow.
+            // Merged changes that must come first are already written, so only batches remain.
             self.gathering.make_way(change, targets);
             self.write_ready(out);
         } else {
@@ -324,7 +325,7 @@ impl ChangeEncoder {
         true
     }
 
-    /// If the change's transaction is skipped, stores the change instead and returns true.
+    /// Saves a skipped transaction's change in `walbraid.skipped_changes`. False if not skipped.
     fn write_skipped(
         &mut self,
         change: &Change,
@@ -349,7 +350,7 @@ impl ChangeEncoder {
         true
     }
 
-    /// Writes a guarded statement. The caller must have bound the row's parameters.
+    /// Writes a conflict-detecting statement. The caller must have bound the row's parameters.
     fn execute(
         &mut self,
         statement: &Arc<Statement>,

@@ -27,9 +27,9 @@ use crate::worker::sink::Sink;
 const QUEUE_BYTES_MAX: usize = 1024 * 1024;
 /// Postponing stops after this many consecutive changes, as no batch is then worth keeping open.
 const SUCCESSIVE_CHANGES_MAX: u32 = 64;
-/// The limit of proofs for one unit. A unit that needs more gains nothing from postponing.
+/// A unit writes and checks its postponed changes at most this often. More would gain nothing.
 const PROOFS_MAX: u32 = 8;
-/// After a failure, nothing is postponed for this many large units.
+/// After a statement on a postponed table fails, nothing is postponed for this many large units.
 const PAUSE_UNITS: u32 = 256;
 
 static NOTE_ACCESSES: LazyLock<Statement> = LazyLock::new(note_accesses);
@@ -94,8 +94,8 @@ impl ChangeEncoder {
             && !self.guards.may_guard(mapped)
         {
             if mapped.reach() != BatchReach::Anything {
-                // This change also ends any batch of a table that could be postponed.
                 self.postponed.other_tables.insert(mapped.relation().oid);
+                // Allow postponing: this change ends any batch of a table that calls a function.
                 self.postponed.successive_left = SUCCESSIVE_CHANGES_MAX;
                 return false;
             }
@@ -105,7 +105,7 @@ impl ChangeEncoder {
         }
         self.write_postponed(out);
         self.postponed.successive_left = 0;
-        // Some changes of a guarded table are batched too.
+        // Some changes of a table with conflict detection are batched too.
         let batched = table_of(change, targets).filter(|one| one.reach() != BatchReach::Anything);
         self.postponed
             .other_tables
@@ -153,7 +153,8 @@ impl ChangeEncoder {
         Some(())
     }
 
-    /// Writes the postponed changes and their proof. Overwrites the builder's parameters.
+    /// Writes the postponed changes, and the check that they used no batched table. Overwrites the
+    /// builder's parameters.
     pub(super) fn write_postponed(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         let changes = std::mem::take(&mut self.postponed.changes);
         let Some(first) = changes.first() else {
