@@ -112,7 +112,7 @@ pub struct Engine {
     intake: RecordIntake,
     lanes: CrossLane,
 
-    // Output for the caller.
+    // The state from which reports and alarms are produced.
     recorder: UnitRecorder,
     located_stop: Option<LaneStop>,
     wake_at_ms: Option<u64>,

@@ -37,8 +37,8 @@ pub(super) struct UnitEntry {
     /// A state transition that was not allowed. That is a bug, and stops the lane.
     misstep: Option<Step>,
     pub(super) dependence: Dependence,
-    /// The unit must run in order: its keys are unknown, or it failed, missed rows, or was rolled
-    /// back to release its locks.
+    /// The unit must run in order: its keys are unknown or too many, or it failed, missed rows, or
+    /// was rolled back to release its locks.
     is_serial: bool,
     /// The unit was open when it was formed, or is too large to get conflict keys for its rows.
     pub(super) is_large: bool,

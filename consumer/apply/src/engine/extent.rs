@@ -38,7 +38,7 @@ impl Extent {
 pub(super) struct SentPieces {
     /// The unit's first pieces, and the later ones that the worker has reported as consumed.
     pub(super) consumed: Extent,
-    /// The pieces that the worker still holds, oldest first.
+    /// The later pieces that the worker still holds, oldest first.
     queue: VecDeque<Extent>,
 }
 

@@ -224,8 +224,8 @@ impl Engine {
         self.stop(stop, actions);
     }
 
-    /// Names the transaction in a stop error, and offers to skip it if that is possible. One from
-    /// `walbraid.parked` cannot be skipped, and has no end LSN to report.
+    /// Names the transaction in a stop error, and offers to skip it if that is possible. One that
+    /// was set aside during a table copy cannot be skipped, and has no end LSN to report.
     fn locate_stop(&self, transaction: &Transaction, cause: Stop) -> LaneStop {
         let stream = &self.config.stream;
         if self.intake.is_replay {

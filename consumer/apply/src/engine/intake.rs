@@ -136,7 +136,7 @@ impl Engine {
         Some(())
     }
 
-    /// Discards the open transaction, because its remaining records will not arrive.
+    /// Discards the open transaction: it is void, has timed out, or was cut off by a seek.
     pub(super) fn drop_open_transaction(&mut self, actions: &mut Vec<Action>) {
         let units = &mut self.coordinator;
         if self.window.ends_open() {
@@ -187,7 +187,7 @@ impl Engine {
         let total = self.buffered_bytes();
         let arriving = self.intake.held_bytes + self.buffer.size_bytes();
         let freeable = total - arriving - self.coordinator.pinned_bytes();
-        // If the store has not been asked yet, the wait is for a PREPARE to commit, which needs no
+        // A COMMIT PREPARED asks the store only once its PREPARE has committed, which needs no
         // record. After the request, fetching must resume: the answer uses the records' channel.
         let awaits_prepare = self.buffer.wants().is_some();
         if self.intake.is_paused {

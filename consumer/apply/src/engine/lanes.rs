@@ -88,7 +88,7 @@ impl Engine {
             && self.coordinator.is_empty()
             && !self.buffer.awaits();
         let peers = &mut self.lanes;
-        // The engine may have seen no record yet, and other engines check its progress's timeline.
+        // Other engines check the timeline in our watermark, which no record may have set yet.
         peers.timeline = peers.timeline.max(timeline);
         peers.is_caller_waiting = !peers.have_reached(lanes, lsn, timeline);
         is_drained && !peers.is_caller_waiting

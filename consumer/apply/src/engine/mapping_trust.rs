@@ -17,7 +17,7 @@ pub(super) struct MappingTrust {
     outdated_until: Lsn,
     /// The commit LSN of the last transaction whose failure made the engine reread the catalog.
     reread_for: Option<Lsn>,
-    /// A failure caused a takeover, and any table may have changed unnoticed: all are mapped again.
+    /// The pending takeover must map all tables again: an unnoticed change may explain a failure.
     distrusts_all: bool,
 }
 

@@ -31,7 +31,7 @@ pub enum Commit {
     WhenCounted,
 }
 
-/// How far an uncommitted unit has come.
+/// The worker of an uncommitted unit, and whether its COMMIT was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The worker that runs the unit.

@@ -46,8 +46,8 @@ pub(crate) struct CpuEstimator {
 }
 
 impl CpuEstimator {
-    /// Estimates a unit's extra CPU time. `changes` includes the changes that arrived after the
-    /// unit was sent. `is_small` means that it is too small for multi-row UPDATEs and DELETEs.
+    /// Estimates a unit's CPU time beyond that of narrow rows. `changes` includes those that came
+    /// after it was sent. `is_small` means that it is too small for multi-row UPDATEs and DELETEs.
     pub(crate) fn estimate_extra_us(&mut self, unit: &Unit, changes: usize, is_small: bool) -> f64 {
         if self.tables_by_oid.len() > REMEMBERED_TABLES_MAX {
             self.tables_by_oid.clear();

@@ -107,7 +107,7 @@ impl ScalingProbe {
         self.is_backlog_long
     }
 
-    /// Whether extra workers are ruled out for now, as they did not help or recent work was fast.
+    /// Whether extra workers are paused, because they did not help or recent work was fast.
     pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
         now_ms < self.paused_until_ms.max(self.cheap_until_ms)
     }

@@ -14,7 +14,7 @@ use walbraid_schemas::table::Carrier;
 use crate::mapping::Target;
 use crate::mapping::parking::ParkingKey;
 
-/// The content of one row of `walbraid.parked`.
+/// Changes that were set aside during a table copy: one row of `walbraid.parked`.
 #[derive(Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Parked {
@@ -26,7 +26,7 @@ pub struct Parked {
     pub changes: Vec<Change>,
 }
 
-/// A row of `walbraid.parked` that is being assembled.
+/// Collects changes that are set aside during a table copy, as one row of `walbraid.parked`.
 struct ParkedPack {
     table: u32,
     parking: ParkingKey,
@@ -102,7 +102,7 @@ pub fn park(
     kept
 }
 
-/// Appends `change` to the table's last parked row, or starts a new row if the definition differs.
+/// Sets `change` aside with its table's previous ones, or separately if the definition differs.
 fn append_to_pack(
     packs: &mut Vec<ParkedPack>,
     table: u32,
@@ -128,7 +128,7 @@ fn append_to_pack(
     packs[at].changes.put(datum.take(usize::MAX));
 }
 
-/// The changes in one row of `walbraid.parked`; `None` if the row is damaged.
+/// Decodes a row of changes that were set aside during a table copy; `None` if it is damaged.
 pub fn unpack(mut packed: Bytes) -> Option<Parked> {
     let (xid, commit_time_us) = (packed.try_get_u32().ok()?, packed.try_get_i64().ok()?);
     let mut changes = Vec::new();

@@ -30,7 +30,7 @@ pub(super) enum ExpectedReply {
         statement: Arc<Statement>,
         /// `None` for a TRUNCATE, which can have several tables.
         mapped: Option<Arc<Mapped>>,
-        /// The change deletes the row or changes its key, and foreign key actions fire for that.
+        /// The change may delete or alter a referenced key, which fires foreign key actions.
         removes_key: bool,
         /// On a conflict the statement changes no row, and the unit must then be rerun.
         may_rerun: bool,

@@ -79,7 +79,7 @@ pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut LookupScratch
     }
 }
 
-/// The text of each key column, in the order of `Mapped::lookup`; `None` if a value is missing.
+/// Each key column's text, in the order of `Mapped::lookup`; `None` if one is NULL or missing.
 pub(crate) fn key_texts(
     mapped: &Mapped,
     tuple: &[u8],

@@ -12,7 +12,7 @@ use crate::mapping::Mapped;
 use crate::transaction::parked::Parked;
 use crate::transaction::unit::{Ending, Transaction};
 
-/// One row of `walbraid.parked`, with the table that it is applied to.
+/// Changes that were set aside during a table copy, with the table that they are applied to.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ParkedRecord {
@@ -42,7 +42,7 @@ impl ParkedRecord {
 }
 
 impl Buffer {
-    /// Adds a row of `walbraid.parked`. The row has no end LSN, so the commit LSN plus 1 is used.
+    /// Adds changes set aside during a table copy. They have no end LSN, so commit LSN + 1 is used.
     pub(crate) fn replay(&mut self, record: ParkedRecord, out: &mut Vec<Buffered>) {
         let Parked {
             xid,
