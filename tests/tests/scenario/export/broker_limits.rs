@@ -155,20 +155,30 @@ mod long {
         let bed = Bed::new().await;
         bed.publisher().await.run(TABLE).await;
         insert_random(&bed, 1, 40).await;
-        let mut config = alone(&bed);
-        config.set("snapshot", "max_bytes_per_second", 100_000);
-        let mut pipeline = bed.set_up(&config).await;
+        let mut pipeline = bed.set_up(&alone(&bed)).await;
         let snapshot = side_topic(&bed, ".snapshot");
         snapshot.configure("retention.bytes", "1000").await;
         await_capacity_warning(&pipeline).await;
+        // An open transaction keeps each copy from starting until the exporter is paused.
+        let blocker = bed.publisher().await;
+        blocker.run("BEGIN; SELECT pg_current_xact_id()").await;
         pipeline.start_producer();
         let mut exporter = start(&pipeline, "export");
         exporter
             .expect_in_log(event("export_copy_expired"))
             .expect_in_log(event("retry_started"));
-        let stopped = until("the export stops", PATIENCE, async || {
+        for copies in 1..=2 {
+            await_messages(&bed, "request", copies).await;
+            exporter.pause();
+            blocker.run("COMMIT").await;
+            await_messages(&bed, "finish", copies).await;
             // The broker applies the retention only every few minutes.
             snapshot.empty(0).await;
+            blocker.run("BEGIN; SELECT pg_current_xact_id()").await;
+            exporter.resume();
+        }
+        blocker.run("COMMIT").await;
+        let stopped = until("the export stops", PATIENCE, async || {
             Some(status(&pipeline).await).filter(|status| status["state"] == "stopped")
         })
         .await;
