@@ -318,7 +318,8 @@ impl Engine {
         busy_us: u64,
         actions: &mut Vec<Action>,
     ) {
-        if self.scheduler.is_stale(attempt.worker, attempt.run) {
+        let reporter = self.scheduler.find_reporter(attempt.worker, attempt.run);
+        if reporter.is_none() {
             return;
         }
         if tag == CommitTag::RollBack {

@@ -22,7 +22,7 @@ pub struct Config {
     /// Whether to read from the subscriber the old values that pgoutput omits. That happens only
     /// while several workers apply.
     pub resolver: bool,
-    /// What to do if an UPDATE or DELETE finds no row.
+    /// The action to take if an UPDATE or DELETE finds no row.
     pub on_missing: OnMissing,
     /// How large a unit may grow when the lane is behind.
     pub group: GroupLimits,

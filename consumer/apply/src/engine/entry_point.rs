@@ -20,7 +20,7 @@ use crate::transaction::unit::Unit;
 pub struct InputRecord {
     /// The record.
     pub record: Box<Record>,
-    /// What the record's transaction depends on in other lanes, if the stream has several.
+    /// The dependencies of the record's transaction on other lanes, if the stream has several.
     pub lane_info: Option<LaneInfo>,
 }
 

@@ -100,7 +100,7 @@ impl Engine {
                 let kind = match verdict {
                     Verdict::Definite(kind) => kind,
                     Verdict::Shape => StopKind::SubscriberShape,
-                    _ => StopKind::SubscriberError,
+                    Verdict::Desynchronized | Verdict::Transient(_) => StopKind::SubscriberError,
                 };
                 return self.stop_at_head(failure.describe(kind), actions);
             }
@@ -132,7 +132,7 @@ impl Engine {
         };
         if failed.is_head {
             self.retries.count(cause);
-            if cause == Cause::Batch || self.retries.is_second_lock_failure(first) {
+            if cause == Cause::Batch || self.retries.note_lock_failure(first) {
                 self.split_head();
             }
         }

@@ -34,7 +34,7 @@ pub(super) struct RetryTracker {
     pub(super) examine_until: Option<Lsn>,
     /// For transactions up to this commit LSN, an unexpected session state has caused a takeover.
     reconnected_until: Lsn,
-    /// The first commit LSN of the last unit that `is_second_lock_failure` has noted.
+    /// The first commit LSN of the last unit that `note_lock_failure` has noted.
     locked_group: Option<Lsn>,
 }
 
@@ -125,7 +125,7 @@ impl RetryTracker {
     }
 
     /// Notes that the unit starting with `first` failed on a lock. Returns true if it did before.
-    pub(super) fn is_second_lock_failure(&mut self, first: &Transaction) -> bool {
+    pub(super) fn note_lock_failure(&mut self, first: &Transaction) -> bool {
         self.locked_group.replace(first.commit_lsn) == Some(first.commit_lsn)
     }
 

@@ -11,7 +11,7 @@
 
 use crate::schedule::scheduler::WorkerId;
 
-/// What to do if an UPDATE or DELETE finds no row.
+/// The action to take if an UPDATE or DELETE finds no row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnMissing {
     /// Report the change and skip it, as PostgreSQL does.

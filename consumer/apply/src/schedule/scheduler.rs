@@ -226,13 +226,14 @@ impl Scheduler {
         (self.limits.units_max.max(1) * self.effective).saturating_sub(unfinished)
     }
 
-    /// Whether an event answers an order from before the worker's last failure or takeover.
-    pub(crate) fn is_stale(&self, id: WorkerId, run: u64) -> bool {
-        self.workers.get(id.0).is_none_or(|one| one.run != run)
+    /// The worker that sent a report, or `None` if a failure or a takeover has voided the report by
+    /// raising that worker's generation, `run`.
+    pub(crate) fn find_reporter(&mut self, id: WorkerId, run: u64) -> Option<&mut Worker> {
+        self.worker(id).filter(|worker| worker.run == run)
     }
 
     pub(crate) fn finish_abandon(&mut self, id: WorkerId, run: u64, unit: UnitId) {
-        if let Some(worker) = self.worker(id).filter(|worker| worker.run == run) {
+        if let Some(worker) = self.find_reporter(id, run) {
             worker.abandoning.take_if(|abandoned| *abandoned == unit);
         }
     }

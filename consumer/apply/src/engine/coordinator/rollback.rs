@@ -50,8 +50,8 @@ impl CommitCoordinator {
         scheduler: &mut Scheduler,
         actions: &mut Vec<Action>,
     ) -> CountVerdict {
-        let current = scheduler.worker(id.worker).filter(|one| one.run == id.run);
-        if current.is_none_or(|worker| worker.abandoning == Some(id.unit)) {
+        let reporter = scheduler.find_reporter(id.worker, id.run);
+        if reporter.is_none_or(|worker| worker.abandoning == Some(id.unit)) {
             return CountVerdict::Accepted;
         }
         let Some(index) = self.position(id.unit) else {
@@ -80,9 +80,7 @@ impl CommitCoordinator {
         id: AttemptId,
         scheduler: &mut Scheduler,
     ) -> Option<FailedUnit> {
-        let worker = scheduler
-            .worker(id.worker)
-            .filter(|one| one.run == id.run)?;
+        let worker = scheduler.find_reporter(id.worker, id.run)?;
         let undone = worker.sweep_from(id.unit)?;
         let mut must_read_again = false;
         for entry in &mut self.units {
