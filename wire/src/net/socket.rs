@@ -1,8 +1,8 @@
 //! Opening a socket: names to addresses, keepalives, the receive buffer.
 //!
 //! The receive buffer is set only where the system grants the size asked for: asking for more
-//! than the system's limit would leave the socket with that limit *and* without the kernel's own
-//! growth, which is worse than not asking.
+//! than the system's limit would leave the socket with that limit, which is worse than not asking.
+//! The kernel may enlarge the buffer once the socket is connected.
 
 use std::fmt;
 use std::io;
@@ -86,11 +86,17 @@ pub(crate) async fn open(
                 SocketAddr::V4(_) => TcpSocket::new_v4()?,
                 SocketAddr::V6(_) => TcpSocket::new_v6()?,
             };
-            if let Some(bytes) = receive_buffer_bytes.filter(|bytes| is_granted(*bytes)) {
+            let granted_bytes = receive_buffer_bytes.filter(|bytes| is_granted(*bytes));
+            if let Some(bytes) = granted_bytes {
                 SockRef::from(&socket).set_recv_buffer_size(bytes)?;
             }
             prepare(&socket, tcp)?;
-            socket.connect(*address).await.map(OpenSocket::Tcp)
+            let stream = socket.connect(*address).await?;
+            #[cfg(target_os = "linux")]
+            if granted_bytes.is_some() {
+                unlock_buffer_size(&stream);
+            }
+            Ok(OpenSocket::Tcp(stream))
         }
     }
 }
@@ -131,6 +137,29 @@ pub(crate) fn set_low_water(socket: &OwnedFd, bytes: i32) {
     }
 }
 
+/// Lets the kernel enlarge a buffer whose size was set. Linux 5.15 added this option.
+///
+/// Small messages can overfill the buffer while nobody reads. If its size is locked, Linux drops a
+/// segment and closes the window, and can then discard the peer's acknowledgements as being outside
+/// it. Our status updates would stall until the next read, and the walsender would time out.
+#[cfg(target_os = "linux")]
+fn unlock_buffer_size(stream: &TcpStream) {
+    #[derive(Clone, Copy)]
+    struct BufferLock;
+
+    nix::setsockopt_impl!(
+        BufferLock,
+        libc::SOL_SOCKET,
+        libc::SO_BUF_LOCK,
+        i32,
+        nix::sys::socket::sockopt::SetStruct<'_, i32>
+    );
+
+    if let Err(error) = BufferLock.set(stream, &0) {
+        tracing::debug!("could not unlock the buffer size of a socket: {error}");
+    }
+}
+
 /// Tries the size on a socket that is never connected.
 fn is_granted(bytes: usize) -> bool {
     let Ok(socket) = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)) else {
@@ -141,4 +170,55 @@ fn is_granted(bytes: usize) -> bool {
         && socket
             .recv_buffer_size()
             .is_ok_and(|granted| granted >= bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+    use std::time::Duration;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+    use crate::options::connect_options::ConnectOptions;
+    use crate::options::environment::Environment;
+
+    const BUFFER_BYTES: usize = 128 * 1024;
+    const ARRIVAL_DEADLINE: Duration = Duration::from_secs(10);
+
+    #[tokio::test]
+    async fn updates_arrive_after_small_messages_have_filled_the_receive_buffer() {
+        assert!(is_granted(BUFFER_BYTES));
+        let url = "postgres://walbraid@localhost/shop";
+        let options = ConnectOptions::parse(url, &Environment::empty()).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let target = SocketTarget::Tcp(listener.local_addr().unwrap());
+        let opened = open(&target, &options.tcp, Some(BUFFER_BYTES)).await;
+        let OpenSocket::Tcp(mut client) = opened.unwrap() else {
+            panic!("the socket is not a TCP socket");
+        };
+        let mut server = listener.accept().unwrap().0;
+        server.set_nodelay(true).unwrap();
+        server.set_read_timeout(Some(ARRIVAL_DEADLINE)).unwrap();
+
+        // After large messages, Linux offers a wider window than small ones have room for.
+        let mut large = vec![0; 20_000];
+        for _ in 0..10 {
+            server.write_all(&large).unwrap();
+            client.read_exact(&mut large).await.unwrap();
+        }
+
+        let small = [0; 64];
+        for _ in 0..4 * BUFFER_BYTES / small.len() {
+            let sent = SockRef::from(&server).send_with_flags(&small, libc::MSG_DONTWAIT);
+            if let Err(error) = sent {
+                assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+            }
+            client.write_all(b"r").await.unwrap();
+            let arrival = server.read_exact(&mut [0]);
+            assert!(arrival.is_ok(), "the update did not arrive: {arrival:?}");
+        }
+    }
 }
