@@ -154,6 +154,8 @@ SELECT obj_description(n.oid, 'pg_namespace'),
           WHERE (c.relnamespace, c.relname) = (n.oid, 'secret') AND rolcanlogin
               AND NOT pg_has_role(r.oid, c.relowner, 'USAGE')
               AND rolname <> current_user AND has_table_privilege(r.oid, c.oid, 'SELECT')
+              AND r.oid NOT IN (SELECT grantee FROM pg_proc, aclexplode(proacl)
+                                WHERE (pronamespace, proname) = (n.oid, 'connect_producer'))
           ORDER BY 1),
     coalesce((SELECT pg_relation_size(oid) > 0 FROM pg_class
               WHERE (relnamespace, relname) = (n.oid, 'secret')), false),
@@ -176,8 +178,8 @@ pub struct CaptureStatus {
     pub is_enabled: bool,
     /// Whether the session's role may run a producer with it.
     pub is_granted: bool,
-    /// The roles besides its owners that can log in and read the signing key, and so could forge
-    /// schema changes.
+    /// The roles that can log in and read the signing key, and so could forge schema changes. The
+    /// capture's owners and the producers' roles need the key, and are left out.
     pub key_readers: Vec<String>,
     /// Whether it has a signing key. A restored database has none.
     pub has_key: bool,

@@ -58,7 +58,10 @@ async fn an_ordinary_role_gets_the_sql_that_installs_and_removes_the_capture() {
 }
 
 mod long {
+    use walbraid_tests::bed::PUBLICATION;
+
     use super::*;
+    use crate::leaving::InitializedStream;
 
     async fn start(bed: &Bed) -> Pipeline {
         bed.both(TABLE).await;
@@ -67,6 +70,33 @@ mod long {
         let pipeline = bed.pipeline_with(&config).await;
         pipeline.catch_up().await;
         pipeline
+    }
+
+    #[tokio::test]
+    async fn the_script_of_a_second_stream_raises_no_alarm_in_the_first() {
+        let programs = walbraid_tests::clients::Client::find("pg_dump").await;
+        let bed = crate::backups::bed_for(&programs).await;
+        let publisher = bed.publisher().await;
+        let owner = format!("{}_app", bed.name);
+        bed.both(&format!("CREATE ROLE {owner}")).await;
+        let options = ["--goal=replica", "--owner", &owner];
+        let second = InitializedStream::new(&bed, &programs, "second", &options).await;
+        let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES");
+        publisher.run(&publish).await;
+        let mut first = start(&bed).await;
+
+        second.run_script("publisher", &[]).await.expect(0);
+        first.catch_up().await;
+        let status = first.run(&["status"]).await.expect(0).stdout;
+        assert!(!status.contains("not replicated"), "{status}");
+        let reads_key = format!(
+            "SELECT has_table_privilege('{}', 'walbraid_ddl.secret', 'SELECT')",
+            bed.name
+        );
+        assert!(publisher.holds(&reads_key).await);
+        let checked = first.run(&["check"]).await.expect(0).stdout;
+        assert!(!checked.contains("signing key"), "{checked}");
+        first.terminate().await;
     }
 
     #[tokio::test]

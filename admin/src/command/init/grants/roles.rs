@@ -30,6 +30,23 @@ const LOGIN_GROUPS: [&str; 8] = [
 /// The producer sets the same limit for its session, if it may.
 pub(super) const TEMP_FILE_LIMIT: &str = "2GB";
 
+/// A PL/pgSQL block that grants built-in `functions` to the unquoted `grantee`. An installed
+/// capture must not report that grant as a schema change that was not replicated.
+fn grant_catalog_functions(functions: &str, grantee: &str) -> String {
+    let grantee = identifier(grantee);
+    format!(
+        "DECLARE
+    installs text := pg_catalog.current_setting('walbraid.installs', true);
+BEGIN
+PERFORM pg_catalog.set_config('walbraid.installs', 'on', true);
+GRANT EXECUTE ON FUNCTION
+    {functions}
+TO {grantee};
+PERFORM pg_catalog.set_config('walbraid.installs', coalesce(installs, ''), true);
+END;\n"
+    )
+}
+
 /// An SQL expression for a login group that `member` would enter by joining `group`, or NULL. Both
 /// are expressions for names. `pg_has_role` would count a superuser as a member of every role.
 fn find_login_group(group: &str, member: &str) -> String {
@@ -210,7 +227,6 @@ RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
     pub(super) fn allow_standby_snapshots(&mut self) {
         self.scopes
             .add_local(&["STANDBY FUNCTION", "EXECUTE", self.role, "pg_catalog"]);
-        let role = identifier(self.role);
         self.sql += &do_block(&format!(
             "IF current_setting('server_version_num')::integer < 160000 THEN
     RAISE EXCEPTION 'reading from a standby needs PostgreSQL 16'
@@ -218,7 +234,7 @@ RAISE NOTICE 'role \"%\" has no temp_file_limit, and may not set one', {name}
 END IF;
 {}",
             attempt(
-                &format!("GRANT EXECUTE ON FUNCTION {LOG_SNAPSHOT_FUNCTION} TO {role};"),
+                &grant_catalog_functions(LOG_SNAPSHOT_FUNCTION, self.role),
                 "RAISE WARNING 'pg_log_standby_snapshot is not granted: %', SQLERRM;"
             )
         ));
@@ -257,9 +273,8 @@ END IF;
             "xact_setup",
             "xact_reset",
         ];
-        let functions = names.map(|name| format!("    pg_catalog.pg_replication_origin_{name}"));
-        let (functions, grantee) = (functions.join(",\n"), identifier(grantee));
-        format!("GRANT EXECUTE ON FUNCTION\n{functions}\nTO {grantee};\n")
+        let functions = names.map(|name| format!("pg_catalog.pg_replication_origin_{name}"));
+        grant_catalog_functions(&functions.join(",\n    "), grantee)
     }
 
     pub(super) fn require_owners(&mut self, hint: &str) {
