@@ -57,7 +57,7 @@ pub(super) fn full_scan(published: &Published, mapped: &Mapped, leading: &Row) -
     let (by, remedy) = match mapped.table().identity {
         Identity::Full => (
             "all columns (REPLICA IDENTITY FULL)".to_owned(),
-            "Create an index on the subscriber.",
+            "Create an index: on the publisher if DDL is replicated, or else on the subscriber.",
         ),
         _ => (
             columns.join(", "),
