@@ -427,7 +427,7 @@ impl MarkTracker {
             if is_stale && mark.subject.is_empty() && targets.contains(&mark.table) {
                 match self.to_add.iter_mut().find(|one| one.key() == mark.key()) {
                     Some(queued) => queued.until = None,
-                    None => self.to_keep.push(mark.clone()),
+                    None => self.to_keep.push(mark.clone().seen_at(Lsn(next.taken.1))),
                 }
             }
         }
@@ -516,7 +516,7 @@ mod tests {
         let mut tracker = build_tracker(Options::default());
         tracker.mark(marks[1].clone());
         tracker.keep_reused(&marks, &next);
-        assert_eq!(tracker.to_keep, [marks[0].clone()]);
+        assert_eq!(tracker.to_keep, [marks[0].clone().seen_at(Lsn(0))]);
         let unconditional = Mark {
             until: None,
             ..marks[1].clone()

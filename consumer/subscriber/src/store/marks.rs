@@ -114,11 +114,15 @@ pub async fn withhold(sql: &Sql, stream: &str, mark: &Mark, why: &str) -> Result
 
 /// Removes the condition of a mark, so that DDL on the subscriber no longer clears it. Its cause
 /// has not recurred, so a copy that would have cleared it still does.
+///
+/// `mark` has the LSN of an inventory, which says nothing about a later replicated command.
 pub(crate) async fn drop_condition(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
     let update = "UPDATE walbraid.out_of_sync_writer SET relation = NULL
-                  WHERE (stream, table_schema, table_name, cause, subject) = ($1, $2, $3, $4, $5)";
+                  WHERE (stream, table_schema, table_name, cause, subject) = ($1, $2, $3, $4, $5)
+                      AND (seen_lsn >= $6) IS NOT TRUE";
     let [schema, name, cause, subject] = key(sql, mark);
-    sql.execute(update, &[&stream, &schema, &name, &cause, &subject])
+    let lsn = mark.seen_lsn.map(|lsn| PgLsn::from(lsn.0));
+    sql.execute(update, &[&stream, &schema, &name, &cause, &subject, &lsn])
         .await?;
     Ok(())
 }
