@@ -32,6 +32,8 @@ pub struct DeferredStatement {
     pub attaches_index: bool,
     /// Whether it adds a table's key, which a change of any other object can need.
     pub is_table_key: bool,
+    /// Whether it adds a unique index or constraint, which a foreign key can need.
+    pub is_unique: bool,
     /// Set if it only creates this index, which needs no other and takes a SHARE lock.
     pub created_index: Option<TableName>,
     /// Set if it builds an index beside the stream.
@@ -54,6 +56,9 @@ impl DeferredStatement {
             queue.extend(needs.filter(|need| need.kind == ObjectKind::Table));
         }
         statement.is_table_key = object.note("index") == "key";
+        let definition = object.fact("definition").unwrap_or_default();
+        statement.is_unique = step.action == StepAction::Create
+            && (object.fact("unique").is_some() || definition.starts_with("UNIQUE"));
         let table = object.parent.as_ref().and_then(|id| source.get(id));
         // A partitioned table's index adopts those of the partitions.
         if object.kind() == ObjectKind::Index
@@ -81,8 +86,9 @@ impl DeferredStatement {
         is_among(subject, &self.uses)
     }
 
-    /// The statements that must run before `change`, while their names still hold. Keys come
-    /// first, because a foreign key or a view can need one. Index builds have their own rules.
+    /// The statements that must run before `change`, while their names still hold. Keys and unique
+    /// indexes come first, because a foreign key or a view can need one. Index builds have their
+    /// own rules.
     pub fn select_due<Id>(mut pending: Vec<(Id, Self)>, change: &SchemaChange) -> Vec<(Id, Self)> {
         let is_affected = |one: &Self| {
             let mut subjects = change.subjects.iter();
@@ -95,10 +101,18 @@ impl DeferredStatement {
         };
         let needs_keys = change.subjects.iter().any(may_need_key)
             || pending.iter().any(|(_, one)| is_affected(one));
+        let objects = change.subjects.iter().flat_map(|subject| &subject.objects);
+        let referenced = objects.filter_map(|one| unquote_table(one.notes.get("references")?));
+        let mut referenced = BTreeSet::from_iter(referenced);
+        for (_, one) in pending.iter().filter(|(_, one)| is_affected(one)) {
+            referenced.extend(one.uses.iter().cloned());
+        }
         pending.retain(|(_, one)| {
-            one.build.is_none() && (one.is_table_key && needs_keys || is_affected(one))
+            let is_needed = one.is_table_key && needs_keys
+                || one.is_unique && !one.uses.is_disjoint(&referenced);
+            one.build.is_none() && (is_needed || is_affected(one))
         });
-        pending.sort_by_key(|(_, one)| !one.is_table_key);
+        pending.sort_by_key(|(_, one)| (!one.is_table_key, !one.is_unique));
         pending
     }
 
@@ -152,6 +166,7 @@ impl DeferredStatement {
             checked_key: added_key().filter(|_| !sql.ends_with(" NOT VALID")),
             attaches_index: sql.starts_with("ALTER INDEX "),
             is_table_key: false,
+            is_unique: false,
             created_index: None,
             build: None,
         }

@@ -14,6 +14,8 @@ use crate::plan::grants::REVOKED_FROM_OWNER;
 pub struct ReplicatedTable {
     /// Whether a row filter applies.
     pub is_filtered: bool,
+    /// Whether DELETE or TRUNCATE is not published, so that the subscriber keeps removed rows.
+    pub is_archive: bool,
     /// The unquoted columns that a column list leaves out.
     pub unpublished_columns: Vec<String>,
     /// The unquoted generated columns whose values are published.
@@ -57,8 +59,10 @@ impl SchemaScope {
     pub fn restrict(&self, source: &mut CatalogSchema, target: &mut CatalogSchema) {
         let wanted = self.wanted(source);
         let skipped = self.skipped(target);
+        let own = self.list_own_partitions(source, target);
         let is_extra = |object: &CatalogObject| {
-            source.get(&object.id).is_none() && !skipped.contains(&object.id)
+            let id = &object.id;
+            source.get(id).is_none() && !skipped.contains(id) && !own.contains(id)
         };
         let owners = wanted.iter().filter_map(|id| source.get(id)?.fact("owner"));
         let owners: HashSet<&str> = match &self.shared {
@@ -82,6 +86,37 @@ impl SchemaScope {
         target.objects.retain(|id, _| kept.contains(id));
         self.ignore_own_grants(source, target);
         compare_stored_orders(source, target, self.shared.as_ref().map(|one| &one.stored));
+    }
+
+    /// The partitions that only the subscriber has, and that hold a replicated table's rows for
+    /// good: the publisher does not partition that table by the same key, or it is an archive.
+    fn list_own_partitions(
+        &self,
+        source: &CatalogSchema,
+        target: &CatalogSchema,
+    ) -> HashSet<ObjectId> {
+        let mut archives = HashSet::new();
+        for table in source.of_kind(ObjectKind::Table) {
+            if self
+                .replicated(source, &table.id)
+                .is_some_and(|one| one.is_archive)
+            {
+                archives.extend(source.ancestors(&table.id).map(|one| &one.id));
+            }
+        }
+        let keeps_partitions = |parent: &CatalogObject| {
+            let has_other_key = source
+                .get(&parent.id)
+                .is_some_and(|one| one.fact("partition key") != parent.fact("partition key"));
+            archives.contains(&parent.id)
+                || has_other_key && self.replicated(source, &parent.id).is_some()
+        };
+        target
+            .of_kind(ObjectKind::Table)
+            .filter(|one| source.get(&one.id).is_none())
+            .filter(|one| target.ancestors(&one.id).any(keeps_partitions))
+            .map(|one| one.id.clone())
+            .collect()
     }
 
     /// Default privileges that name no schema apply to the future objects of every schema.

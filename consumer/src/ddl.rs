@@ -6,8 +6,10 @@
 //! the copies that it calls for.
 
 mod access;
+mod archives;
 mod context;
 mod copies;
+mod copy_causes;
 mod describe;
 mod enum_labels;
 mod foreign_keys;

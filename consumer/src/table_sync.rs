@@ -31,4 +31,6 @@ pub use undrained::mark_undrained;
 pub use walbraid_subscriber::store::table_sync::{Progress, Reason, State, read, request, reset};
 pub use walbraid_subscriber::store::tracking::peer_streams;
 #[doc(hidden)]
-pub use writers::{OtherWriter, OtherWriters, filled_by, has_rows_outside, is_plain_expression};
+pub use writers::{
+    OtherWriter, OtherWriters, filled_by, has_rows_outside, is_plain_expression, name_own_rows,
+};

@@ -46,7 +46,7 @@ pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options, run_with_readiness};
 pub use snapshot::describe_tables;
 #[doc(hidden)]
-pub use source::ddl::audit::read_catalog_version;
+pub use source::ddl::audit::{complete_shadow, read_catalog_version};
 pub use source::ddl::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, PRODUCER_APPLICATION_NAME, REMOVE_CAPTURE,
     REPLICA_IDENTITIES, SLOTS_OF_DATABASE, WHOLE_ROW_TABLES, capture_script, capture_status,

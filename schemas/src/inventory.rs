@@ -167,6 +167,14 @@ pub struct Member {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_filter: Option<String>,
+    /// The statements that remove its rows without being published.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub omitted: OmittedRemovals,
+    /// The condition, as SQL, for the rows of `root` that belong to this partition, if it is known.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bounds: Option<String>,
     /// What it contained when it became published.
     pub entry: Entry,
     /// Its file node.
@@ -197,6 +205,29 @@ pub struct Member {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_zero")]
     pub first_row: RowAge,
+}
+
+/// The statements that a table's publications omit, so that a subscriber keeps the removed rows.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum OmittedRemovals {
+    /// Both DELETE and TRUNCATE are published.
+    #[default]
+    None,
+    /// Only TRUNCATE.
+    Truncates,
+    /// DELETE, with or without TRUNCATE.
+    #[serde(other)]
+    Deletes,
+}
+
+impl OmittedRemovals {
+    /// Whether the subscriber's table is meant to have more rows than the publisher's.
+    pub fn is_archive(self) -> bool {
+        self != Self::None
+    }
 }
 
 /// Reads a list without spare capacity. The allocator ignores a request to shrink it by less than

@@ -26,7 +26,7 @@ pub enum MarkCause {
     Altered,
     /// Its values need a copy after a schema change on the subscriber.
     Migrated,
-    /// Its copy was not loaded, because that would have destroyed another writer's data.
+    /// Its copy did not replace all rows, because some may not be the publisher's.
     Withheld,
     /// A transaction that changed it was skipped.
     Skipped,

@@ -189,6 +189,11 @@ impl ObjectSelection {
             (None, Some(old)) if allows_drop || is_attribute(old) => {
                 self.dropped.insert(id.clone());
             }
+            (None, Some(old)) if old.partition_parent().is_some() => self.leave(
+                id,
+                "It holds rows of its parent. Only if the publisher has dropped it, add \
+                 --allow-drop.",
+            ),
             (None, _) => self.leave(id, "Add --allow-drop to drop it."),
             (Some(new), Some(old)) => {
                 let remedies = difference.facts.iter();

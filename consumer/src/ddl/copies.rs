@@ -1,8 +1,10 @@
 //! Keeps the table copies and the marks in step with a transaction's schema changes.
 //!
 //! The loader locks a table before its row in `walbraid.table_sync`. These rows are therefore
-//! written last, just before the commit.
+//! written last, just before the commit. Only a new request is written at once, because the table's
+//! later changes in the transaction are parked under its id.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_reader::error::Failure;
@@ -10,12 +12,15 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::out_of_sync::extents::PublishedExtents;
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::marks::copies::{forget_table, rename_schema, rename_table};
+use walbraid_subscriber::store::table_sync::cause::{self, CopyCause};
 use walbraid_subscriber::store::table_sync::{self, Reason, filled, steps};
 
 use super::context::DdlContext;
 use super::describe::quote_table;
+use crate::table_sync::writers::count_rows;
 use crate::table_sync::{OtherWriter, OtherWriters};
 
 /// A change to the names under which copies and marks are stored.
@@ -28,20 +33,37 @@ enum NameChange {
 
 /// The copies of one transaction. Tables are named as their rows are published.
 pub(super) struct CopyLedger {
+    commit_lsn: Lsn,
     /// The tables whose copy was in progress.
     unready: BTreeSet<TableName>,
-    /// The tables that are copied after the commit, each with the reason. Their rows in this
-    /// transaction are left out.
+    /// The tables that are copied after the commit, each with the reason.
     stale: BTreeMap<TableName, &'static str>,
+    /// The row ids of the automatic copies, old and new.
+    automatic: BTreeMap<TableName, i32>,
+    /// The causes of those that this transaction has looked at, by row id.
+    causes: BTreeMap<i32, CopyCause>,
+    extents: Option<PublishedExtents>,
     marks: Vec<Mark>,
     names: Vec<NameChange>,
     writers: Option<OtherWriters>,
 }
 
 impl CopyLedger {
-    pub(super) async fn read(session: &Session, stream: &str) -> Result<Self, Failure> {
+    pub(super) async fn read(
+        session: &Session,
+        stream: &str,
+        commit_lsn: Lsn,
+    ) -> Result<Self, Failure> {
+        let unready = table_sync::list_unready(session, stream).await?;
+        let automatic = unready
+            .iter()
+            .filter_map(|(table, id)| Some((table.clone(), (*id)?)));
         Ok(Self {
-            unready: table_sync::list_unready(session, stream).await?,
+            automatic: automatic.collect(),
+            causes: BTreeMap::new(),
+            extents: None,
+            unready: unready.into_keys().collect(),
+            commit_lsn,
             stale: BTreeMap::new(),
             marks: Vec::new(),
             names: Vec::new(),
@@ -54,9 +76,47 @@ impl CopyLedger {
         self.unready.contains(table) || self.stale.contains_key(table)
     }
 
-    /// Whether the table is copied after the commit, so that its rows can be left out.
-    pub(super) fn is_stale(&self, table: &TableName) -> bool {
-        self.stale.contains_key(table)
+    /// Whether a later copy replaces all rows of the table, so that its changes can be left out.
+    pub(super) fn skips_rows(&self, table: &TableName) -> bool {
+        self.stale.contains_key(table) && !self.automatic.contains_key(table)
+    }
+
+    /// The row id of the table's automatic copy, which needs all its changes.
+    pub(super) fn find_automatic(&self, table: &TableName) -> Option<i32> {
+        self.automatic.get(table).copied()
+    }
+
+    /// The cause of the table's automatic copy. It is stored if the copy starts again.
+    pub(super) async fn read_cause(
+        &mut self,
+        session: &Session,
+        table: &TableName,
+    ) -> Result<Option<&mut CopyCause>, Failure> {
+        let Some(id) = self.find_automatic(table) else {
+            return Ok(None);
+        };
+        if let Entry::Vacant(entry) = self.causes.entry(id) {
+            let cause = entry.insert(CopyCause::read(session, id).await?);
+            if cause.is_replaced {
+                cause.published_rows = Some(count_rows(session, table).await?);
+            }
+        }
+        Ok(self.causes.get_mut(&id))
+    }
+
+    /// Whether the table's publications omit DELETE or TRUNCATE.
+    pub(super) async fn is_archive(
+        &mut self,
+        session: &Session,
+        context: &DdlContext,
+        table: &TableName,
+    ) -> Result<bool, Failure> {
+        let extents = match self.extents.take() {
+            Some(extents) => extents,
+            None => PublishedExtents::read(session, &context.config.stream).await?,
+        };
+        let omitted = self.extents.insert(extents).find_omitted(session, table);
+        Ok(omitted.await?.is_archive())
     }
 
     pub(super) fn has_unready(&self) -> bool {
@@ -123,7 +183,15 @@ impl CopyLedger {
             return Ok(());
         }
         if self.may_replace(session, context, table).await? {
+            let stream = &context.config.stream;
             self.stale.insert(table.clone(), reason);
+            self.store_names(session, stream).await?;
+            let tables = std::slice::from_ref(table);
+            table_sync::request(session, stream, tables, Reason::OutOfSync).await?;
+            if let Some(id) = cause::find_automatic(session, stream, table).await? {
+                self.automatic.insert(table.clone(), id);
+                self.causes.entry(id).or_default().is_only_values = true;
+            }
         } else {
             self.mark(Mark::with_cause(table.clone(), MarkCause::Migrated, reason));
         }
@@ -140,6 +208,7 @@ impl CopyLedger {
     pub(super) fn forget(&mut self, table: &TableName) {
         self.unready.remove(table);
         self.stale.remove(table);
+        self.automatic.remove(table);
         self.marks.retain(|mark| mark.table != *table);
         self.names.push(NameChange::Forget(table.clone()));
     }
@@ -176,19 +245,16 @@ impl CopyLedger {
             .collect();
         let stale = std::mem::take(&mut self.stale).into_iter();
         self.stale = stale.map(|(table, why)| (rename(table), why)).collect();
+        let automatic = std::mem::take(&mut self.automatic).into_iter();
+        self.automatic = automatic.map(|(table, id)| (rename(table), id)).collect();
         for mark in &mut self.marks {
             mark.table = rename(std::mem::take(&mut mark.table));
         }
     }
 
-    /// Writes the requests and marks. Returns how many copies it requested or restarted.
-    pub(super) async fn store(
-        self,
-        session: &Session,
-        stream: &str,
-        commit_lsn: Lsn,
-    ) -> Result<u64, Failure> {
-        for change in &self.names {
+    async fn store_names(&mut self, session: &Session, stream: &str) -> Result<(), Failure> {
+        let commit_lsn = self.commit_lsn;
+        for change in &std::mem::take(&mut self.names) {
             match change {
                 NameChange::Forget(table) => {
                     forget_table(session, stream, table, commit_lsn).await?;
@@ -202,18 +268,28 @@ impl CopyLedger {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Writes the requests and marks. Returns how many copies it requested or restarted.
+    pub(super) async fn store(mut self, session: &Session, stream: &str) -> Result<u64, Failure> {
+        for table in self.stale.clone().keys() {
+            self.read_cause(session, table).await?;
+        }
+        self.store_names(session, stream).await?;
         for mark in self.marks {
-            out_of_sync::insert(session, stream, &mark.seen_at(commit_lsn)).await?;
+            out_of_sync::insert(session, stream, &mark.seen_at(self.commit_lsn)).await?;
         }
         for (table, reason) in &self.stale {
+            if let Some(id) = self.automatic.get(table) {
+                self.causes[id].write(session, *id).await?;
+            }
             steps::start_again(session, stream, table).await?;
             if !self.unready.contains(table) {
                 tracing::info!(
                     event = "table_copy_repeated",
                     "table {table} is copied again: {reason}"
                 );
-                let tables = std::slice::from_ref(table);
-                table_sync::request(session, stream, tables, Reason::OutOfSync).await?;
             }
         }
         Ok(self.stale.len() as u64)

@@ -17,6 +17,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::{LabelResolver, Session};
 use walbraid_subscriber::out_of_sync;
 use walbraid_subscriber::store::former_labels;
+use walbraid_subscriber::store::table_sync::cause::ChangedColumns;
 
 use super::describe::quote_table;
 use super::schema_change::ChangeApplier;
@@ -33,6 +34,7 @@ WITH RECURSIVE holder (oid) AS (
         WHERE atttypid = holder.oid AND reltype <> 0) above)
 SELECT nspname::text, relname::text, ARRAY(
     SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND atttypid IN (TABLE holder))
+    AS columns
 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 WHERE relkind IN ('r', 'p') AND reltype IN (TABLE holder)";
 
@@ -118,7 +120,7 @@ impl ChangeApplier<'_> {
                 let is_affected = list_new_columns(subject)
                     .any(|added| added.columns.iter().any(|one| columns.contains(one)));
                 if let Some(target) = subject.target.as_ref().filter(|_| is_affected) {
-                    self.copy(target, REUSED).await?;
+                    self.copy_values(target, REUSED).await?;
                 }
             }
         }
@@ -136,9 +138,10 @@ impl ChangeApplier<'_> {
             let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
             let table = TableName::new(schema, name);
             if published.contains(&table) && !context.options.excludes(schema, name) {
-                self.copies
-                    .request(session, context, &table, REUSED)
-                    .await?;
+                self.copy_values(&table, REUSED).await?;
+                let mut columns = ChangedColumns::default();
+                columns.cast = row.try_get("columns")?;
+                self.note_columns(&table, &columns).await?;
             }
         }
         Ok(())

@@ -6,6 +6,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
 use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::store::deferred;
 
 use super::describe::quote_table;
 use super::steps::attempt;
@@ -46,13 +47,14 @@ pub(super) async fn postpone_check(
     // By then the key may have another name or another OID, or be gone.
     let body = format!(
         "DECLARE one record; BEGIN FOR one IN SELECT conrelid, conname FROM pg_constraint \
-         WHERE NOT convalidated AND (oid = {oid} OR conrelid = {relation} AND conname = {}) LOOP \
+         WHERE NOT convalidated AND (oid = {oid} OR conrelid = {relation} AND conname = {} \
+         AND NOT EXISTS (SELECT FROM pg_constraint WHERE oid = {oid})) LOOP \
          EXECUTE format('ALTER TABLE %s VALIDATE CONSTRAINT %I', one.conrelid::regclass, \
          one.conname); END LOOP; END",
         literal(row.try_get(2)?)
     );
     let validation = DeferredStatement::unrelated(format!("DO {}", literal(&body)));
-    table_sync::defer_statement(session, stream, None, &validation).await
+    deferred::insert_validation(session, stream, oid, &validation.encode()).await
 }
 
 /// Does that for every valid key from and to `table`. Returns whether it has any.

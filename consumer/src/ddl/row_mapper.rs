@@ -21,7 +21,7 @@ use super::copies::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
 use super::other_streams::lock_names;
 use super::schema_map::{create_missing_schema, translate_type_name};
-use crate::table_sync::gate::read_parked;
+use crate::table_sync::gate::{map_parked, read_parked};
 use crate::table_sync::loader::mark_narrowed;
 
 /// A type that the subscriber lacks until the table is described is replaced by text.
@@ -101,7 +101,7 @@ impl RowMapper {
             })?;
             // The next snapshot holds the rows of such a table. A TRUNCATE must still name it,
             // because it may refer to the other tables.
-            if copies.is_stale(&TableName::new(&*table.schema, &*table.name)) {
+            if copies.skips_rows(&TableName::new(&*table.schema, &*table.name)) {
                 changes.retain(|change| row_table(change) != Some(index));
                 if !truncated.contains(&index) {
                     continue;
@@ -142,6 +142,10 @@ impl RowMapper {
         let name = TableName::new(&*table.schema, &*table.name);
         if options.excludes(&name.schema, &name.name) {
             return Ok(Ok(Arc::new(Mapped::excluded(table))));
+        }
+        if let Some(id) = copies.find_automatic(&name) {
+            self.parked.insert(name);
+            return Ok(Ok(Arc::new(map_parked(session, id, table).await?)));
         }
         if copies.is_unready(&name) {
             let parked = read_parked(session, &config.stream, options).await?;

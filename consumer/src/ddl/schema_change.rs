@@ -1,6 +1,6 @@
 //! Applies one schema change within its transaction, and finds the tables that need a copy.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_catalog::{
     CommandPlanner, DeferredStatement, ObjectLabel, SubscriberRules, former_name,
@@ -16,6 +16,7 @@ use walbraid_subscriber::store::deferred;
 
 use super::context::DdlContext;
 use super::copies::{CopyLedger, note_created};
+use super::copy_causes::list_changed_columns;
 use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
 use super::enum_labels::list_new_columns;
 use super::foreign_keys;
@@ -71,12 +72,17 @@ impl ChangeApplier<'_> {
         }
         let merged = Vec::from_iter(merged.into_keys());
         let planner = CommandPlanner::new(change, rules).with_merged_tables(&merged);
-        let mut unknown = BTreeSet::new();
+        let mut former_roots = BTreeMap::new();
         for subject in &change.subjects {
-            unknown.extend(self.follow_names(subject).await?);
+            if let Some(root) = self.follow_names(subject).await? {
+                former_roots.insert(subject.table_name(), root);
+            }
         }
         let access = self.prepare_access(&planner).await?;
         self.run_plan(&planner.plan_names()).await?;
+        if change.subjects.iter().any(|one| !one.drops.is_empty()) {
+            deferred::delete_stale_validations(session, &self.context.config.stream).await?;
+        }
         let mut created = BTreeSet::new();
         if change.subjects.iter().any(|one| !one.objects.is_empty()) {
             created = self.apply_objects(&planner).await?;
@@ -85,8 +91,9 @@ impl ChangeApplier<'_> {
         self.report_former_names().await?;
         self.follow_labels().await?;
         self.copy_new_users().await?;
-        for root in unknown {
-            self.copy(&root, "one of its partitions left it").await?;
+        for (partition, root) in &former_roots {
+            self.copy_rows(root, Some(partition), "one of its partitions left it")
+                .await?;
         }
         for subject in change.subjects.iter().filter(|one| one.is_table()) {
             let is_created = created.contains(&subject.table_name());
@@ -96,6 +103,12 @@ impl ChangeApplier<'_> {
             }
             self.provisional.remove(&subject.table_name());
             self.check_rows(subject, is_created).await?;
+        }
+        for subject in &change.subjects {
+            if let Some(target) = &subject.target {
+                self.note_columns(target, &list_changed_columns(subject))
+                    .await?;
+            }
         }
         Ok(session.batch_execute(ROW_SETTINGS).await?)
     }
@@ -186,9 +199,17 @@ impl ChangeApplier<'_> {
             self.copies.forget(&name);
         } else if subject.former_target == subject.target {
             return Ok(None);
-        } else if let Some(target) = subject.target.as_ref().filter(|_| was_unready) {
-            self.copy(target, "it took over rows that were still being copied")
-                .await?;
+        } else if was_unready
+            && let Some(target) = &subject.target
+            && let Some(source) = &subject.former_target
+        {
+            let removed = self.may_lose_rows(source).await?.then_some(&name);
+            self.copy_rows(
+                target,
+                removed,
+                "it took over rows that were still being copied",
+            )
+            .await?;
         }
         let Some(root) = subject.former_target.clone().filter(|one| *one != name) else {
             if subject.former_target.is_some() && !subject.is_dropped() {
@@ -233,7 +254,7 @@ impl ChangeApplier<'_> {
                     .any(|one| one.on_empty_table.is_some() && one.table.as_ref() == Some(&name));
                 match &subject.target {
                     Some(target) if plan.copies.contains(&name) => {
-                        self.copy(target, "the values of a column are unknown")
+                        self.copy_values(target, "the values of a column are unknown")
                             .await?;
                     }
                     Some(target) if is_retyped => drop(self.copies.restart(target)),
@@ -265,7 +286,7 @@ impl ChangeApplier<'_> {
             .is_some_and(|former| self.context.options.excludes(&former.schema, &former.name));
         if subject.moves == Some(PublicationMove::Joins) || was_skipped {
             if *target != name || !has_rows(session, target).await? {
-                return self.copy(target, "it became published").await;
+                return self.copy_rows(target, None, "it became published").await;
             }
             // The loader finds out whether the subscriber's rows may be replaced.
             let reason = "on the publisher, it may have had rows when it became published";
@@ -274,13 +295,27 @@ impl ChangeApplier<'_> {
         } else if !subject.is_new && subject.former_target != subject.target {
             let has_moved = *target == name || is_partition(session, &name, target).await?;
             if self.copies.restart(target) || is_created || !has_moved && !subject.is_partitioned {
-                self.copy(target, "its partitions changed").await?;
+                self.copy_rows(target, None, "its partitions changed")
+                    .await?;
             }
         } else if let Some(checksum) = &subject.checksum
-            && !self.copies.restart(target)
-            && (checksum.sum.is_none() || self.sum_rows(&name, checksum).await? != checksum.sum)
+            && (self.copies.restart(target)
+                || checksum.sum.is_none()
+                || self.sum_rows(&name, checksum).await? != checksum.sum)
         {
-            self.copy(target, "no cast reproduces its rewrite").await?;
+            let reason = "no cast reproduces its rewrite";
+            self.mark_unchecked_casts(subject).await?;
+            // A partition's rewrite hides an unpublished TRUNCATE that came just before it.
+            if checksum.was_unlogged
+                || *target != name
+                    && !self
+                        .copies
+                        .is_archive(session, self.context, target)
+                        .await?
+            {
+                return self.copy_rows(target, None, reason).await;
+            }
+            self.copy_values(target, reason).await?;
         }
         Ok(())
     }
@@ -319,19 +354,6 @@ impl ChangeApplier<'_> {
         );
         let rows = self.session.query_typed(&select, &[]).await?;
         Ok(rows.first().map(|row| row.try_get(0)).transpose()?)
-    }
-
-    pub(super) async fn copy(
-        &mut self,
-        table: &TableName,
-        reason: &'static str,
-    ) -> Result<(), Failure> {
-        if find_table(self.session, table).await?.is_none() {
-            return Ok(());
-        }
-        self.copies
-            .request(self.session, self.context, table, reason)
-            .await
     }
 }
 

@@ -1,7 +1,8 @@
 //! Runs the steps of a plan, and decides what each failure means.
 //!
 //! A step can fail on rows that are not the publisher's: those of a table that is being copied, or
-//! whose rewrite a cast does not reproduce. That table is then emptied, and copied afterwards.
+//! whose rewrite a cast does not reproduce. That table is then emptied, and copied afterwards. If
+//! it may have rows of its own, the step fails instead.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +27,9 @@ const NO_CAST: [&str; 2] = ["42804", "42846"];
 
 /// Other objects prevent a drop, or the change of a column's type. The DETAIL names them.
 const HAS_DEPENDENTS: [&str; 2] = ["2BP01", "0A000"];
+
+/// A string does not have the length of its new type.
+const TOO_LONG: [&str; 2] = ["22001", "22026"];
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
@@ -148,7 +152,7 @@ impl ChangeApplier<'_> {
 
     /// Tries the step's statements until one works. Returns the most telling refusal otherwise.
     async fn try_statements(
-        &self,
+        &mut self,
         step: &CommandStep,
         is_emptied: bool,
     ) -> Result<Option<DbError>, Failure> {
@@ -162,11 +166,34 @@ impl ChangeApplier<'_> {
             let Some(refusal) = attempt(self.session, &sql).await? else {
                 return Ok(None);
             };
+            if TOO_LONG.contains(&refusal.code().code()) && !self.may_cut_values(step).await? {
+                return Ok(Some(refusal));
+            }
             telling = telling
                 .filter(|one| !NO_CAST.contains(&one.code().code()))
                 .or(Some(refusal));
         }
         Ok(telling)
+    }
+
+    /// An explicit cast cuts a value that is too long, which only a copy can undo.
+    async fn may_cut_values(&mut self, step: &CommandStep) -> Result<bool, Failure> {
+        if let Some(table) = &step.table
+            && self
+                .copies
+                .is_archive(self.session, self.context, table)
+                .await?
+        {
+            return Ok(false);
+        }
+        let subjects = self.change.subjects.iter();
+        let rewritten = subjects.filter(|one| one.checksum.is_some());
+        for table in BTreeSet::from_iter(rewritten.flat_map(|one| &one.target)) {
+            if !self.context.options.may_be_two_way() && !self.may_lose_rows(table).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn has_unknown_rows(&self) -> bool {
@@ -216,12 +243,20 @@ impl ChangeApplier<'_> {
                 return Ok(false);
             }
         }
-        if !may_differ {
+        // No copy refills an unlogged table.
+        if !may_differ
+            || published.is_empty() && self.copies.is_archive(session, context, table).await?
+        {
             return Ok(false);
         }
         for name in &published {
-            let reason = "its rows did not allow a schema change";
-            self.copies.request(session, context, name, reason).await?;
+            if !self.may_lose_rows(name).await? {
+                return Ok(false);
+            }
+        }
+        for name in &published {
+            self.copy_values(name, "its rows did not allow a schema change")
+                .await?;
         }
         // An index build would still evaluate its expressions on deleted rows.
         let name = quote_table(table);
@@ -271,8 +306,9 @@ fn describe_dependents(refusal: &DbError) -> Option<String> {
 fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
     let remedy = match refusal.code().code() {
         "42501" => "The apply role must own the object, and may need CREATE on its schema.",
-        code if code.starts_with("22") || code.starts_with("23") => {
-            "The subscriber's rows do not allow it. Repair them, or run `walbraid resync`."
+        code if code.starts_with("22") || code.starts_with("23") || NO_CAST.contains(&code) => {
+            "The subscriber's rows do not allow it. Repair them, or convert them with USING. Or \
+             run `walbraid resync`, which deletes the rows that only the subscriber has."
         }
         _ => "`walbraid schema diff` shows what else differs.",
     };

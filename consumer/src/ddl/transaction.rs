@@ -15,6 +15,7 @@ use walbraid_subscriber::prepared::store;
 use walbraid_subscriber::store::ddl_state::set_last_applied;
 use walbraid_subscriber::{conflicts, sequences};
 
+use super::archives::keep_archived_tables;
 use super::context::{DdlContext, DdlSession};
 use super::copies::CopyLedger;
 use super::enum_labels::replace_former_labels;
@@ -82,7 +83,7 @@ impl DdlTransaction {
         session.worker.begin(&session.sql, &attempt).await?;
         session.refresh_acting_roles().await?;
         Ok(Self {
-            copies: CopyLedger::read(&session.sql, &context.config.stream).await?,
+            copies: CopyLedger::read(&session.sql, &context.config.stream, part.commit_lsn).await?,
             boundary: StreamBoundary::read(&session.sql, context).await?,
             others: OtherStreams::read(&session.sql, context).await?,
             session,
@@ -188,6 +189,7 @@ impl DdlTransaction {
             .confine((sql, context), &mut self.copies, &mut change, is_first)
             .await?;
         self.others.lock_subjects(sql, &change).await?;
+        keep_archived_tables(sql, context, &mut self.copies, &mut change).await?;
         create_public_target(sql, &context.options, &change).await?;
         omit_impossible_moves(sql, &mut change).await?;
         admit_renamed(sql, &mut change, &context.options).await?;
@@ -258,7 +260,7 @@ impl DdlTransaction {
         for report in &self.reports {
             report.store(sql, stream).await?;
         }
-        let copies = self.copies.store(sql, stream, commit_lsn).await?;
+        let copies = self.copies.store(sql, stream).await?;
         set_last_applied(sql, stream, commit_lsn).await?;
         if let Some((lane_id, wanted)) = &end.prepared {
             store::mark_applied(sql, *lane_id, wanted, &end.ending).await?;

@@ -125,6 +125,7 @@ fn assemble_statement(text: &str, facts: &DeferredFacts) -> DeferredStatement {
     statement.uses.extend(facts.uses.iter().map(join_name));
     statement.checked_key.clone_from(&facts.checked_key);
     statement.is_table_key = facts.kind == DeferredKind::TableKey;
+    statement.is_unique = facts.is_unique && facts.kind != DeferredKind::IndexBuild;
     if facts.kind == DeferredKind::Statement {
         statement.created_index = facts.index_name.as_ref().map(join_name);
     }
@@ -157,6 +158,7 @@ fn describe_statement(statement: &DeferredStatement) -> DeferredFacts {
         },
         uses: statement.uses.iter().map(split_name).collect(),
         checked_key: statement.checked_key.clone(),
+        is_unique: statement.is_unique,
         index_name: statement.created_index.as_ref().map(split_name),
         ..DeferredFacts::default()
     }

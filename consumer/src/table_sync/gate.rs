@@ -87,11 +87,16 @@ impl ParkedTables {
             }
             return Ok(None);
         };
-        let avro = table.to_avro();
-        let definition = fingerprint::of(&avro);
-        let relation = parked::add_definition(sql, id, definition, &avro).await?;
-        Ok(Some(Mapped::parked(id, definition, relation)))
+        map_parked(sql, id, table).await.map(Some)
     }
+}
+
+/// The mapping that parks changes for the copy with this row id.
+pub(crate) async fn map_parked(sql: &Sql, id: i32, table: &Table) -> Result<Mapped, Failure> {
+    let avro = table.to_avro();
+    let definition = fingerprint::of(&avro);
+    let relation = parked::add_definition(sql, id, definition, &avro).await?;
+    Ok(Mapped::parked(id, definition, relation))
 }
 
 /// Waits for the end of a pause, and holds the gate until the session ends.

@@ -6,7 +6,7 @@
 //! 2. The producer is asked for a copy (`feed`). Its snapshot is therefore later than every change
 //!    that was applied instead of parked.
 //! 3. Each chunk is loaded or staged together with its number (`load`). Staged chunks replace the
-//!    table's rows in one transaction.
+//!    table's rows in one transaction. An automatic copy spares the subscriber's own (`kept_rows`).
 //! 4. Deferred indexes are built (`ddl_order`). An engine applies the changes after the snapshot
 //!    (`parked`, `replay`), until few are left or their number stops falling (`backlog`).
 //! 5. The lanes pause, the last parked changes are applied, and the table is ready (`handover`).
@@ -29,6 +29,7 @@ mod generated;
 mod handover;
 mod horizon;
 mod job;
+mod kept_rows;
 mod load;
 mod merge;
 mod own_columns;

@@ -1,6 +1,7 @@
 //! Decides which out-of-sync marks call for a copy, and marks the tables that must not get one.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
@@ -10,19 +11,19 @@ use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::marks;
 use walbraid_wire::Sql;
 
-use super::writers::OtherWriter;
-
-/// Marks a table whose copy would destroy the data of `writer`. Its other marks stay, and call for
-/// no further copy.
+/// Marks a table whose copy would destroy data that is not the stream's. Its other marks stay, and
+/// call for no further copy.
 pub async fn mark_withheld(
     sql: &Sql,
     stream: &str,
     table: &TableName,
-    writer: &OtherWriter,
+    why: &impl Display,
 ) -> Result<(), Failure> {
     let mark = Mark::with_cause(table.clone(), MarkCause::Withheld, "it needs a new copy");
+    // An existing mark would keep its reason.
+    out_of_sync::clear(sql, stream, &mark).await?;
     out_of_sync::insert(sql, stream, &mark).await?;
-    marks::copies::withhold_all(sql, stream, table, writer.to_string()).await
+    marks::copies::withhold_all(sql, stream, table, why.to_string()).await
 }
 
 /// Whether a consumer with these options copies the marked table without being asked.

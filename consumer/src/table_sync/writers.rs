@@ -8,6 +8,8 @@
 //! | A replicated TRUNCATE, drop or cast | [`OtherWriter::forbids_removal`] |
 //! | A copy or a repair that a user has confirmed | [`OtherWriter::forbids_replacement`] |
 //! | A replicated rename or DETACH; a reversal | [`OtherWriter::is_replicated`] |
+//!
+//! This is only the early answer. An automatic copy also compares the rows (`loader::kept_rows`).
 
 mod content;
 mod filter;
@@ -28,10 +30,11 @@ use walbraid_subscriber::store::table_sync::filled::locate;
 use walbraid_subscriber::store::{schema, streams};
 use walbraid_wire::Sql;
 
-pub use self::content::has_rows_outside;
 pub(crate) use self::content::{
-    ColumnChoice, TableContent, content, find_outside_filter, find_own_column, note_if_empty,
+    ColumnChoice, TableContent, content, count_rows, find_outside_filter, find_own_column,
+    note_if_empty,
 };
+pub use self::content::{has_rows_outside, name_own_rows};
 pub use self::filter::is_plain_expression;
 pub(crate) use self::history::{RowHistory, RowOrigin};
 pub(crate) use self::truncate::list_truncated;

@@ -4,6 +4,7 @@
 //! until the subscriber repeats the DDL that caused them.
 
 mod baseline;
+pub mod extents;
 mod known;
 mod local;
 mod marker;

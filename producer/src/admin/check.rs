@@ -156,17 +156,7 @@ fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
             .detail("The publisher may end the connection between two status updates."),
         );
     }
-    if facts.awaits(config.publisher.connect.application_name()) {
-        let [message, detail, hint] = facts::AWAITED;
-        findings.push(
-            Finding::warning(
-                "publisher: synchronous_standby_names",
-                message.to_owned(),
-                hint,
-            )
-            .detail(detail),
-        );
-    }
+    findings.extend(facts.warn_of_awaited_producer(&config.publisher));
     if facts.encoding == "SQL_ASCII" {
         findings.push(
             Finding::warning(

@@ -151,7 +151,10 @@ impl CopyRound {
         for (job, plan) in self.jobs.iter().zip(plans) {
             match plan {
                 Ok(plan) => attempts.push(CopyAttempt::new(job.clone(), plan)),
-                Err(error) => self.report(job, |job| RoundEvent::Failed(job, error)),
+                Err(mut error) => {
+                    error.failure.snapshot_lsn = Some(export.lsn);
+                    self.report(job, |job| RoundEvent::Failed(job, error));
+                }
             }
         }
         Ok(attempts)

@@ -280,7 +280,7 @@ impl CopyService {
             return;
         }
         let entry = self.control.ledger().get(id, &table);
-        if entry.is_none_or(|entry| entry.failure.as_ref() == Some(&failure)) {
+        if entry.is_none_or(|entry| entry.failure.iter().any(|one| failure.repeats(one))) {
             return;
         }
         let hint = failure

@@ -11,6 +11,7 @@
 
 use tokio_postgres::Client;
 use walbraid_decode::Streaming;
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 use walbraid_wire::Error;
 
@@ -100,6 +101,15 @@ impl Facts {
         // Within quotation marks a name is as it is, without them it is one word.
         let mut quoted = self.synchronous.split('"');
         quoted.any(|part| is_named(part) || part.split(parts_names).any(is_named))
+    }
+
+    /// The warning of `check` and `setup` if those COMMITs would wait for the producer.
+    #[doc(hidden)]
+    pub fn warn_of_awaited_producer(&self, settings: &config::Publisher) -> Option<Finding> {
+        let [message, detail, hint] = AWAITED;
+        let warning = Finding::warning("publisher: synchronous_standby_names", message, hint);
+        self.awaits(settings.connect.application_name())
+            .then(|| warning.detail(detail))
     }
 
     /// How large transactions are asked for: as configured, or in the best way that the publisher

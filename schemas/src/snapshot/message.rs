@@ -237,6 +237,10 @@ pub struct CopyFailure {
     /// Producers up to release 0.3.0 leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     is_stopped: Option<bool>,
+    /// The snapshot in which the cause was found. Producers up to release 0.5.0 leave it out.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_lsn: Option<Lsn>,
 }
 
 impl CopyFailure {
@@ -247,6 +251,7 @@ impl CopyFailure {
             message: message.into(),
             hint,
             is_stopped: None,
+            snapshot_lsn: None,
         }
     }
 
@@ -256,6 +261,14 @@ impl CopyFailure {
     pub fn with_stopped(mut self, is_stopped: bool) -> Self {
         self.is_stopped = Some(is_stopped);
         self
+    }
+
+    /// Whether `earlier` is the same failure, in any snapshot.
+    #[doc(hidden)]
+    pub fn repeats(&self, earlier: &Self) -> bool {
+        let mut same = self.clone();
+        same.snapshot_lsn = earlier.snapshot_lsn;
+        same == *earlier
     }
 
     /// Whether the producer makes no further attempt until it is restarted. An older producer

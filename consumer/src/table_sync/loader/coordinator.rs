@@ -65,7 +65,8 @@ const COPY_BACK_OFF: BackOff = BackOff {
 /// lacked requests another copy at once.
 const EARLY_COPY_DELAY: Duration = Duration::from_secs(10);
 
-/// How long a table that is not published under its name waits for a replicated schema change.
+/// How long a table that is not published under its name waits for a replicated schema change, if
+/// the producer does not say up to which LSN that can come.
 const SCHEMA_CHANGE_WAIT: Duration = Duration::from_secs(600);
 
 /// The loader from its fence until it has no work or meets a temporary error.
@@ -318,7 +319,11 @@ impl<'a> LoadCoordinator<'a> {
                 Some(failure)
                     if failure.kind == FailureKind::NotPublished
                         && self.context.options.replicates_ddl
-                        && table.seen_at.elapsed() < SCHEMA_CHANGE_WAIT => {}
+                        && failure
+                            .snapshot_lsn
+                            .map_or(table.seen_at.elapsed() < SCHEMA_CHANGE_WAIT, |lsn| {
+                                lsn > self.lanes.reached
+                            }) => {}
                 Some(failure) if failure.kind == FailureKind::NotPublished => {
                     abandon(&self.sql, &mut table.row, "it is not published").await?;
                 }

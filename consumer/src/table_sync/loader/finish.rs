@@ -17,6 +17,7 @@ use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::marks;
+use walbraid_subscriber::store::table_sync::cause::CopyCause;
 use walbraid_subscriber::store::table_sync::steps;
 use walbraid_wire::Sql;
 
@@ -100,7 +101,8 @@ async fn finish_table(
         session: sql,
         marks: control,
     };
-    let mut replay = TableReplay::new(row, snapshot_lsn.unwrap_or_default());
+    let cause = CopyCause::read(control, row.id).await?;
+    let mut replay = TableReplay::new(row, snapshot_lsn.unwrap_or(cause.outdated_lsn));
     replay.drain(reading, worker, &AtomicU64::new(0)).await?;
     steps::make_one_ready(control, row).await
 }

@@ -67,7 +67,7 @@ pub(super) async fn insert(
 
 /// A parameter of any type that is already in PostgreSQL's text format.
 #[derive(Debug)]
-struct TextParameter(Option<Vec<u8>>);
+pub(super) struct TextParameter(pub(super) Option<Vec<u8>>);
 
 impl ToSql for TextParameter {
     fn to_sql(

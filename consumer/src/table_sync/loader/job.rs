@@ -36,8 +36,9 @@ pub(super) enum LoadOutcome {
         was_large: bool,
     },
     Completed(Option<CopyHorizon>),
-    /// The copy would have destroyed another writer's data, and was given up.
-    Withheld,
+    /// The copy would have destroyed another writer's data, and was given up. The parked changes
+    /// from this LSN on are applied.
+    Withheld(Lsn),
     /// These must run before the table's other statements.
     GroupsDue(Vec<StatementGroup>),
     GroupEnded,

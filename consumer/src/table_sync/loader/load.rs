@@ -10,16 +10,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use uuid::Uuid;
 use walbraid_reader::error::Failure;
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::database::catalog::Session;
 use walbraid_subscriber::database::statistics::{self, ANALYZE_LOCK_TIMEOUT_MS};
+use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_subscriber::store::table_sync::cause::{self, CopyCause};
 use walbraid_subscriber::store::table_sync::horizon::CopyHorizon;
 use walbraid_subscriber::store::table_sync::{filled, steps};
-use walbraid_subscriber::store::{copy_chunks, schema_maps};
+use walbraid_subscriber::store::{copy_chunks, parked, schema_maps};
 
 use super::context::LoaderContext;
 use super::job::LoadOutcome;
+use super::kept_rows::{self, RowVerdict};
 use super::merge::{self, CopyMerge};
 use super::own_columns::SavedColumns;
 use super::plan::{LoadPlan, refuse_binary};
@@ -48,6 +52,7 @@ SELECT FROM pg_inherits WHERE inhrelid = (
 #[derive(Debug)]
 pub(super) struct TableLoad {
     pub(super) copy: Id,
+    pub(super) offered: Arc<TableCopy>,
     pub(super) plan: Arc<LoadPlan>,
     /// Whether chunks go into the table instead of being staged.
     pub(super) is_direct: bool,
@@ -66,6 +71,7 @@ pub(super) async fn begin(
     refuse_foreign_target(session, context, row).await?;
     let mut load = TableLoad {
         copy: copy.id,
+        offered: Arc::clone(copy),
         plan: Arc::new(LoadPlan::read(session, context, copy).await?),
         is_direct: row.is_partial,
         chunks: HashSet::new(),
@@ -146,8 +152,9 @@ pub(super) async fn complete(
     row: &SyncRow,
     load: &TableLoad,
 ) -> Result<LoadOutcome, Failure> {
-    let (mut condition, mut horizon) = (None, row.horizon);
-    if row.is_staged() && context.options.may_be_two_way() {
+    let mut horizon = row.horizon;
+    let is_automatic = row.reason == Reason::OutOfSync && horizon.is_none();
+    if row.is_staged() && (is_automatic || context.options.may_be_two_way()) {
         merge::begin_locked(session, load).await?;
     } else {
         session.batch_execute("BEGIN").await?;
@@ -159,7 +166,7 @@ pub(super) async fn complete(
         if replaces {
             let mut writer = find_endangered_writer(session, row).await?;
             // The lanes have passed the snapshot, so the table has the publisher's migrations.
-            if writer.is_none() && row.reason == Reason::OutOfSync && horizon.is_none() {
+            if writer.is_none() && is_automatic {
                 let unpublished = ColumnChoice::Except(&load.plan.column_names);
                 writer = find_own_column(session, &row.name, unpublished).await?;
             }
@@ -168,7 +175,11 @@ pub(super) async fn complete(
             }
             refuse_acting_keys(session, &load.plan).await?;
         }
+        if replaces && is_automatic {
+            return Box::pin(complete_automatic(session, context, row, load)).await;
+        }
         let mut saved = None;
+        let condition;
         if let Some(horizon) = &mut horizon {
             let merge = CopyMerge::plan(session, context, row, load, *horizon).await?;
             (condition, *horizon) = merge.make_room(session, context, row, load).await?;
@@ -182,19 +193,96 @@ pub(super) async fn complete(
                 }
                 delete_rows(session, &load.plan, replaced).await?;
             }
-            // A table that lacks its extension's rows gets the publisher's.
-            if load.plan.membership.is_some() && has_rows(session, &load.plan, "true").await? {
-                condition = Some(replaced.to_owned());
-            }
+            condition = select_loaded(session, row, &load.plan).await?;
         }
         write_staged(session, context, row, load, condition.as_deref()).await?;
         if let Some(saved) = saved {
             saved.restore(session).await?;
         }
+        if horizon.is_none() {
+            settle_cause(session, row, load, 0).await?;
+        }
     }
     steps::finish_load(session, row).await?;
     commit(session).await?;
     Ok(LoadOutcome::Completed(horizon))
+}
+
+/// Replaces only the publisher's rows, or loads nothing. The table must be locked.
+async fn complete_automatic(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    load: &TableLoad,
+) -> Result<LoadOutcome, Failure> {
+    session.batch_execute("SAVEPOINT old_rows").await?;
+    let why = match kept_rows::make_room(session, context, row, load).await {
+        Ok(RowVerdict::Load(kept)) => {
+            let condition = select_loaded(session, row, &load.plan).await?;
+            match write_staged(session, context, row, load, condition.as_deref()).await {
+                Ok(()) => {
+                    settle_cause(session, row, load, kept.count).await?;
+                    kept_rows::report(session, context, row, kept).await?;
+                    steps::finish_load(session, row).await?;
+                    commit(session).await?;
+                    return Ok(LoadOutcome::Completed(None));
+                }
+                Err(Failure::Definite(stop)) if kept.count > 0 => format!(
+                    "the copy does not fit beside the rows that only the subscriber has ({})",
+                    stop.message
+                ),
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(RowVerdict::Withhold) => {
+            "it may have rows of its own, which cannot be told from the publisher's".to_owned()
+        }
+        Err(Failure::Definite(stop)) => {
+            format!(
+                "its rows could not be compared with the copy ({})",
+                stop.message
+            )
+        }
+        Err(failure) => return Err(failure),
+    };
+    session.batch_execute("ROLLBACK TO old_rows").await?;
+    // This fails if a migration has superseded the copy, which can also be why it does not fit.
+    steps::count_chunk(session, row, 0, 0).await?;
+    let cause = CopyCause::read(session, row.id).await?;
+    if cause.unknown_columns.is_empty() && cause.cast_columns.is_empty() {
+        return withhold(session, context, row, &why).await;
+    }
+    // The changes must stay parked, because their new values could select the wrong rows.
+    let reason = format!("it needs a copy after a migration, but {why}");
+    let mark = Mark::with_cause(row.name.clone(), MarkCause::Withheld, reason)
+        .about(kept_rows::MIGRATED_COLUMNS)
+        .seen_at(load.offered.lsn);
+    out_of_sync::insert(session, &context.stream.name, &mark).await?;
+    commit(session).await?;
+    Err(Failure::Definite(
+        Stop::new(StopKind::SubscriberShape, why).hint(mark.hint()),
+    ))
+}
+
+/// The condition for the staged rows. A table that lacks its extension's rows gets the publisher's.
+async fn select_loaded(
+    session: &Session,
+    row: &SyncRow,
+    plan: &LoadPlan,
+) -> Result<Option<String>, Failure> {
+    let is_filtered = plan.membership.is_some() && has_rows(session, plan, "true").await?;
+    Ok(is_filtered.then(|| plan.select_replaced(row.reason).to_owned()))
+}
+
+/// If the copy starts again, only what has happened since this snapshot may count.
+async fn settle_cause(
+    session: &Session,
+    row: &SyncRow,
+    load: &TableLoad,
+    kept_rows: i64,
+) -> Result<(), Failure> {
+    cause::record_load(session, row.id, kept_rows).await?;
+    parked::delete_below(session, row.id, load.offered.lsn).await
 }
 
 /// Moves the staged rows that meet `condition` to the table.
@@ -319,21 +407,30 @@ async fn withhold(
     session: &Session,
     context: &LoaderContext,
     row: &SyncRow,
-    writer: &OtherWriter,
+    why: &impl Display,
 ) -> Result<LoadOutcome, Failure> {
-    mark_withheld(session, &context.stream.name, &row.name, writer).await?;
+    mark_withheld(session, &context.stream.name, &row.name, why).await?;
     steps::withhold(session, row).await?;
+    let cause = CopyCause::read(session, row.id).await?;
     commit(session).await?;
-    Ok(LoadOutcome::Withheld)
+    Ok(LoadOutcome::Withheld(cause.outdated_lsn))
 }
 
-async fn has_rows(session: &Session, plan: &LoadPlan, condition: &str) -> Result<bool, Failure> {
+pub(super) async fn has_rows(
+    session: &Session,
+    plan: &LoadPlan,
+    condition: &str,
+) -> Result<bool, Failure> {
     let select = format!("SELECT FROM {} WHERE {condition} LIMIT 1", plan.own_rows);
     Ok(!session.query_typed(&select, &[]).await?.is_empty())
 }
 
 /// TRUNCATE would fail on a referenced table, and would show older snapshots an empty table.
-async fn delete_rows(session: &Session, plan: &LoadPlan, condition: &str) -> Result<(), Failure> {
+pub(super) async fn delete_rows(
+    session: &Session,
+    plan: &LoadPlan,
+    condition: &str,
+) -> Result<(), Failure> {
     let delete = format!("DELETE FROM {} WHERE {condition}", plan.own_rows);
     session.batch_execute(&delete).await.map_err(redact)
 }

@@ -171,15 +171,23 @@ async fn map(
     let ReplayContext {
         loader, session, ..
     } = context;
-    let avro = parked::read_definition(session, table_id, definition).await?;
-    let avro = avro.ok_or_else(damaged)?;
-    let table = Table::from_avro(&avro).map_err(|_| damaged())?;
+    let table = read_table(session, table_id, definition).await?;
     let mapped = plan::map(session, loader, Arc::new(table)).await?;
     set_handling(session, &loader.config, &loader.options, &mapped).await?;
     Ok(mapped)
 }
 
-fn damaged() -> Failure {
+/// The published table as it was for the changes with this definition.
+pub(super) async fn read_table(
+    session: &Session,
+    table_id: i32,
+    definition: i64,
+) -> Result<Table, Failure> {
+    let avro = parked::read_definition(session, table_id, definition).await?;
+    Table::from_avro(&avro.ok_or_else(damaged)?).map_err(|_| damaged())
+}
+
+pub(super) fn damaged() -> Failure {
     Failure::definite(
         StopKind::Undecodable,
         "a parked change is damaged".to_owned(),

@@ -34,7 +34,7 @@ use super::sessions::redact;
 use crate::table_sync::Reason;
 
 /// The largest CopyData message. The client copies each one into its send buffer.
-const COPY_DATA_BYTES: usize = 1 << 20;
+pub(super) const COPY_DATA_BYTES: usize = 1 << 20;
 
 /// The columns of a table that take a value of their own type unchanged.
 const PLAIN_COLUMNS: &str = "

@@ -38,8 +38,8 @@ const MEMORY_BYTES: usize = 16 << 20;
 const GROUP_TRANSACTIONS_MAX: usize = 2_048;
 
 /// The statistics of `walbraid.parked` are usually those of an empty table.
-const USE_INDEXES: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off";
-const USE_ANY_PLAN: &str = "RESET enable_seqscan; RESET enable_bitmapscan";
+pub(super) const USE_INDEXES: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off";
+pub(super) const USE_ANY_PLAN: &str = "RESET enable_seqscan; RESET enable_bitmapscan";
 
 /// The part of the parked changes that one call applies.
 #[derive(Clone, Copy)]

@@ -93,8 +93,7 @@ pub(super) async fn restart(
     if !errors::restart(sql, row, request, error.as_deref()).await? {
         return Ok(());
     }
-    // The next snapshot will hold these changes. They would pile up while the copy keeps failing.
-    parked::delete_all(sql, row.id).await
+    parked::outdate_all(sql, row.id).await
 }
 
 /// Stores an error that blocks every copy.

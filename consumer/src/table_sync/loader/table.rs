@@ -193,9 +193,10 @@ impl SyncTable {
                 self.row.state = State::CatchingUp;
                 self.row.horizon = horizon;
             }
-            LoadOutcome::Withheld => {
+            LoadOutcome::Withheld(lsn) => {
                 self.row.state = State::CatchingUp;
-                (self.row.snapshot_lsn, self.load) = (Some(Lsn(0)), None);
+                self.row.snapshot_lsn = Some(lsn);
+                self.load = None;
             }
             LoadOutcome::IndexesBuilt => self.row.has_ddl = false,
             LoadOutcome::SequencesRaised => self.needs_sequences = false,

@@ -148,18 +148,33 @@ pub async fn has_rows_outside(
     table: &TableName,
     condition: &str,
 ) -> Result<bool, Failure> {
-    let name = quote::qualified(&table.schema, &table.name);
-    let find = "SELECT CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END FROM pg_class
-                WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
-    let Some(row) = sql.query_typed(find, &[(&name, Type::TEXT)]).await?.pop() else {
+    let Some(relation) = name_own_rows(sql, table).await? else {
         return Ok(false);
     };
     let block = format!(
         "DECLARE has_rows boolean;
          BEGIN {} PERFORM set_config('walbraid.has_rows', has_rows::text, false); END",
-        test_rows_outside(&format!("{} {name}", row.try_get::<_, &str>(0)?), condition)
+        test_rows_outside(&relation, condition)
     );
     (sql.batch_execute(&format!("DO {}", quote::literal(&block)))).await?;
     let result = "SELECT current_setting('walbraid.has_rows')::boolean";
     Ok(sql.query_typed_one(result, &[]).await?.try_get(0)?)
+}
+
+/// The number of rows of the table and its partitions; 0 if it does not exist.
+pub(crate) async fn count_rows(sql: &Sql, table: &TableName) -> Result<i64, Failure> {
+    let Some(relation) = name_own_rows(sql, table).await? else {
+        return Ok(0);
+    };
+    let select = format!("SELECT count(*) FROM {relation}");
+    Ok(sql.query_typed_one(&select, &[]).await?.try_get("count")?)
+}
+
+/// The table as a FROM item without its inheritance children, if it exists.
+pub async fn name_own_rows(sql: &Sql, table: &TableName) -> Result<Option<String>, Failure> {
+    let name = quote::qualified(&table.schema, &table.name);
+    let find = "SELECT CASE relkind WHEN 'p' THEN $1 ELSE 'ONLY ' || $1 END AS item FROM pg_class
+                WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
+    let row = sql.query_typed_opt(find, &[(&name, Type::TEXT)]).await?;
+    Ok(row.map(|row| row.try_get("item")).transpose()?)
 }

@@ -19,6 +19,9 @@ use crate::store::marks::{self, ClearCondition, Mark};
 /// How many formerly published tables are remembered.
 const RETIRED_MAX: usize = 10_000;
 
+/// How many former members keep their extent, unless more have left at once.
+const FORMER_EXTENTS_MAX: usize = 500;
+
 /// Records the tables that a new stream starts with, under the subscriber's names.
 pub async fn set_baseline(
     client: &Client,
@@ -206,6 +209,7 @@ impl Baseline {
 
     /// Remembers the members of `previous` and the displaced tables that are no members now.
     fn retire_tables(&mut self, previous: &Inventory) {
+        self.keep_extents(previous);
         let displaced = self.inventory.displaced.iter().map(|(oid, _)| *oid);
         let former = previous.members.iter().map(|one| one.oid).chain(displaced);
         let gone = Vec::from_iter(former.filter(|oid| self.inventory.find_member(*oid).is_none()));
@@ -221,6 +225,27 @@ impl Baseline {
         }
         self.retired
             .drain(..self.retired.len().saturating_sub(RETIRED_MAX));
+    }
+
+    /// A member's DROP, or the copy that follows it, can come after the inventory that lacks it.
+    fn keep_extents(&mut self, previous: &Inventory) {
+        let mut extents = Vec::new();
+        for was in &previous.members {
+            let now = self.inventory.find_member(was.oid);
+            let has_left = now.is_none_or(|now| now.target_oid() != was.target_oid());
+            if has_left && (was.bounds.is_some() || was.omitted.is_archive()) {
+                extents.push(self.describe_extent(was));
+            }
+        }
+        if extents.is_empty() {
+            return;
+        }
+        let names: HashSet<&TableName> = extents.iter().map(|one| &one.table).collect();
+        self.former_extents
+            .retain(|one| !names.contains(&one.table));
+        let excess = self.former_extents.len().saturating_sub(FORMER_EXTENTS_MAX);
+        self.former_extents.drain(..excess);
+        self.former_extents.extend(extents);
     }
 
     /// Updates which local relation holds each member's rows, and returns whether any changed.

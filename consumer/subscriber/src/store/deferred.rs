@@ -83,7 +83,7 @@ pub struct DeferredFacts {
     pub index_target: Option<NamePair>,
     /// The part of CREATE INDEX that follows the table.
     pub index_definition: Option<String>,
-    /// Whether the index is unique.
+    /// Whether the index is unique. Any statement that adds a unique index has it too.
     pub is_unique: bool,
     /// The quoted index to which a follow-up attaches it.
     pub parent_index: Option<String>,
@@ -228,6 +228,30 @@ pub async fn insert_all(
         &[&stream, &schemas, &names, &statements, &documents],
     )
     .await?;
+    Ok(())
+}
+
+/// Stores a statement that validates the constraint with this OID once all tables are ready.
+pub async fn insert_validation(
+    sql: &Sql,
+    stream: &str,
+    key: u32,
+    statement: &str,
+) -> Result<(), Failure> {
+    let insert = "INSERT INTO walbraid.deferred_ddl_writer
+                      (stream, statement, key_oid, key_relation, key_name)
+                  SELECT $1, $2, oid, conrelid, conname FROM pg_constraint WHERE oid = $3";
+    sql.execute(insert, &[&stream, &statement, &key]).await?;
+    Ok(())
+}
+
+/// Deletes the validations of dropped constraints, before another one can take their name.
+pub async fn delete_stale_validations(session: &Session, stream: &str) -> Result<(), Failure> {
+    let delete = "DELETE FROM walbraid.deferred_ddl_writer
+                  WHERE stream = $1 AND key_oid IS NOT NULL AND NOT EXISTS (
+                      SELECT FROM pg_constraint
+                      WHERE conrelid = key_relation AND (oid = key_oid OR conname = key_name))";
+    session.query(delete, &[&stream]).await?;
     Ok(())
 }
 

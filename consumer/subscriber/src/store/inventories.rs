@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::{ColumnHistory, Inventory, InventoryScope, Member, TableName};
+use walbraid_schemas::inventory::{
+    ColumnHistory, Inventory, InventoryScope, Member, OmittedRemovals, TableName,
+};
 
 use crate::store::schema;
 
@@ -46,9 +48,23 @@ pub(crate) struct Baseline {
     /// The members that the consumer skips.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) excluded: BTreeSet<u32>,
+    /// The former members that had bounds or omitted removals, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) former_extents: Vec<MemberExtent>,
     /// `None` if the next save must write everything.
     #[serde(skip)]
     pub(crate) stored: Option<StoredBaseline>,
+}
+
+/// The facts that decide which of the subscriber's rows go when the publisher removes a member.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) struct MemberExtent {
+    pub(crate) table: TableName,
+    pub(crate) target: TableName,
+    /// The subscriber's relation that holds its rows.
+    pub(crate) relation: Option<u32>,
+    pub(crate) omitted: OmittedRemovals,
+    pub(crate) bounds: Option<String>,
 }
 
 /// The state of the row, as the last load or save left it.
@@ -68,7 +84,7 @@ struct BaselineChanges {
     /// The time of the inventory that they apply to.
     base: (u32, u64, i64),
     scope: InventoryScope,
-    /// Reduced to `scope`, except for its `columns`.
+    /// Reduced to `scope`, except for its `columns` and `former_extents`.
     part: Baseline,
 }
 
@@ -209,6 +225,7 @@ impl Baseline {
             copies: tables().filter_map(copy).collect(),
             retired: retired.filter(|oid| scope.tables.contains(oid)).collect(),
             columns: self.columns.clone(),
+            former_extents: self.former_extents.clone(),
             excluded: tables().filter(|oid| self.excluded.contains(oid)).collect(),
             stored: None,
         }
@@ -222,8 +239,19 @@ impl Baseline {
         self.retired.retain(|oid| !scope.tables.contains(oid));
         self.retired.extend(part.retired);
         self.columns = part.columns;
+        self.former_extents = part.former_extents;
         self.excluded.retain(|oid| !scope.tables.contains(oid));
         self.excluded.extend(part.excluded);
+    }
+
+    pub(crate) fn describe_extent(&self, member: &Member) -> MemberExtent {
+        MemberExtent {
+            table: member.table.clone(),
+            target: member.target().clone(),
+            relation: self.copies.get(&member.oid).copied(),
+            omitted: member.omitted,
+            bounds: member.bounds.clone(),
+        }
     }
 
     fn list_row_filters(&self) -> RowFilters {

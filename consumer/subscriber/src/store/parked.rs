@@ -81,10 +81,17 @@ pub async fn delete_below(session: &Session, table_id: i32, end: Lsn) -> Result<
     Ok(())
 }
 
-/// Deletes all changes of a table.
-pub async fn delete_all(sql: &Sql, table_id: i32) -> Result<(), Failure> {
-    let delete = "DELETE FROM walbraid.parked_writer WHERE table_id = $1";
-    sql.execute(delete, &[&table_id]).await?;
+/// Gives up a table's changes, because the next snapshot will hold them. They are deleted, unless
+/// an automatic copy needs them to learn which rows the publisher has removed.
+pub async fn outdate_all(sql: &Sql, table_id: i32) -> Result<(), Failure> {
+    let outdate = "
+        WITH automatic AS (
+            UPDATE walbraid.table_sync_writer SET outdated_lsn = coalesce((
+                SELECT commit_lsn + 1 FROM walbraid.parked_writer WHERE table_id = $1
+                ORDER BY commit_lsn DESC LIMIT 1), '0/0')
+            WHERE id = $1 AND reason = 'out_of_sync' RETURNING id)
+        DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND NOT EXISTS (TABLE automatic)";
+    sql.execute(outdate, &[&table_id]).await?;
     Ok(())
 }
 

@@ -17,7 +17,7 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::quote;
 
 /// The version that this process installs and understands.
-pub const VERSION: i32 = 7;
+pub const VERSION: i32 = 8;
 
 /// The oldest version that commands can read, without any [`SchemaFeature`].
 const OLDEST_USABLE: i32 = 3;
@@ -115,6 +115,13 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_7/write_watches.sql"),
         include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_7/finish.sql"),
+    ),
+    concat!(
+        include_str!("schema/version_6/start.sql"),
+        include_str!("schema/version_8/copy_causes.sql"),
+        include_str!("schema/version_8/postponed_keys.sql"),
+        include_str!("schema/version_8/schema_starts.sql"),
+        include_str!("schema/version_8/finish.sql"),
     ),
 ];
 

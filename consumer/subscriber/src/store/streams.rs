@@ -297,6 +297,25 @@ pub async fn mark_copy(client: &Client, name: &str, start: Lsn) -> Result<(), Fa
     Ok(())
 }
 
+/// Records that `setup` has created the schema which the publisher had at `lsn`.
+#[doc(hidden)]
+pub async fn set_schema_lsn(client: &Client, name: &str, lsn: Lsn) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.streams SET schema_lsn = $2 WHERE stream = $1";
+    client
+        .execute(update, &[&name, &PgLsn::from(lsn.0)])
+        .await?;
+    Ok(())
+}
+
+/// The position that [`set_schema_lsn`] has recorded.
+#[doc(hidden)]
+pub async fn read_schema_lsn(client: &Client, name: &str) -> Result<Option<Lsn>, Failure> {
+    let select = "SELECT schema_lsn FROM walbraid.streams WHERE stream = $1";
+    let row = client.query_one(select, &[&name]).await?;
+    let lsn: Option<PgLsn> = row.try_get("schema_lsn")?;
+    Ok(lsn.map(|lsn| Lsn(lsn.into())))
+}
+
 /// Keeps that the topic is ours to remove; said before it is made.
 pub async fn claim_topic(client: &Client, name: &str) -> Result<(), Failure> {
     let sql = "UPDATE walbraid.streams SET topic_made = true WHERE stream = $1";

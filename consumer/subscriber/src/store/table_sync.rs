@@ -3,13 +3,14 @@
 //! A table without a row is ready. A new request gives the row a new `request`, so a statement that
 //! names the old one changes nothing. None of the functions opens a transaction.
 
+pub mod cause;
 pub mod errors;
 pub mod filled;
 pub mod horizon;
 mod progress;
 pub mod steps;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::SystemTime;
 
 use tokio_postgres::Row;
@@ -34,7 +35,7 @@ pub enum Reason {
     Initial,
     /// A user's request. The rows are staged and then replaced in one transaction.
     Resync,
-    /// Like [`Reason::Resync`], requested by the consumer for a marked table.
+    /// Like [`Reason::Resync`], but it keeps the rows that the publisher has not removed.
     OutOfSync,
 }
 
@@ -226,15 +227,21 @@ pub async fn read_unready_ids(sql: &Sql, stream: &str) -> Result<HashMap<TableNa
     Ok(ids)
 }
 
-/// The tables that are not ready.
-pub async fn list_unready(session: &Session, stream: &str) -> Result<BTreeSet<TableName>, Failure> {
-    let select = "SELECT table_schema, table_name FROM walbraid.table_sync_writer
-                  WHERE stream = $1 AND state <> 'ready'";
-    let rows = session.query(select, &[&stream]).await?;
-    rows.iter().map(|row| table_name(session, row)).collect()
+/// The tables that are not ready, each with its row id if the copy is automatic.
+pub async fn list_unready(
+    session: &Session,
+    stream: &str,
+) -> Result<BTreeMap<TableName, Option<i32>>, Failure> {
+    let select = "SELECT table_schema, table_name, CASE reason WHEN 'out_of_sync' THEN id END AS id
+                  FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'";
+    let mut tables = BTreeMap::new();
+    for row in session.query(select, &[&stream]).await? {
+        tables.insert(table_name(session, &row)?, row.try_get("id")?);
+    }
+    Ok(tables)
 }
 
-/// Like [`list_unready`], for a role that may only read.
+/// The tables that are not ready, for a role that may only read.
 pub async fn read_unready(sql: &Sql, stream: &str) -> Result<BTreeSet<TableName>, Failure> {
     let select = "SELECT table_schema, table_name FROM walbraid.table_sync
                   WHERE stream = $1 AND state <> 'ready'";

@@ -17,6 +17,10 @@ const AUDIT_TIME_MAX: Duration = Duration::from_secs(240);
 /// How long audits may fail before that is logged as a warning.
 const FAILING_TIME_MAX: Duration = Duration::from_secs(300);
 
+/// An audit skips an object that a migration has locked.
+const COMPLETION_ATTEMPTS_MAX: u32 = 20;
+const COMPLETION_PAUSE: Duration = Duration::from_millis(50);
+
 /// The audit gives way to a migration that holds a row of the shadow.
 const SETTINGS: &str =
     "SET default_transaction_isolation = 'repeatable read'; SET lock_timeout = 50";
@@ -61,6 +65,17 @@ pub(crate) async fn audit_repeatedly(settings: Publisher, interval: Duration) {
                 }
             }
         }
+    }
+}
+
+/// Audits the whole catalog now. A new capture's shadow lacks the commands that ran beside its
+/// installation. What this has to leave out, a producer's audit reports later.
+pub async fn complete_shadow(settings: &Publisher) {
+    for _ in 0..COMPLETION_ATTEMPTS_MAX {
+        if let Ok(Some(_)) = audit_catalog(settings, None).await {
+            return;
+        }
+        tokio::time::sleep(COMPLETION_PAUSE).await;
     }
 }
 

@@ -52,6 +52,8 @@ pub(super) struct CatalogTable {
     pub(super) is_original_partition: bool,
     pub(super) last_column: i16,
     pub(super) added_key: u32,
+    /// The condition for its rows among those of its parent.
+    pub(super) bounds: Option<String>,
     pub(super) created: CommandStamp,
     pub(super) altered: CommandStamp,
     pub(super) attached: CommandStamp,
@@ -110,6 +112,7 @@ select oid, pubname, to_jsonb(p)::text, xmin::text::oid, puballtables, pubviaroo
   from pg_publication p where pubname = any ($1) order by oid";
 
 const COLUMNS: &str = include_str!("columns.sql");
+const BOUNDS: &str = include_str!("bounds.sql");
 
 /// An enum's array type is created with its first labels, and their dependency never changes.
 const LABELS: &str = "
@@ -311,7 +314,8 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
                     select k.oid from pg_constraint k
                      where k.conrelid = c.oid and k.contype = 'p' and (not k.xmin = a.xmin
                         or c.relreplident = 'f' and k.xmin = c.xmin
-                            and k.cmin::text::int8 > c.cmin::text::int8)), 0) as added_key
+                            and k.cmin::text::int8 > c.cmin::text::int8)), 0) as added_key,
+                case when c.relispartition then ({BOUNDS}) end as bounds
            from pg_class c
            join pg_namespace n on n.oid = c.relnamespace
            join pg_attribute a on a.attrelid = c.oid and a.attnum = -1
@@ -337,6 +341,7 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
             is_original_partition: row.try_get(9)?,
             last_column: row.try_get("relnatts")?,
             added_key: row.try_get("added_key")?,
+            bounds: row.try_get("bounds")?,
             created: CommandStamp::read(row, "created")?,
             altered: CommandStamp::read(row, "altered")?,
             attached: CommandStamp::read(row, "attached")?,

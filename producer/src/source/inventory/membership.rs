@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::iter::successors;
 
 use walbraid_schemas::fingerprint;
-use walbraid_schemas::inventory::{Member, MemberColumn};
+use walbraid_schemas::inventory::{Member, MemberColumn, OmittedRemovals};
 
 use super::catalog::{
     CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp, PublicationListing,
@@ -12,6 +12,8 @@ use super::catalog::{
 
 /// INSERT, UPDATE and DELETE: all that counts of a publication that names a table below the target.
 const ROW_OPERATIONS: i32 = 7;
+const DELETE_OPERATION: i32 = 4;
+const TRUNCATE_OPERATION: i32 = 8;
 
 /// One reason why a publication covers a table.
 struct MembershipPath<'a> {
@@ -46,6 +48,8 @@ pub(super) fn of(
     member.file = table.file;
     member.definition = definition(&routes, target, lineage[target]);
     member.row_filter = join_filters(&routes, target, lineage[target]);
+    member.omitted = find_omitted(join_operations(&routes, target));
+    member.bounds = join_bounds(&lineage[..target]);
     member.columns = published_columns(&routes, target, table);
     let step =
         |pair: &[&CatalogTable]| format!("{} {:?}", pair[0].attached.xid, pair[1].name.to_string());
@@ -149,11 +153,7 @@ fn routes<'a>(
 
 /// Operations and row filters are combined with OR, so one route without a filter disables all.
 fn definition(routes: &[MembershipPath<'_>], level: usize, target: &CatalogTable) -> i64 {
-    let effective = |route: &MembershipPath<'_>| match route.target == level {
-        true => route.publication.operations,
-        false => route.publication.operations & ROW_OPERATIONS,
-    };
-    let operations = routes.iter().map(effective).fold(0, |all, one| all | one);
+    let operations = join_operations(routes, level);
     let listings = list_listings(routes, level, target);
     let filters: Option<BTreeSet<&str>> =
         listings.clone().map(|one| one?.filter.as_deref()).collect();
@@ -161,6 +161,34 @@ fn definition(routes: &[MembershipPath<'_>], level: usize, target: &CatalogTable
     let [filters, columns] =
         [filters, columns].map(|set| String::from_iter(set.unwrap_or_default()));
     fingerprint::of(&format!("{operations} {filters} {columns}"))
+}
+
+fn join_operations(routes: &[MembershipPath<'_>], level: usize) -> i32 {
+    let effective = |route: &MembershipPath<'_>| {
+        if route.target == level {
+            route.publication.operations
+        } else {
+            route.publication.operations & ROW_OPERATIONS
+        }
+    };
+    routes.iter().map(effective).fold(0, |all, one| all | one)
+}
+
+fn find_omitted(operations: i32) -> OmittedRemovals {
+    if operations & DELETE_OPERATION == 0 {
+        OmittedRemovals::Deletes
+    } else if operations & TRUNCATE_OPERATION == 0 {
+        OmittedRemovals::Truncates
+    } else {
+        OmittedRemovals::None
+    }
+}
+
+/// The condition for the rows that lie in all of these nested partitions.
+fn join_bounds(partitions: &[&CatalogTable]) -> Option<String> {
+    let levels = partitions.iter().map(|one| one.bounds.as_deref());
+    let levels: Vec<&str> = levels.collect::<Option<_>>()?;
+    (!levels.is_empty()).then(|| levels.join(" AND "))
 }
 
 /// The SQL of the target's row filters, if every route has one.

@@ -128,11 +128,19 @@ mod long {
             let script = format!(
                 "CREATE TABLE {name}_1 PARTITION OF {name} FOR VALUES FROM (0) TO (10)
                  CREATE TABLE {name}_2 PARTITION OF {name} FOR VALUES FROM (10) TO (20)
-                 INSERT INTO {name} VALUES (1), (11); ALTER TABLE {name} ADD a int DEFAULT 3
-                 DROP TABLE {name}_1"
+                 INSERT INTO {name} VALUES (1), (11); ALTER TABLE {name} ADD a int DEFAULT 3"
             );
             migrate(&publisher, &script).await;
         }
+        // Only its bounds tell a partition's rows from local ones.
+        let is_listed = "SELECT position('flat_1' IN baseline) > 0 FROM walbraid.inventories";
+        until(
+            "the partitions are in the inventory",
+            PATIENCE,
+            async || subscriber.holds(is_listed).await.then_some(()),
+        )
+        .await;
+        publisher.run("DROP TABLE same_1, flat_1").await;
         pipeline.catch_up().await;
         for name in ["same", "flat"] {
             let select = format!("SELECT string_agg(t::text, ' ') FROM {name} t");

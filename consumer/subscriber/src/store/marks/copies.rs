@@ -6,8 +6,9 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
+use super::Mark;
 use crate::database::catalog::Session;
-use crate::database::encoding::{escaped, legible};
+use crate::database::encoding::{escaped, legible, unescaped};
 
 const KEEP_MARKS: &str = "
 WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
@@ -61,6 +62,30 @@ pub async fn withhold_all(
     let why = legible(encoding, why);
     sql.execute(keep, &[&stream, &schema, &name, &why]).await?;
     Ok(())
+}
+
+/// Lets the table's copy repair the marks from before its snapshot, and returns all that it
+/// repairs. They have only a cause and a subject.
+pub async fn claim_for_copy(
+    sql: &Sql,
+    stream: &str,
+    table: &TableName,
+    snapshot: Lsn,
+) -> Result<Vec<Mark>, Failure> {
+    let claim = "UPDATE walbraid.out_of_sync_writer SET repairing = true
+                 WHERE (stream, table_schema, table_name) = ($1, $2, $3)
+                     AND (repairing OR seen_lsn < $4)
+                 RETURNING cause, subject";
+    let encoding = sql.server_encoding();
+    let schema = escaped(encoding, &table.schema);
+    let name = escaped(encoding, &table.name);
+    let lsn = PgLsn::from(snapshot.0);
+    let mut marks = Vec::new();
+    for row in sql.query(claim, &[&stream, &schema, &name, &lsn]).await? {
+        let subject = unescaped(encoding, row.try_get("subject")?);
+        marks.push(Mark::new(table.clone(), row.try_get("cause")?, "").about(subject));
+    }
+    Ok(marks)
 }
 
 /// Keeps the marks that the copy of a table would have repaired, and deletes the copy's chunks.

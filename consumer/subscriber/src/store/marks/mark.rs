@@ -25,6 +25,16 @@ const MIXED_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy a published
 const CLONE_HINT: &str = "Run `walbraid verify`, which clears the mark of each table that it finds \
     equal. If a table differs, run `walbraid verify --repair`.";
 
+/// The hint for a table that has rows which the publisher lacks.
+const WITHHELD_HINT: &str = "`walbraid verify --table SCHEMA.TABLE` lists the subscriber's extra \
+    rows. Correct or delete the outdated ones, repeat it with --repair --ignore-extra, and run \
+    `walbraid mark-synced SCHEMA.TABLE`. To DELETE them all, run `walbraid resync SCHEMA.TABLE`.";
+
+/// The hint for such a table whose copy is retried, while its changes stay parked.
+const UNMATCHED_HINT: &str = "On the subscriber, convert the table's values as the migration did, \
+    and give a new unique column values that the publisher never uses. The copy is retried by \
+    itself. To DELETE the subscriber's own rows instead, run `walbraid resync SCHEMA.TABLE`.";
+
 /// A log has a line for each of a clone's marks up to this number.
 const CLONE_LINES_MAX: usize = 10;
 
@@ -123,6 +133,10 @@ impl Mark {
     pub fn hint(&self) -> &'static str {
         if self.kind() == MarkCause::UnprovenClone {
             CLONE_HINT
+        } else if self.kind() == MarkCause::Withheld && self.subject.is_empty() {
+            WITHHELD_HINT
+        } else if self.kind() == MarkCause::Withheld {
+            UNMATCHED_HINT
         } else if self.kind() != MarkCause::Removed || !self.subject.is_empty() {
             REPAIR_HINT
         } else if self.awaits_ddl() {
@@ -136,6 +150,10 @@ impl Mark {
     /// The advice that suits all `marks`; `None` if there are none.
     #[doc(hidden)]
     pub fn choose_hint<'a>(marks: impl IntoIterator<Item = &'a Self>) -> Option<&'static str> {
+        let marks = Vec::from_iter(marks);
+        if let Some(withheld) = marks.iter().find(|one| one.kind() == MarkCause::Withheld) {
+            return Some(withheld.hint());
+        }
         let hints = marks.into_iter().map(Self::hint);
         hints.reduce(|one, other| if one == other { one } else { MIXED_HINT })
     }

@@ -15,6 +15,7 @@ use walbraid_wire::Sql;
 use super::CopyRow;
 use crate::database::catalog::Session;
 use crate::database::encoding::escaped;
+use crate::store::parked;
 
 const BEGUN: &str = "
 WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
@@ -33,28 +34,34 @@ UPDATE walbraid.table_sync_writer
 SET state = 'catching_up', rows_total = rows, partial = reason = 'initial', error = NULL
 WHERE id = $1 AND request = $2 RETURNING id";
 
-/// No snapshot holds any of the parked changes, so all of them are applied.
+/// No snapshot holds any of the parked changes, so all that fit the table are applied.
 const WITHHELD: &str = "
 WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
 UPDATE walbraid.table_sync_writer
-SET state = 'catching_up', snapshot_lsn = '0/0', rows = 0, bytes = 0, rows_total = 0, error = NULL
+SET state = 'catching_up', snapshot_lsn = outdated_lsn, rows = 0, bytes = 0, rows_total = 0,
+    error = NULL, only_values = false, published_rows = NULL
 WHERE id = $1 AND request = $2 RETURNING id";
 
 /// A copy repairs the marks from before its request or snapshot. A table was also published at its
-/// snapshot, however late that was reported, unless it has left the publication since.
+/// snapshot, however late that was reported, unless it has left the publication since. A copy that
+/// has kept rows repairs only the marks that it knew, because a later one can explain those rows.
 ///
 /// IS TRUE keeps the requests in a hashed subplan. `= ANY` would search the array for every row.
 const READY: &str = "
 WITH ready AS (
     UPDATE walbraid.table_sync_writer
     SET state = 'ready', parked = false, partial = false, finished_at = clock_timestamp(),
-        error = NULL, failures = 0
+        error = NULL, failures = 0, only_values = false, unknown_columns = '{}',
+        cast_columns = '{}', removed_partitions = '{}', published_rows = NULL, kept_rows = NULL,
+        outdated_lsn = '0/0'
     WHERE (request IN (SELECT unnest($1::uuid[]))) IS TRUE RETURNING *),
 definitions AS (
     DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (SELECT id FROM ready)),
 marks AS (
     DELETE FROM walbraid.out_of_sync_writer m USING ready r
     WHERE (m.stream, m.table_schema, m.table_name) = (r.stream, r.table_schema, r.table_name)
+      AND (m.repairing OR m.withheld IS NULL AND NOT EXISTS (
+          SELECT FROM walbraid.table_sync_writer WHERE id = r.id AND kept_rows > 0))
       AND (m.repairing OR m.seen_lsn < r.snapshot_lsn
            OR m.cause = 'added' AND m.subject = '' AND NOT EXISTS (
               SELECT FROM walbraid.out_of_sync_writer o
@@ -71,14 +78,11 @@ chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = (SELECT id F
 SELECT n.nspname, c.relname
 FROM gone JOIN pg_class c ON c.oid = gone.relation JOIN pg_namespace n ON n.oid = c.relnamespace";
 
-/// The next snapshot will hold the parked changes.
 const RESTART: &str = "
-WITH restarted AS (
-    UPDATE walbraid.table_sync_writer
-    SET request = gen_random_uuid(), state = 'pending', copy = NULL, snapshot_lsn = NULL, rows = 0,
-        bytes = 0, error = NULL, failures = 0
-    WHERE (stream, table_schema, table_name) = ($1, $2, $3) AND state <> 'ready' RETURNING id)
-DELETE FROM walbraid.parked_writer WHERE table_id IN (TABLE restarted)";
+UPDATE walbraid.table_sync_writer
+SET request = gen_random_uuid(), state = 'pending', copy = NULL, snapshot_lsn = NULL, rows = 0,
+    bytes = 0, error = NULL, failures = 0
+WHERE (stream, table_schema, table_name) = ($1, $2, $3) AND state <> 'ready' RETURNING id";
 
 /// Begins to load `copy`, and deletes the chunks of an earlier one. With `is_direct`, the chunks go
 /// into the table instead of being staged.
@@ -160,13 +164,11 @@ pub async fn forget(session: &Session, row: &CopyRow) -> Result<Option<TableName
 }
 
 /// Starts the table's copy again under a new request, if one is in progress.
-pub async fn start_again(
-    session: &Session,
-    stream: &str,
-    table: &TableName,
-) -> Result<(), Failure> {
-    let encoding = session.server_encoding();
+pub async fn start_again(sql: &Sql, stream: &str, table: &TableName) -> Result<(), Failure> {
+    let encoding = sql.server_encoding();
     let [schema, name] = [&table.schema, &table.name].map(|one| escaped(encoding, one));
-    session.query(RESTART, &[&stream, &schema, &name]).await?;
+    if let Some(row) = sql.query_opt(RESTART, &[&stream, &schema, &name]).await? {
+        parked::outdate_all(sql, row.try_get("id")?).await?;
+    }
     Ok(())
 }
