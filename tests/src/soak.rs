@@ -23,3 +23,10 @@ pub fn versions<T: Copy>(usual: &[T], in_soak: &[T]) -> Vec<T> {
     let has_all = read_seconds().is_some() || std::env::var_os("WALBRAID_ALL_VERSIONS").is_some();
     [usual, if has_all { in_soak } else { &[] }].concat()
 }
+
+/// The seed in `WALBRAID_SEED`. Without it, one seed, or so many in the soak.
+pub fn seeds(in_soak: u64) -> std::ops::RangeInclusive<u64> {
+    let chosen = std::env::var("WALBRAID_SEED").ok();
+    let chosen = chosen.map(|text| text.parse().expect("WALBRAID_SEED is a number"));
+    chosen.map_or(1..=count(1, in_soak), |seed| seed..=seed)
+}

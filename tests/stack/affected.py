@@ -66,6 +66,7 @@ _COMMANDS = {
     + _faults("unreadable_batch"),
     "schema": _scenarios("schema_changes recovery/schema"),
     "setup": _scenarios("setup copy copy_commands create_schema commands ddl_commands fan_out "
+                        "setup_migrations "
                         "clone clone_inheritance")
     + ("cli/tests/agreement.rs",),
     "status": _scenarios("commands status_page split recovery/on_error capture/drift") + _INTERFACE,
@@ -127,10 +128,12 @@ TABLE: dict[str, tuple[str, ...]] = {
         "ddl": "ddl_commands capture.rs capture/cost capture/unseen keyless "
                "compatibility:capture.rs",
         "drift": "capture/drift pending",
+        "row_loss": "own_rows.rs own_rows/commands",
         "schema_diff": "schema_changes.rs schema_changes/long schema_changes/owners "
-                       "schema_changes/scope create_schema pending",
+                       "schema_changes/scope create_schema pending own_rows/commands",
         "schema_map": "schema_map/commands schema_map/comparison schema_map/installation "
                       "schema_map/refusals",
+        "version": "setup_migrations switch_commands",
         "writers": "shared_tables table_sync/other_writers",
     }),
     **_map_modules("catalog/src", {
@@ -173,12 +176,12 @@ TABLE: dict[str, tuple[str, ...]] = {
         "metrics": "status_page compatibility:interface.rs",
     }),
     **_map_modules("consumer/src", {
-        "ddl": "ddl.rs ddl/rows ddl/transactions ddl/index_builds",
+        "ddl": "ddl.rs ddl/rows ddl/transactions ddl/index_builds own_rows.rs recipes/archive",
         "intake": "consumer:apply consumer:large consumer:twophase delay exclusion",
         "lane": "consumer:apply consumer:fence consumer:trouble consumer:silence members.rs "
                 "fault:zombies",
         "pipeline": "consumer:member consumer:login members.rs pipeline recovery/on_error",
-        "table_sync": "table_sync first_copy ddl/copies",
+        "table_sync": "table_sync first_copy ddl/copies own_rows",
         "worker": "consumer:apply consumer:batches consumer:crew consumer:misfortune "
                   "consumer:patience parallel",
     }),

@@ -19,7 +19,6 @@ mod relations;
 mod reverse;
 mod roles;
 mod schema;
-mod schema_version;
 pub(crate) mod sequence_writer;
 mod sequences;
 pub(crate) mod stale;

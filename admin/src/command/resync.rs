@@ -15,6 +15,7 @@ use crate::command::schema::restore::{self, SchemaRestorer};
 use crate::config::Config;
 use crate::operator::options::ResyncArgs;
 use crate::operator::{Operator, confirm};
+use crate::schema::row_loss::RowLoss;
 use crate::schema::writers::{self, SharedTable};
 use crate::servers::copies::copy_targets::{self, count, list};
 use crate::servers::published::{explain_publisher_name, locate_tables};
@@ -91,6 +92,12 @@ pub async fn request_copies(
         count(tables.len()),
         list(&tables)
     ));
+    for warning in Box::pin(list_losses(config, &tables, restorer.as_ref())).await? {
+        if options.yes {
+            operator.report(&warning);
+        }
+        consequences.push(warning);
+    }
     consequences.extend(restorer.as_ref().map(|one| one.consequence().to_owned()));
     if options.all && config.export.is_some() {
         consequences.push(export::CONSEQUENCE.to_owned());
@@ -119,17 +126,7 @@ pub async fn request_copies(
         request(&subscriber, &stream.name, &tables, &shared).await?;
         tables
     };
-    operator.report(&format!(
-        "requested a copy of {}: {}",
-        count(tables.len()),
-        list(&tables)
-    ));
-    for (table, writer) in &shared {
-        operator.report(&format!(
-            "marked table {table} instead of copying it, because {writer}; see `walbraid help \
-             shared-tables`"
-        ));
-    }
+    report_requests(&tables, &shared, operator);
     if options.all {
         export::reset_if_lost(config, operator).await?;
     }
@@ -139,6 +136,20 @@ pub async fn request_copies(
         restore::report_differences(config, operator).await;
     }
     Ok(true)
+}
+
+/// The warnings about rows and values that the command removes.
+async fn list_losses(
+    config: &Config,
+    tables: &[TableName],
+    restorer: Option<&SchemaRestorer<'_>>,
+) -> Result<Vec<String>, Stop> {
+    let mut loss = RowLoss::open(config).await?;
+    if let Some(restorer) = restorer {
+        restorer.examine_plan(&mut loss).await?;
+    }
+    loss.examine_copies(tables).await?;
+    Ok(loss.into_warnings())
 }
 
 /// Takes the tables with another writer's rows out of `tables`. Fails if the user has named one.
@@ -158,6 +169,20 @@ async fn remove_shared(
     }
     tables.retain(|table| shared.iter().all(|(one, _)| one != table));
     Ok(shared)
+}
+
+fn report_requests(tables: &[TableName], shared: &[SharedTable], operator: &dyn Operator) {
+    operator.report(&format!(
+        "requested a copy of {}: {}",
+        count(tables.len()),
+        list(tables)
+    ));
+    for (table, writer) in shared {
+        operator.report(&format!(
+            "marked table {table} instead of copying it, because {writer}; see `walbraid help \
+             shared-tables`"
+        ));
+    }
 }
 
 /// Restarts the stream, and returns the tables that are copied.

@@ -19,6 +19,8 @@
 //! physical copy. A cutover's reverse stream stops after step 4, and `reversal` takes the other
 //! steps at a later position.
 //!
+//! With replicated DDL, `schema_start` creates the subscriber's tables between steps 4 and 5.
+//!
 //! If the topic of a ready stream is missing or empty, `relocation` continues the stream in it.
 //!
 //! The DDL capture (`ddl`) belongs to the publisher's database, and is installed before step 1.
@@ -40,8 +42,10 @@ mod export;
 mod founder;
 mod initial;
 mod join;
+mod migration;
 mod relocation;
 pub(crate) mod reversal;
+mod schema_start;
 mod source;
 mod tracking;
 
@@ -134,6 +138,7 @@ async fn set_up(
         copy: options.copy.as_deref(),
         schema_extent: options.create_schema,
         is_reversal: options.is_reversal,
+        accepts_locale: options.accept.is_some(),
         publisher,
         subscriber: &subscriber,
         identity,
@@ -224,6 +229,7 @@ struct SetupRun<'a> {
     schema_extent: Option<SchemaExtent>,
     /// Whether a cutover prepares the stream, and gives it its start later.
     is_reversal: bool,
+    accepts_locale: bool,
     publisher: &'a Session,
     subscriber: &'a Session,
     identity: SystemIdentity,
@@ -283,10 +289,10 @@ impl SetupRun<'_> {
         let stream = self.configured();
         let claim = Box::pin(self.claim_schemas(made.operator)).await?;
         let joinable = self.look_before(&stream).await?;
-        self.warn_of_locale(made.operator).await;
-        let mut plan = self.plan_schema().await?;
+        Box::pin(self.check_migration(made.operator)).await?;
+        let mut plan = self.plan_schema(made.operator).await?;
         if self.source().prepare_publisher(made).await? {
-            plan = self.plan_schema().await?;
+            plan = self.plan_schema(made.operator).await?;
         }
         match joinable {
             Some(joinable) => {
@@ -301,11 +307,19 @@ impl SetupRun<'_> {
         &self,
         stream: Stream,
         claim: &SchemaClaim,
-        plan: Option<&mut SchemaCreation>,
+        mut plan: Option<&mut SchemaCreation>,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         self.install(made).await?;
         let announcement = self.announce(stream, claim).await?;
+        if let Unfinished(stream) = &announcement
+            && let Some(plan) = plan.take_if(|_| self.can_start_at_schema())
+        {
+            made.option = self.schema_extent.map(SchemaExtent::name_option);
+            let outcome = Box::pin(self.start_at_schema(stream.clone(), plan, made)).await;
+            return outcome.map_err(|stop| made.left(stop, false));
+        }
+        let version = self.read_exposed_version().await?;
         self.create_schema(plan, made).await?;
         match announcement {
             Ready(stream) => self.look(&stream, made).await,
@@ -316,6 +330,7 @@ impl SetupRun<'_> {
             Unfinished(stream) => {
                 let outcome = self.make(stream, made).await;
                 outcome.map_err(|stop| made.left(stop, self.copy.is_some()))?;
+                self.warn_of_migration(version).await;
                 match self.copy {
                     // The publisher may have been written to since.
                     Some(_) => Ok(()),
@@ -353,10 +368,14 @@ impl SetupRun<'_> {
         }
     }
 
-    async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
+    async fn create_topics(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
         let claim = async { Ok(streams::claim_topic(self.subscriber, &stream.name).await?) };
         self.source().create_topic(claim, made).await?;
-        self.source().create_side_topics(made).await?;
+        self.source().create_side_topics(made).await
+    }
+
+    async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
+        self.create_topics(&stream, made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
         let inventory = out_of_sync::inventory(self.config).await?;
         let (start_lsn, interrupts) = self.slot(&stream.slot, made).await?;

@@ -30,6 +30,9 @@ pub struct SetupArgs {
     /// Only prints the SQL with which an administrator installs or updates the DDL capture
     #[arg(long, conflicts_with_all = ["copy", "create_schema"])]
     pub print_capture: bool,
+    /// Sets a migration up although the subscriber's database has another encoding or locale
+    #[arg(long, value_name = "OBSTACLE", value_parser = ["schema:locale"])]
+    pub(crate) accept: Option<String>,
     /// Set by a cutover, which gives the reverse stream or a moved export its start later.
     #[arg(skip)]
     pub(crate) is_reversal: bool,
@@ -42,6 +45,15 @@ pub(crate) enum SchemaExtent {
     Tables,
     /// Also views, functions, sequences, policies, comments, owners and grants
     All,
+}
+
+impl SchemaExtent {
+    pub(crate) fn name_option(self) -> &'static str {
+        match self {
+            Self::Tables => "--create-schema",
+            Self::All => "--create-schema=all",
+        }
+    }
 }
 
 /// Options of `resync`.

@@ -2,9 +2,11 @@
 //!
 //! The publisher's description is translated where it is read, so all names are the subscriber's.
 
+mod copies;
 mod executor;
 mod other_streams;
 mod owners;
+mod position;
 mod public_schema;
 mod reader;
 mod refused;
@@ -37,6 +39,7 @@ pub use self::executor::{CopyPolicy, StepExecutor};
 use self::other_streams::OtherStreamRoles;
 use self::owners::OwnerComparison;
 pub(crate) use self::owners::OwnerPolicy;
+pub(crate) use self::position::SchemaPosition;
 use self::public_schema::PublicSchemaRules;
 pub(crate) use self::refused::RefusedObjects;
 use self::sharing::{CommonObjects, SchemaHolder, SubscriberSharing};
@@ -63,11 +66,13 @@ const PARTIAL_TABLES: &str = "
 SELECT schemaname::text, tablename::text, is_filtered, ARRAY(
     SELECT attname::text FROM pg_attribute
     WHERE attrelid = relid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
-      AND NOT listed ? attname::text)
+      AND NOT listed ? attname::text), is_archive
 FROM (SELECT schemaname, tablename, relid,
              bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS is_filtered,
-             max(to_jsonb(t) ->> 'attnames')::jsonb AS listed
-      FROM %s t WHERE relid = target GROUP BY 1, 2, 3) published";
+             max(to_jsonb(t) ->> 'attnames')::jsonb AS listed,
+             NOT (bool_or(pubdelete) AND bool_or(pubtruncate)) AS is_archive
+      FROM %s t JOIN pg_publication USING (pubname)
+      WHERE relid = target GROUP BY 1, 2, 3) published";
 
 /// The tables that a publication excepts, from PostgreSQL 19, with their partitions.
 const EXCEPTED_TABLES: &str = "
@@ -106,6 +111,8 @@ pub struct SchemaComparer {
     pub(crate) is_way_back: bool,
     /// The publisher's description as it was first read.
     source: Option<CatalogSchema>,
+    /// Whether that description belongs to a WAL position, so that no later call may replace it.
+    is_pinned: bool,
     pub(crate) scope: SchemaScope,
     pub(crate) owner_policy: OwnerPolicy,
     /// The subscriber's tables that also hold another writer's rows.
@@ -196,6 +203,7 @@ impl SchemaComparer {
             publisher,
             subscriber,
             source: None,
+            is_pinned: false,
             published,
             schema_map,
             sharing,
@@ -211,6 +219,7 @@ impl SchemaComparer {
     /// Forgets the publisher's description, and reads again what is published.
     pub(crate) async fn refresh(&mut self, config: &Config) -> Result<(), Stop> {
         self.source = None;
+        self.is_pinned = false;
         self.unattributed.clear();
         (self.published, self.scope) =
             read_scope(config, &self.publisher, &self.subscriber).await?;
@@ -245,6 +254,9 @@ impl SchemaComparer {
 
     pub async fn describe(&mut self) -> Result<(CatalogSchema, CatalogSchema), Stop> {
         let (kept, [first, second]) = (self.source.take(), self.majors());
+        if self.is_pinned {
+            self.source.clone_from(&kept);
+        }
         let lowest = first.min(second);
         let source = async {
             if let Some(source) = kept {
@@ -452,6 +464,7 @@ pub(crate) async fn read_tables(
         if replicated.binary_search(&name).is_ok() {
             let mut table = ReplicatedTable::default();
             (table.is_filtered, table.unpublished_columns) = (row.get(2), row.get(3));
+            table.is_archive = row.get("is_archive");
             tables.insert(name, table);
         }
     }

@@ -121,6 +121,6 @@ async fn read_filters(
     Ok(published.iter().filter_map(filter).collect())
 }
 
-fn name_table(published: &Published) -> TableName {
+pub(super) fn name_table(published: &Published) -> TableName {
     TableName::new(&published.table().schema, &published.table().name)
 }

@@ -60,6 +60,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
             config,
             servers: &comparer,
             source: &comparison.source,
+            target: &comparison.target,
             policy: CopyPolicy::IfRows,
             may_empty: false,
         };

@@ -2,6 +2,7 @@
 //!
 //! `inventory` finds those recipes, and requires that each is run or has a reason not to be.
 
+mod archive;
 mod by_hand;
 mod inventory;
 mod node;

@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 
 use walbraid_catalog::{DeferredStatement, MigrationPlan, MigrationStep, ObjectKind};
 use walbraid_consumer::ddl::{DdlReport, clear_reports};
-use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_consumer::table_sync;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_subscriber::store::marks::build_migrated_sql;
 use walbraid_subscriber::store::schema::{self, SchemaFeature, UPGRADE_HINT};
 use walbraid_subscriber::store::streams::{self, Stream};
 
@@ -22,6 +23,7 @@ use crate::config::Config;
 use crate::operator::options::SchemaApplyArgs;
 use crate::operator::{Operator, confirm};
 use crate::schema::ddl::reports;
+use crate::schema::row_loss::RowLoss;
 use crate::schema::schema_diff::{
     CopyPolicy, OwnerPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison,
 };
@@ -113,20 +115,8 @@ impl ApplyCommand<'_> {
         let (statements, copied) = (runnable(&plan).count(), Vec::from_iter(copied));
         self.require_copyable(&copied).await?;
         runnable(&plan).for_each(|step| self.operator.show_statement(&step.sql));
-        let mut consequence = "This runs the statements above on the subscriber.".to_owned();
-        if !copied.is_empty() {
-            let (number, names) = (count(copied.len()), list(&copied));
-            consequence += &format!(" A new copy replaces all rows of {number}: {names}.");
-        }
         if statements > 0 || !copied.is_empty() {
-            self.replicated.warn_of_pending();
-            confirm(
-                self.operator,
-                "schema apply",
-                &consequence,
-                self.options.yes,
-            )
-            .await?;
+            self.confirm_plan(comparison, &plan, &copied).await?;
             self.refuse_overtaken().await?;
         }
         if self.backlog.is_none() {
@@ -145,6 +135,43 @@ impl ApplyCommand<'_> {
         table_sync::clear_deferred(subscriber, stream).await?;
         self.migration.copied.extend(misfits);
         Ok(())
+    }
+
+    /// Says which rows and values the plan and its copies remove, and asks for confirmation.
+    async fn confirm_plan(
+        &self,
+        comparison: &SchemaComparison,
+        plan: &MigrationPlan,
+        copied: &[TableName],
+    ) -> Result<(), Stop> {
+        let mut replaced = copied.to_vec();
+        replaced.retain(|table| !self.migration.servers.is_archive(table));
+        let mut consequence = "This runs the statements above on the subscriber.".to_owned();
+        if !replaced.is_empty() {
+            let number = count(replaced.len());
+            consequence += &format!(
+                " A new copy replaces all rows of {number}: {}.",
+                list(&replaced)
+            );
+        }
+        let mut loss = RowLoss::open(self.config).await?;
+        loss.examine_plan(&self.migration.executor(comparison), plan)
+            .await?;
+        loss.examine_copies(&replaced).await?;
+        for warning in loss.into_warnings() {
+            consequence += &format!(" {warning}");
+            if self.options.yes {
+                self.operator.report(&format!("-- {warning}"));
+            }
+        }
+        self.replicated.warn_of_pending();
+        confirm(
+            self.operator,
+            "schema apply",
+            &consequence,
+            self.options.yes,
+        )
+        .await
     }
 
     async fn require_copyable(&self, tables: &[TableName]) -> Result<(), Stop> {
@@ -216,13 +243,14 @@ impl ApplyCommand<'_> {
     }
 
     async fn migrate(&mut self, mut comparison: SchemaComparison) -> Result<bool, Stop> {
-        let mut misfits = Vec::from_iter(self.migration.copied.iter().cloned());
+        let mut misfits = self.migration.copied.clone();
         let mut has_waited = false;
         for _ in 0..ROUNDS_MAX {
             let steps = match self.migration.plan_round(&comparison) {
                 MigrationRound::Early(early) => early,
                 MigrationRound::Late(late) => {
-                    self.request_copies(&std::mem::take(&mut misfits)).await?;
+                    let executor = self.migration.executor(&comparison);
+                    executor.copy_tables(&std::mem::take(&mut misfits)).await?;
                     if !self.migration.may_have_effect(&late) {
                         break;
                     } else if !std::mem::replace(&mut has_waited, true)
@@ -233,7 +261,7 @@ impl ApplyCommand<'_> {
                             break;
                         }
                         self.refuse_overtaken().await?;
-                        self.defer(&late).await?;
+                        self.defer(&comparison, &late).await?;
                         return self.conclude(&comparison, &late).await;
                     }
                     late
@@ -244,14 +272,6 @@ impl ApplyCommand<'_> {
             comparison = self.migration.servers.compare(self.config).await?;
         }
         self.conclude(&comparison, &[]).await
-    }
-
-    async fn request_copies(&self, tables: &[TableName]) -> Result<(), Stop> {
-        if tables.is_empty() {
-            return Ok(());
-        }
-        let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
-        Ok(table_sync::request(subscriber, stream, tables, Reason::Resync).await?)
     }
 
     /// Whether the subscriber has the publisher's rows, or gets them in time.
@@ -267,14 +287,29 @@ impl ApplyCommand<'_> {
         }
     }
 
-    async fn defer(&self, steps: &[MigrationStep]) -> Result<(), Stop> {
+    /// A statement that needs a copy marks its table in the same transaction.
+    async fn defer(
+        &self,
+        comparison: &SchemaComparison,
+        steps: &[MigrationStep],
+    ) -> Result<(), Stop> {
         let Some(backlog) = &self.backlog else {
             return Ok(());
         };
-        let encode =
-            |step: &MigrationStep| DeferredStatement::unrelated(deferred_sql(step)).encode();
-        let statements = Vec::from_iter(steps.iter().map(encode));
         let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
+        let mut statements = Vec::new();
+        for step in steps {
+            let mut sql = deferred_sql(step);
+            for table in self
+                .migration
+                .executor(comparison)
+                .tables_to_copy(step)
+                .await?
+            {
+                sql += &format!("; {}", build_migrated_sql(stream, &table));
+            }
+            statements.push(DeferredStatement::unrelated(sql).encode());
+        }
         subscriber.run("SET synchronous_commit = on").await?;
         Ok(table_sync::defer_until(subscriber, stream, backlog.end, &statements).await?)
     }

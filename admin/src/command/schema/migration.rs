@@ -73,6 +73,7 @@ impl<'a> SchemaMigration<'a> {
             config: self.config,
             servers: &self.servers,
             source: &comparison.source,
+            target: &comparison.target,
             policy: self.policy,
             may_empty: self.may_empty,
         }
@@ -103,9 +104,7 @@ impl<'a> SchemaMigration<'a> {
     ) -> Result<(), Stop> {
         let mut refused = std::mem::take(&mut self.refused);
         let executor = self.executor(comparison);
-        let copied = executor
-            .run_permitted(&steps, &comparison.target, &mut refused)
-            .await?;
+        let copied = executor.run_permitted(&steps, &mut refused).await?;
         self.refused = refused;
         self.copied.extend(copied);
         self.raise_sequences(&steps, comparison).await?;

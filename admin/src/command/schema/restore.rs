@@ -16,7 +16,6 @@ use walbraid_catalog::{
     CopyNeed, DeferredStatement, MigrationPlan, MigrationStep, ObjectId, ObjectKind, StepAction,
 };
 use walbraid_consumer::table_sync::{clear_deferred, index_builds, restart};
-use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::Stream;
 
@@ -26,16 +25,16 @@ use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::ResyncArgs;
-use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison};
+use crate::schema::row_loss::RowLoss;
+use crate::schema::schema_diff::{CopyPolicy, SchemaComparer, SchemaComparison, SchemaPosition};
 use crate::servers::copies::copy_targets::{list, missing};
-use crate::servers::session::OrStop;
 use crate::servers::subscriber::fan_out;
 use crate::stream::recovery::RestoredSchema;
 use crate::text::{count_of, printable};
 
 const APPLICATION: &str = "walbraid resync";
 
-/// Descriptions of the publisher, of which two consecutive ones must agree.
+/// Attempts to read the limits before a migration outdates the publisher's description.
 const DESCRIPTIONS_MAX: usize = 10;
 
 /// Whether `resync --all` restores the schema. Without replicated DDL it is the user's, and in
@@ -120,10 +119,17 @@ impl<'a> SchemaRestorer<'a> {
         }
     }
 
+    /// Adds what the statements remove without another confirmation.
+    pub(crate) async fn examine_plan(&self, loss: &mut RowLoss<'_>) -> Result<(), Stop> {
+        let plan = self.comparison.plan(self.options.allow_drop);
+        loss.examine_plan(&self.migration.executor(&self.comparison), &plan)
+            .await
+    }
+
     /// Changes the schema. The recovery must have been announced.
     pub(crate) async fn restore(&mut self) -> Result<RestoredSchema, Stop> {
         let lsn = self.describe_publisher().await?;
-        self.ask_to_drop().await;
+        self.ask_to_drop().await?;
         let plan = self.comparison.plan(self.migration.allows_drop);
         self.require_essentials(&plan)?;
         self.migration.servers.require_roles(&plan.roles).await?;
@@ -155,40 +161,30 @@ impl<'a> SchemaRestorer<'a> {
         })
     }
 
-    /// Follows renames and compares the schemas. Returns a WAL position that lies between two equal
-    /// descriptions of the publisher.
+    /// Follows renames and compares the schemas. Returns a WAL position at which the publisher had
+    /// that schema.
     async fn describe_publisher(&mut self) -> Result<Lsn, Stop> {
         let (config, servers) = (self.config, &mut self.migration.servers);
         restart::suspend(&servers.subscriber, &config.stream).await?;
         servers.refresh(config).await?;
         renames::follow(config, servers, self.stream, self.operator).await?;
-        let mut earlier = None;
         for _ in 0..DESCRIPTIONS_MAX {
-            let lsn = inspect::committed_lsn(&servers.publisher).await;
-            let lsn = lsn.or_stop("publisher")?;
+            let position = servers.pin_publisher(config, self.operator).await?;
             fan_out::refuse_prepared_ddl(&servers.publisher).await?;
-            // This precedes one description and follows the other, so it agrees with both.
             self.limits = ReplicationLimits::read(config, servers).await?;
-            servers.refresh(config).await?;
-            self.comparison = servers.compare(config).await?;
-            let now = (
-                self.comparison.source.clone(),
-                servers.published.tables.clone(),
-            );
-            if earlier.as_ref() == Some(&now) {
-                self.withheld = self.limits.restrict(&mut self.comparison);
-                return Ok(lsn);
+            // The limits must agree with the description.
+            if position.confirm(&servers.publisher).await?.is_some() {
+                self.compare_again().await?;
+                return Ok(position.lsn);
             }
-            earlier = Some(now);
         }
-        let message = "the publisher's schema changes too often to be read at one position";
-        Err(Stop::new(StopKind::WaitTimedOut, message).hint("Let the migration finish."))
+        Err(SchemaPosition::refuse_changing_schema())
     }
 
     /// A lost DROP cannot be told from an object that the user created on the subscriber.
-    async fn ask_to_drop(&mut self) {
+    async fn ask_to_drop(&mut self) -> Result<(), Stop> {
         if self.options.yes || self.options.allow_drop {
-            return;
+            return Ok(());
         }
         let [mut dropped, anyway] = [true, false].map(|allows_drop| {
             let steps = self.comparison.plan(allows_drop).steps.into_iter();
@@ -200,11 +196,17 @@ impl<'a> SchemaRestorer<'a> {
         if !dropped.is_empty() || !labels.is_empty() {
             let lines = dropped.iter().map(ToString::to_string);
             let lines = lines.chain(labels.iter().map(LabelRename::describe));
+            let mut loss = RowLoss::open(self.config).await?;
+            let executor = self.migration.executor(&self.comparison);
+            loss.examine_plan(&executor, &self.comparison.plan(true))
+                .await?;
+            let lines = lines.chain(loss.into_warnings());
             let lines = String::from_iter(lines.map(|one| format!("\n  {}", printable(&one))));
             let question =
                 format!("These objects exist only on the subscriber:{lines}\nDrop them?");
             self.migration.allows_drop = self.operator.ask(question).await == Some(true);
         }
+        Ok(())
     }
 
     async fn migrate(&mut self) -> Result<(), Stop> {

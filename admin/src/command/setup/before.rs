@@ -20,7 +20,7 @@ use crate::servers::publisher::relations::gaps::RowGap;
 use crate::servers::session::Session;
 use crate::servers::startup::same_database;
 use crate::servers::subscriber::fan_out::JoinableStream;
-use crate::servers::subscriber::{locale, unknown_stream};
+use crate::servers::subscriber::unknown_stream;
 use crate::servers::{stream_slot, subscriber};
 use crate::stream::recovery::emptying::advise_reuse;
 
@@ -75,16 +75,6 @@ impl SetupRun<'_> {
             report_warning(operator, &warning);
         }
         Ok(survey.claim)
-    }
-
-    /// Only a new database can match another encoding or locale, so this comes before the copy. The
-    /// cutover has compared the databases of a reverse stream.
-    pub(super) async fn warn_of_locale(&self, operator: &dyn Operator) {
-        if !self.is_reversal
-            && let Some(warning) = locale::check(self.publisher, self.subscriber).await
-        {
-            report_warning(operator, &warning);
-        }
     }
 
     /// The stream of that name on the subscriber, and whether it is ready.

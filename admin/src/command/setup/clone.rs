@@ -118,7 +118,7 @@ impl SetupRun<'_> {
         let (config, clone) = (self.config, self.subscriber);
         let plan = Box::pin(self.plan_clone(given, made.operator)).await?;
         let (stream, start) = (&plan.stream, plan.start);
-        self.warn_of_locale(made.operator).await;
+        Box::pin(self.check_migration(made.operator)).await?;
 
         self.install(made).await?;
         clone.run(BEGIN).await?;

@@ -100,7 +100,7 @@ impl SetupRun<'_> {
     }
 
     /// Drops the slot after a failure. What ended the command may have ended our session too.
-    async fn without_slot(&self, stop: Stop) -> Stop {
+    pub(super) async fn without_slot(&self, stop: Stop) -> Stop {
         let name = &self.config.producer.publisher.slot;
         let dropped = async {
             let publisher = session::publisher(self.config, "walbraid setup").await?;

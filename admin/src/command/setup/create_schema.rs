@@ -29,8 +29,9 @@ use walbraid_subscriber::store::table_sync::list_requested;
 use self::privileges::PrivilegeGuard;
 use self::whole::WholeSchemaPlan;
 use super::{SetupProgress, SetupRun};
+use crate::operator::Operator;
 use crate::operator::options::SchemaExtent;
-use crate::schema::schema_diff::SchemaComparer;
+use crate::schema::schema_diff::{SchemaComparer, SchemaPosition};
 use crate::servers::copies::copy_targets::{self, count, list};
 use crate::servers::extensions::{access, grants};
 use crate::servers::session::{self, Session};
@@ -54,7 +55,9 @@ WHERE p.oid >= 16384 AND p.prosqlbody IS NULL AND l.lanname NOT IN ('c', 'intern
 
 /// The objects that `--create-schema` is going to create.
 pub(super) struct SchemaCreation {
-    servers: SchemaComparer,
+    pub(super) servers: SchemaComparer,
+    /// Set if the stream is to start where the publisher had this schema.
+    pub(super) position: Option<SchemaPosition>,
     /// The statements of pg_dump, which run first.
     dumped: CreationBatch,
     missing: Vec<TableName>,
@@ -64,11 +67,18 @@ pub(super) struct SchemaCreation {
 
 impl SetupRun<'_> {
     /// Decides what to create, if `--create-schema` was given. Changes nothing.
-    pub(super) async fn plan_schema(&self) -> Result<Option<SchemaCreation>, Stop> {
+    pub(super) async fn plan_schema(
+        &self,
+        operator: &dyn Operator,
+    ) -> Result<Option<SchemaCreation>, Stop> {
         let Some(extent) = self.schema_extent else {
             return Ok(None);
         };
         let mut servers = SchemaComparer::open(self.config, "walbraid setup").await?;
+        let mut position = None;
+        if self.can_start_at_schema() && !self.is_stream_ready().await? {
+            position = Some(servers.pin_publisher(self.config, operator).await?);
+        }
         let missing = copy_targets::missing(self.subscriber, &servers.published.tables).await?;
         let (mut tables, mut whole) = (TableCreation::default(), None);
         let late_keys = late_keys::choose_tables(self.config, &servers, &missing).await?;
@@ -90,6 +100,7 @@ impl SetupRun<'_> {
         dumped.tables.retain(|table| missing.contains(table));
         Ok(Some(SchemaCreation {
             servers,
+            position,
             dumped,
             missing,
             tables,

@@ -102,6 +102,14 @@ impl SetupRun<'_> {
             .filter(|member| !member.routes.is_empty());
         let tables =
             copy_targets::select(self.config, published.map(|member| member.target().clone()));
+        self.request_tables(tables, made).await
+    }
+
+    pub(super) async fn request_tables(
+        &self,
+        tables: Vec<TableName>,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
         let tables = omit_scheduler_tables(self.subscriber, tables)
             .await
             .or_stop("subscriber")?;

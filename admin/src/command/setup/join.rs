@@ -84,7 +84,14 @@ impl SetupRun<'_> {
         subscriber.run(BEGIN).await?;
         let id = local::announce_mapped(subscriber, &stream, claim).await?;
         subscriber.run("COMMIT").await?;
-        self.create_schema(schema, made).await?;
+        match schema {
+            Some(plan) if self.can_start_at_schema() => {
+                stream.start_lsn = self
+                    .create_schema_after(stream.start_lsn, plan, made)
+                    .await?;
+            }
+            plan => self.create_schema(plan, made).await?,
+        }
         made.say(
             false,
             &format!(
@@ -96,7 +103,7 @@ impl SetupRun<'_> {
         self.source().create_side_topics(made).await?;
         subscriber.run(BEGIN).await?;
         // A subscriber that replays the topic takes the first inventory in it as its baseline.
-        if self.copies_through_kafka() {
+        if self.copies_through_kafka() && !self.can_start_at_schema() {
             let inventory = out_of_sync::inventory(config).await?;
             self.request_copies(&inventory, made).await?;
             walbraid_subscriber::out_of_sync::set_baseline(subscriber, &stream.name, inventory)

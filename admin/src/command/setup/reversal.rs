@@ -105,6 +105,7 @@ pub(crate) async fn finish(
             copy: None,
             schema_extent: None,
             is_reversal: true,
+            accepts_locale: false,
             publisher: &publisher,
             subscriber: &subscriber,
             identity: session::identify(config).await?,

@@ -7,19 +7,14 @@ use tokio_postgres::types::Type;
 use walbraid_catalog::{
     CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepAction, StepTiming,
 };
-use walbraid_consumer::table_sync::{self, Reason};
-use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
-use walbraid_subscriber::store::table_sync::list_requested;
 use walbraid_wire::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 
 use super::translation::locate_object;
-use super::value_types::{has_reused_label, list_holders};
 use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
-use crate::servers::session::OrStop;
 use crate::servers::write_watch;
 
 /// Statements after which a transaction ends. Far more would overflow the server's lock table.
@@ -35,7 +30,7 @@ SELECT format('CREATE ON SCHEMA %I', nspname) FROM pg_namespace
 WHERE nspname = $1 AND pg_has_role(nspowner, 'USAGE') AND current_setting('is_superuser') = 'off'
   AND NOT has_schema_privilege(to_regrole($2)::oid, oid, 'CREATE')";
 
-const PARTITION_FACTS: &[&str] = &["partition of", "partition bound"];
+pub(super) const PARTITION_FACTS: &[&str] = &["partition of", "partition bound"];
 
 /// A step, and the subscriber's error.
 type StepFailure<'s> = (&'s MigrationStep, tokio_postgres::Error);
@@ -58,6 +53,7 @@ pub struct StepExecutor<'a> {
     pub config: &'a Config,
     pub servers: &'a SchemaComparer,
     pub source: &'a CatalogSchema,
+    pub target: &'a CatalogSchema,
     pub policy: CopyPolicy,
     /// Whether a replicated table may be emptied because its values cannot be cast.
     pub may_empty: bool,
@@ -80,7 +76,6 @@ impl StepExecutor<'_> {
     pub(crate) async fn run_permitted(
         &self,
         steps: &[MigrationStep],
-        target: &CatalogSchema,
         refused: &mut RefusedObjects,
     ) -> Result<BTreeSet<TableName>, Stop> {
         let mut copied = BTreeSet::new();
@@ -92,7 +87,7 @@ impl StepExecutor<'_> {
                     Ok(tables) => break copied.extend(tables),
                     Err((step, error)) if concerns_one_object(&error) => {
                         let stop = self.describe_failure(step, error);
-                        refused.add(&step.object, stop, self.source, target);
+                        refused.add(&step.object, stop, self.source, self.target);
                     }
                     Err((step, error)) => return Err(self.describe_failure(step, error)),
                 }
@@ -111,6 +106,7 @@ impl StepExecutor<'_> {
         for step in batch {
             copied.extend(self.tables_to_copy(step).await?);
         }
+        self.prepare_requests(&copied).await?;
         for attempt in 1.. {
             subscriber.run(BEGIN).await?;
             write_watch::claim_writes(subscriber, &self.config.stream).await?;
@@ -131,7 +127,7 @@ impl StepExecutor<'_> {
                 return Ok(Err((step, error)));
             }
         }
-        self.request(&copied).await?;
+        self.request_copies(&copied, batch).await?;
         subscriber.run("COMMIT").await?;
         Ok(Ok(copied))
     }
@@ -332,98 +328,9 @@ impl StepExecutor<'_> {
             .detail(format!("{detail}Statement: {};", step.sql))
             .hint(hint)
     }
-
-    /// The replicated tables that hold the rows of `table`.
-    pub(crate) fn replicated(&self, table: &ObjectId) -> Vec<TableName> {
-        let is_replicated =
-            |name: &TableName| self.servers.published.tables.binary_search(name).is_ok();
-        let mut above = self
-            .source
-            .ancestors(table)
-            .filter_map(|one| one.table_name());
-        if let Some(name) = above.find(is_replicated) {
-            return vec![name];
-        } else if (self.source.get(table)).is_none_or(|one| one.fact("partition key").is_none()) {
-            return Vec::new();
-        }
-        let tables = self.source.of_kind(ObjectKind::Table);
-        let below = tables.filter(|one| self.source.ancestors(&one.id).any(|up| up.id == *table));
-        below
-            .filter_map(|one| one.table_name())
-            .filter(is_replicated)
-            .collect()
-    }
-
-    /// The replicated tables that hold values of the type.
-    pub(crate) fn list_replicated_holders(&self, of: &ObjectId) -> Vec<TableName> {
-        let holders = list_holders(self.source, of);
-        holders
-            .iter()
-            .flat_map(|table| self.replicated(table))
-            .collect()
-    }
-
-    /// The tables that must be copied because of the step.
-    pub async fn tables_to_copy(&self, step: &MigrationStep) -> Result<Vec<TableName>, Stop> {
-        let (table, condition) = match (&step.copy, self.policy) {
-            (Some(CopyNeed::NewTable(table)), CopyPolicy::First | CopyPolicy::Always) => {
-                // The rows of a new partition arrive through its replicated parent.
-                let name = self.source.get(table).and_then(|one| one.table_name());
-                let replicated = &self.servers.published.tables;
-                let name = name.filter(|name| replicated.binary_search(name).is_ok());
-                return Ok(Vec::from_iter(name));
-            }
-            (_, CopyPolicy::Never | CopyPolicy::First) => return Ok(Vec::new()),
-            (None, _) if step.object.kind == ObjectKind::Enum && alters(step, &["labels"]) => {
-                let sessions = (&self.servers.publisher, &self.servers.subscriber);
-                let map = &self.servers.schema_map;
-                let is_reused = has_reused_label(sessions, map, &step.object).await;
-                if !is_reused.or_stop("publisher")? {
-                    return Ok(Vec::new());
-                }
-                return Ok(self.list_replicated_holders(&step.object));
-            }
-            (Some(CopyNeed::NewTable(table)), _) => (table, "true".to_owned()),
-            (Some(CopyNeed::UnlessNull(table, column)), _) => {
-                (table, format!("{column} IS DISTINCT FROM NULL"))
-            }
-            (Some(CopyNeed::UnknownValues(table)), _) => return Ok(self.replicated(table)),
-            _ => return Ok(Vec::new()),
-        };
-        let tables = self.replicated(table);
-        if tables.is_empty() {
-            return Ok(tables);
-        }
-        let located = locate_object(&self.servers.schema_map, &table.name).into_publisher_names();
-        let select = format!("SELECT FROM {located} WHERE {condition} LIMIT 1");
-        match self.servers.publisher.query(&select, &[]).await {
-            // The check of the copy's privileges names the remedy.
-            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(tables),
-            rows => Ok(if rows.or_stop("publisher")?.is_empty() {
-                Vec::new()
-            } else {
-                tables
-            }),
-        }
-    }
-
-    /// A table that was dropped and is created again has had its first copy.
-    async fn request(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure> {
-        if tables.is_empty() {
-            return Ok(());
-        }
-        let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
-        let tables = Vec::from_iter(tables.iter().cloned());
-        let known = list_requested(subscriber, stream, &tables).await?;
-        let is_first =
-            |table: &TableName| self.policy == CopyPolicy::First && !known.contains(table);
-        let (first, again): (Vec<_>, Vec<_>) = tables.into_iter().partition(is_first);
-        table_sync::request(subscriber, stream, &again, Reason::Resync).await?;
-        table_sync::request(subscriber, stream, &first, Reason::Initial).await
-    }
 }
 
-fn alters(step: &MigrationStep, facts: &[&str]) -> bool {
+pub(super) fn alters(step: &MigrationStep, facts: &[&str]) -> bool {
     matches!(&step.action, StepAction::Alter(fact) if facts.contains(&fact.as_str()))
 }
 

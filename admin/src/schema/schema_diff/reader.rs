@@ -101,9 +101,21 @@ pub(super) async fn describe_listed(
     list: Option<&ObjectList>,
 ) -> Result<(CatalogSchema, Vec<(ObjectId, CatalogAddress)>), Error> {
     let settings = if list.is_some() { USE_INDEXES } else { "" };
-    let begin =
-        format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings} SAVEPOINT printing");
+    let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; {settings}");
     session.batch_execute(&begin).await?;
+    let described = describe_in_transaction(session, lowest_major, translator, list).await?;
+    session.batch_execute("COMMIT").await?;
+    Ok(described)
+}
+
+/// Like [`describe_listed`], in the session's open transaction.
+pub(super) async fn describe_in_transaction(
+    session: &Session,
+    lowest_major: i32,
+    translator: Option<&SchemaTranslator>,
+    list: Option<&ObjectList>,
+) -> Result<(CatalogSchema, Vec<(ObjectId, CatalogAddress)>), Error> {
+    session.batch_execute("SAVEPOINT printing").await?;
     let mut builder = SchemaBuilder::default();
     let select = list.map_or_else(objects_without_queries, |_| select_piece());
     let rows = match list {
@@ -178,7 +190,6 @@ pub(super) async fn describe_listed(
         builder.add_dependency(address(&row, 0)?, address(&row, 3)?, kind);
     }
     read_mentions(session, &wholes, &mut builder).await?;
-    session.batch_execute("COMMIT").await?;
     Ok((builder.finish(), wholes))
 }
 

@@ -10,10 +10,18 @@ use super::SchemaComparer;
 use crate::config::Config;
 
 impl SchemaComparer {
-    /// Whether the table may have another writer's rows, as of the last comparison.
+    /// Whether the table may have rows that no copy restores, as of the last comparison.
     pub(super) fn is_shared(&self, table: &TableName) -> bool {
         let is_filtered = (self.scope.tables.get(table)).is_some_and(|one| one.is_filtered);
-        is_filtered || self.shared.contains(table)
+        is_filtered || self.is_archive(table) || self.shared.contains(table)
+    }
+
+    /// Whether the table's publications omit DELETE or TRUNCATE.
+    pub(crate) fn is_archive(&self, table: &TableName) -> bool {
+        self.scope
+            .tables
+            .get(table)
+            .is_some_and(|one| one.is_archive)
     }
 
     pub(super) async fn read_writers(&self, config: &Config) -> Result<Option<OtherWriters>, Stop> {

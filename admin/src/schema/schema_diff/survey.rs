@@ -175,7 +175,8 @@ impl<'a> SurveyRun<'a> {
             }
             let table = scope.tables.get(name);
             entry.has_column_list = table.is_some_and(|one| !one.unpublished_columns.is_empty());
-            let table = table.map(|one| (one.is_filtered, &one.unpublished_columns));
+            let table =
+                table.map(|one| (one.is_filtered, one.is_archive, &one.unpublished_columns));
             let writer = (rules.writers.as_ref()).and_then(|all| all.find(name, options));
             let writer = writer.map(|one| one.to_string());
             let is_excepted = scope.excluded.contains(name);

@@ -4,7 +4,7 @@
 //! and compare its text differently, and only CREATE DATABASE can choose these properties.
 
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::servers::session::Session;
 
@@ -158,6 +158,32 @@ impl LocaleComparison {
         Some(Finding::warning(SUBJECT, message, hint).detail(detail))
     }
 
+    /// The error of a migration's `setup`; `None` if the databases are equivalent.
+    pub(crate) fn to_refusal(&self) -> Option<Stop> {
+        let warning = self.to_warning()?;
+        let (message, detail, hint) = warning.parts();
+        let remedy = if self.target.major >= self.source.find_first_major() {
+            format!(
+                "On the subscriber, rename or drop database {name}, and run: CREATE DATABASE \
+                 {name} TEMPLATE template0 {}; Then run init's SQL for the subscriber there, and \
+                 repeat the command.",
+                self.source.format_options(self.target.major),
+                name = quote::identifier(&self.target.name)
+            )
+        } else {
+            hint.unwrap_or_default().to_owned()
+        };
+        let detail = detail.unwrap_or_default();
+        let stop = Stop::new(StopKind::SubscriberShape, message)
+            .detail(format!(
+                "{detail} The cutover would refuse it, so nothing was created."
+            ))
+            .hint(format!(
+                "{remedy} If you want the difference, add --accept schema:locale."
+            ));
+        Some(stop)
+    }
+
     /// A note, if the same locale comes from different versions of its library.
     pub(crate) fn describe_versions(&self) -> Option<String> {
         let source = self.source.collation_version.as_ref()?;
@@ -171,7 +197,7 @@ impl LocaleComparison {
     }
 }
 
-/// The warning of `check` and `setup`, if there is one.
+/// The warning of `check`, if there is one.
 pub(crate) async fn check(publisher: &Session, subscriber: &Session) -> Option<Finding> {
     match LocaleComparison::read(publisher, subscriber).await {
         Ok(comparison) => comparison.to_warning(),

@@ -18,9 +18,9 @@ pub(crate) mod long {
     use crate::ddl::{assert_same, replicating, with_lanes};
     use crate::schema_changes::random::choose;
 
-    const COMMANDS: &str = include_str!("commands.sql");
+    pub(crate) const COMMANDS: &str = include_str!("commands.sql");
 
-    const START: &str = "
+    pub(crate) const START: &str = "
         CREATE TYPE mood AS ENUM ('m0'); CREATE DOMAIN positive AS int CHECK (VALUE > 0);
         CREATE TABLE parted (id bigserial, part int, PRIMARY KEY (id, part))
             PARTITION BY LIST (part);
@@ -38,7 +38,7 @@ pub(crate) mod long {
         "INSERT INTO t0 DEFAULT VALUES; INSERT INTO {t1|t2|t3} DEFAULT VALUES",
     ];
 
-    async fn attempt(session: &Session, sql: &str) -> bool {
+    pub(crate) async fn attempt(session: &Session, sql: &str) -> bool {
         let has_failed = session.try_rows(sql).await.is_err();
         if has_failed {
             session.run("ROLLBACK").await;
@@ -46,7 +46,7 @@ pub(crate) mod long {
         !has_failed
     }
 
-    async fn write(bed: &Bed, seed: u64, is_done: &AtomicBool) {
+    pub(crate) async fn write(bed: &Bed, seed: u64, is_done: &AtomicBool) {
         let (session, mut random) = (bed.publisher().await, StdRng::seed_from_u64(seed));
         while !is_done.load(Ordering::Relaxed) {
             let template = WRITES[random.random_range(..WRITES.len())];

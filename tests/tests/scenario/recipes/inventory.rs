@@ -6,7 +6,7 @@ use std::path::Path;
 
 use walbraid_tests::workspace::root;
 
-use super::{by_hand, node, restore};
+use super::{archive, by_hand, node, restore};
 
 /// A page, from the repository's root, and words that only one of its recipes has.
 pub(super) type RecipeName = (&'static str, &'static str);
@@ -164,7 +164,13 @@ fn list_pages(folder: &Path) -> Vec<String> {
 
 #[test]
 fn every_recipe_that_writes_is_run_or_has_a_reason() {
-    let run = [by_hand::RECIPES, node::RECIPES, restore::RECIPES].concat();
+    let run = [
+        archive::RECIPES,
+        by_hand::RECIPES,
+        node::RECIPES,
+        restore::RECIPES,
+    ]
+    .concat();
     let names = run.into_iter().chain(NOT_RUN.iter().map(|(name, _)| *name));
     let known = Vec::from_iter(names.map(|name| (name.0, find_recipe(name))));
     let mut overlooked = Vec::new();

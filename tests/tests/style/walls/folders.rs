@@ -84,7 +84,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src/schema",
-        "schema_diff < ddl schema_map writers < drift",
+        "version < schema_diff < ddl schema_map writers < drift row_loss",
     ),
     (
         "admin/src/command",

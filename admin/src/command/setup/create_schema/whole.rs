@@ -108,6 +108,7 @@ impl WholeSchemaPlan {
                 config,
                 servers,
                 source,
+                target: &comparison.target,
                 policy: if defers {
                     CopyPolicy::First
                 } else {
@@ -115,8 +116,7 @@ impl WholeSchemaPlan {
                 },
                 may_empty: false,
             };
-            self.run_steps(&executor, &steps, &comparison.target)
-                .await?;
+            self.run_steps(&executor, &steps).await?;
             previous = steps;
             comparison = servers.compare(config).await?;
         }
@@ -146,7 +146,6 @@ impl WholeSchemaPlan {
         &self,
         executor: &StepExecutor<'_>,
         steps: &[MigrationStep],
-        target: &CatalogSchema,
     ) -> Result<(), Stop> {
         let mut steps = steps.to_vec();
         let mut take = |kind| Vec::from_iter(steps.extract_if(.., |one| one.object.kind == kind));
@@ -154,7 +153,7 @@ impl WholeSchemaPlan {
         let exists = |step: &MigrationStep| self.before.get(&step.object).is_some();
         let (existing, new): (Vec<_>, Vec<_>) = schemas.into_iter().partition(exists);
         let mut refused = RefusedObjects::default();
-        (executor.run_permitted(&existing, target, &mut refused)).await?;
+        (executor.run_permitted(&existing, &mut refused)).await?;
         executor.run(&new).await?;
         for extension in extensions.chunk_by(|first, second| first.object == second.object) {
             executor.run(extension).await?;

@@ -3,6 +3,7 @@
 use std::iter::successors;
 
 use tokio_postgres::types::Oid;
+use walbraid_schemas::inventory::TableName;
 
 use super::{RelationList, StoredRelation};
 use crate::servers::extensions::unsupported::UnsupportedExtension;
@@ -55,6 +56,14 @@ impl RelationList {
             )
             .then_some(one)
         })
+    }
+
+    /// The tables that would be replicated if they were logged.
+    pub(crate) fn list_unlogged(&self) -> Vec<&TableName> {
+        self.list_left_behind()
+            .filter(|one| one.is_unlogged && one.is_listed && one.is_applied)
+            .map(|one| &one.name)
+            .collect()
     }
 
     fn decide_fate(&self, table: &StoredRelation) -> RowFate {

@@ -1,4 +1,4 @@
-//! Tells quickly whether the definitions that a cutover has compared are still the same.
+//! Tells quickly whether the definitions that a command has read are still the same.
 //!
 //! A running application changes the catalog all the time, with temporary tables, TRUNCATE and
 //! REFRESH. So do the other users of a partly published database. None of that counts here.
@@ -37,6 +37,8 @@ relation_parts (relation, version) AS (
     UNION ALL SELECT ev_class, xmin FROM pg_rewrite
     UNION ALL SELECT seqrelid, xmin FROM pg_sequence
     UNION ALL SELECT stxrelid, xmin FROM pg_statistic_ext
+    -- This shows a rename that was undone.
+    UNION ALL SELECT typrelid, xmin FROM pg_type
     UNION ALL SELECT tgrelid, xmin FROM pg_trigger),
 schema_parts (namespace, version) AS (
     SELECT typnamespace, xmin FROM pg_type WHERE typrelid = 0 AND typelem = 0
@@ -61,17 +63,18 @@ SELECT row((SELECT sum(hashtextextended(definition, 0)) FROM relations),
 
 /// A value that changes with every migration of the stream's part of one database.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct SchemaVersion(String);
+pub(crate) struct SchemaVersion(String);
 
 /// The schemas of one server that a [`SchemaVersion`] covers, under that server's names.
-pub(super) struct WatchedSchemas {
+#[derive(Clone)]
+pub(crate) struct WatchedSchemas {
     ignored: Vec<String>,
     has_all_tables: bool,
     published: Vec<String>,
 }
 
 impl WatchedSchemas {
-    pub(super) fn of_publisher(scope: &PublishedScope, map: &SchemaMap) -> Self {
+    pub(crate) fn of_publisher(scope: &PublishedScope, map: &SchemaMap) -> Self {
         let mut watched = Self::new(scope);
         for schema in &mut watched.published {
             let source = map.restore_schema(schema).to_owned();
@@ -80,10 +83,29 @@ impl WatchedSchemas {
         watched
     }
 
-    pub(super) fn of_subscriber(scope: &PublishedScope, foreign: &ForeignSchemas) -> Self {
+    pub(crate) fn of_subscriber(scope: &PublishedScope, foreign: &ForeignSchemas) -> Self {
         let mut watched = Self::new(scope);
         watched.ignored.extend_from_slice(foreign.names());
         watched
+    }
+
+    /// The tables in these schemas that the role may lock, as a list for SQL. `None` if there are
+    /// none, or too many for the server's lock table.
+    pub(crate) async fn list_tables(&self, server: &Session) -> Result<Option<String>, Error> {
+        let select = "
+            SELECT CASE WHEN count(*) <= 1000 THEN string_agg('ONLY ' || c.oid::regclass, ', ') END
+                AS tables
+            FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'
+                AND nspname <> ALL ($1::text[]) AND ($2 OR nspname = ANY ($3::text[]))
+                AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')";
+        server
+            .query_one(
+                select,
+                &[&self.ignored, &self.has_all_tables, &self.published],
+            )
+            .await?
+            .try_get("tables")
     }
 
     fn new(scope: &PublishedScope) -> Self {
@@ -100,7 +122,7 @@ impl WatchedSchemas {
 
 impl SchemaVersion {
     /// Reads it with one query, which locks only catalogs.
-    pub(super) async fn read(server: &Session, scope: &WatchedSchemas) -> Result<Self, Error> {
+    pub(crate) async fn read(server: &Session, scope: &WatchedSchemas) -> Result<Self, Error> {
         let row = server
             .query_one(
                 VERSION,

@@ -1,0 +1,214 @@
+//! The application migrates during `setup` and the first copy, and `setup` foresees obstacles.
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::process::Outcome;
+use walbraid_tests::session::Session;
+use walbraid_tests::wait::{PATIENCE, until};
+
+use crate::ddl::{assert_same, migrate, replicating};
+use crate::ddl_commands::assert_has;
+
+const SCHEMA: &str = "
+    CREATE TABLE parent (id int PRIMARY KEY, code int UNIQUE, tag int);
+    CREATE TABLE other (id int PRIMARY KEY, code int); CREATE UNIQUE INDEX ON other (code);
+    CREATE TABLE child (id int PRIMARY KEY, code int);
+    CREATE TABLE work (id int PRIMARY KEY CONSTRAINT reused REFERENCES child)";
+
+/// Commits the migration while `setup` waits for its slot.
+async fn interrupt_setup(bed: &Bed, pipeline: &Pipeline, command: &[&str], sql: &str) -> Outcome {
+    let job = bed.publisher().await;
+    job.run("BEGIN; SELECT pg_current_xact_id()").await;
+    let migration = async {
+        let has_slot = format!(
+            "SELECT '{}' IN (SELECT slot_name FROM pg_replication_slots)",
+            bed.name
+        );
+        until("setup creates its slot", PATIENCE, async || {
+            job.holds(&has_slot).await.then_some(())
+        })
+        .await;
+        job.run(&format!("{sql}; COMMIT")).await;
+    };
+    tokio::join!(pipeline.run(command), migration).0.expect(0)
+}
+
+#[tokio::test]
+async fn a_migration_during_setup_arrives() {
+    let bed = Bed::new().await;
+    bed.publisher().await.run(SCHEMA).await;
+    let mut pipeline = bed.not_set_up(&replicating(&bed));
+    let sql =
+        "DROP TABLE work; ALTER TABLE parent RENAME tag TO label; CREATE INDEX ON child (code)";
+    interrupt_setup(&bed, &pipeline, &["setup", "--create-schema=all"], sql).await;
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    assert_same(&bed, &pipeline).await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn new_foreign_keys_fit_the_statements_that_wait_for_the_copy() {
+    let bed = Bed::new().await;
+    bed.publisher().await.run(SCHEMA).await;
+    let mut pipeline = bed.not_set_up(&replicating(&bed));
+    pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+    let script = "INSERT INTO parent VALUES (1, 1); INSERT INTO child VALUES (1, 1)
+        ALTER TABLE child ADD FOREIGN KEY (code) REFERENCES parent (code)
+        ALTER TABLE work DROP CONSTRAINT reused
+        ALTER TABLE work ADD CONSTRAINT reused FOREIGN KEY (id) REFERENCES child NOT VALID
+        CREATE TABLE late (id int PRIMARY KEY REFERENCES other (code))";
+    migrate(&bed.publisher().await, script).await;
+    // No copy gets its snapshot while this transaction is open.
+    let blocker = bed.publisher().await;
+    blocker.run("BEGIN; SELECT pg_current_xact_id()").await;
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    let subscriber = bed.subscriber().await;
+    until("the migration has arrived", PATIENCE, async || {
+        assert!(pipeline.consumer().is_running());
+        subscriber
+            .holds("SELECT to_regclass('late') IS NOT NULL")
+            .await
+            .then_some(())
+    })
+    .await;
+    blocker.run("COMMIT").await;
+    assert_same(&bed, &pipeline).await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn setup_of_a_migration_refuses_another_locale_and_names_later_obstacles() {
+    let bed = Bed::new().await;
+    let server = Session::open(&bed.stack.addresses.subscriber_url).await;
+    let recreate = "DROP DATABASE @ (FORCE)\nCREATE DATABASE @ TEMPLATE template0 LOCALE 'C'";
+    migrate(&server, &recreate.replace('@', &bed.name)).await;
+    let publisher = bed.publisher().await;
+    publisher
+        .run("CREATE UNLOGGED TABLE cache (id int); SELECT lo_create(0)")
+        .await;
+    let pipeline = bed.not_set_up(&bed.config());
+    let comment = r#"# For walbraid init --print-sql: {"is_migration":true}"#;
+    let file = std::fs::read_to_string(&pipeline.config).unwrap();
+    std::fs::write(&pipeline.config, format!("{comment}\n{file}")).unwrap();
+    let refusal = pipeline.run(&["setup"]).await.stops(26);
+    assert_has(&refusal, &["another locale", "--accept schema:locale"]);
+    let is_clean = "SELECT to_regnamespace('walbraid') IS NULL AND NOT EXISTS (
+        SELECT FROM pg_replication_slots WHERE database = current_database())";
+    assert!(publisher.holds(is_clean).await && bed.subscriber().await.holds(is_clean).await);
+    let accepted = pipeline.run(&["setup", "--accept", "schema:locale"]).await;
+    assert_has(
+        &accepted.expect(0).stdout,
+        &["not replicated: public.cache", "large objects"],
+    );
+    pipeline.run(&["setup"]).await.expect(0);
+}
+
+mod long {
+    use std::cell::Cell;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use walbraid_tests::clients::Client;
+    use walbraid_tests::log::event;
+    use walbraid_tests::soak;
+    use walbraid_tests::stack::Stack;
+
+    use super::*;
+    use crate::ddl::random::long::{COMMANDS, START, attempt, write};
+    use crate::schema_changes::random::choose;
+
+    #[tokio::test]
+    async fn a_migration_that_the_stream_cannot_carry_is_named_and_stalls_no_copy() {
+        let bed = Bed::new().await;
+        bed.both(SCHEMA).await;
+        let mut pipeline = bed.not_set_up(&replicating(&bed));
+        let outcome = interrupt_setup(&bed, &pipeline, &["setup"], "DROP TABLE work").await;
+        assert_has(&outcome.stderr, &["changed during setup"]);
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
+        pipeline.consumer().expect_in_log(event("schema_drift"));
+        pipeline.catch_up().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn setup_names_a_producer_that_would_count_as_a_synchronous_standby() {
+        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let script = "ALTER SYSTEM SET synchronous_commit = local
+            ALTER SYSTEM SET synchronous_standby_names = '*'
+            SELECT pg_reload_conf()";
+        migrate(&bed.publisher().await, script).await;
+        let outcome = bed.not_set_up(&bed.config()).run(&["setup"]).await;
+        assert_has(&outcome.expect(0).stdout, &["as a synchronous standby"]);
+    }
+
+    /// Runs random commands without a pause, and counts those that succeed.
+    async fn alter(bed: &Bed, seed: u64, done: &Cell<u32>, is_over: &AtomicBool) {
+        let session = bed.publisher().await;
+        let mut random = StdRng::seed_from_u64(seed);
+        let templates = Vec::from_iter(COMMANDS.lines());
+        while !is_over.load(Ordering::Relaxed) {
+            let sql = choose(
+                templates[random.random_range(..templates.len())],
+                &mut random,
+            );
+            if attempt(&session, &sql).await {
+                eprintln!("{sql}");
+                done.set(done.get() + 1);
+            }
+        }
+    }
+
+    async fn play(seed: u64) {
+        eprintln!("seed {seed}");
+        let bed = Bed::new().await;
+        bed.publisher().await.run(START).await;
+        let mut config = replicating(&bed);
+        config.text("ddl", "grants", "replicate");
+        let mut pipeline = bed.not_set_up(&config);
+        let done = Cell::new(0);
+        let is_over = AtomicBool::new(false);
+        let await_commands = async |count: u32| {
+            let end = done.get() + count;
+            until("the migration advances", PATIENCE, async || {
+                (done.get() >= end).then_some(())
+            })
+            .await;
+        };
+        let start = async {
+            await_commands(StdRng::seed_from_u64(seed).random_range(..100)).await;
+            let outcome = pipeline
+                .run(&["setup", "--create-schema=all"])
+                .await
+                .expect(0);
+            eprintln!("{}{}", outcome.stdout, outcome.stderr);
+            pipeline.start_producer();
+            pipeline.start_consumer();
+            await_commands(60).await;
+            is_over.store(true, Ordering::Relaxed);
+        };
+        tokio::join!(
+            start,
+            alter(&bed, seed, &done, &is_over),
+            write(&bed, seed, &is_over)
+        );
+        assert_same(&bed, &pipeline).await;
+        let pg_dump = Client::find("pg_dump").await;
+        let options = "--schema-only --no-publications --schema=public";
+        let expected = pg_dump.dump(&bed.publisher_url, options).await;
+        assert_eq!(pg_dump.dump(&bed.subscriber_url, options).await, expected);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_stream_starts_at_any_moment_of_a_migration_history() {
+        for seed in soak::seeds(20) {
+            Box::pin(play(seed)).await;
+        }
+    }
+}
