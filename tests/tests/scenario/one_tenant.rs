@@ -67,6 +67,25 @@ mod long {
         });
         assert_has(&outcome.expect(0).stdout, &["It is safe"]);
 
+        // The PREPARE precedes the command, and only its rows decide.
+        for (tenant, code) in [(2, 0), (1, 8)] {
+            let gid = &bed.name;
+            let insert = format!("INSERT INTO orders (tenant) VALUES ({tenant})");
+            other
+                .run(&format!(
+                    "{OTHER_TENANT}; {insert}; PREPARE TRANSACTION '{gid}'"
+                ))
+                .await;
+            let (outcome, ()) = tokio::join!(pipeline.run(&CUTOVER), async {
+                until("cutover waits for the transaction", PATIENCE, async || {
+                    publisher.holds(IS_WATCHING).await.then_some(())
+                })
+                .await;
+                other.run(&format!("COMMIT PREPARED '{gid}'")).await;
+            });
+            outcome.expect(code);
+        }
+
         other
             .run("BEGIN; INSERT INTO orders (tenant) VALUES (1)")
             .await;

@@ -131,16 +131,18 @@ impl TopicWatch {
             if !is_late(&piece) {
                 continue;
             }
-            let options = &config.consumer_options;
-            let mut tables: Vec<TableName> = (piece.tables.iter())
-                .map(|one| TableName::new(one.schema.as_str(), one.name.as_str()))
-                .map(|name| OnPublisher::new(name).rename(config.schema_map()))
-                .filter(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name))
-                .filter(|one| !self.scheduler_tables.contains(one))
-                .collect();
+            let mut tables = self.list_replicated(config, &piece);
             let table = (tables.first()).map(|one| quote::readable(&one.schema, &one.name));
             let ends = (piece.part.prepare_end_lsn, piece.end_lsn);
             if let Some(changed) = rule.find_changed(piece.part.kind, table, ends) {
+                // A PREPARE that cannot be read counts as a write.
+                if piece.part.kind == LinkKind::CommitPrepared
+                    && tables.is_empty()
+                    && let Ok(true) =
+                        Box::pin(self.is_harmless_prepare(config, piece.part.prepare_end_lsn)).await
+                {
+                    continue;
+                }
                 if piece.part.kind == LinkKind::Ddl {
                     tables.clear();
                 }
@@ -152,6 +154,42 @@ impl TopicWatch {
             }
         }
         Ok(None)
+    }
+
+    fn list_replicated(&self, config: &Config, piece: &Piece) -> Vec<TableName> {
+        let options = &config.consumer_options;
+        (piece.tables.iter())
+            .map(|one| TableName::new(one.schema.as_str(), one.name.as_str()))
+            .map(|name| OnPublisher::new(name).rename(config.schema_map()))
+            .filter(|one| one.schema != OWN_SCHEMA && !options.excludes(&one.schema, &one.name))
+            .filter(|one| !self.scheduler_tables.contains(one))
+            .collect()
+    }
+
+    /// Whether the PREPARE that ends at this LSN has no replicated change. It can precede the start
+    /// of the watch, so another reader looks for it.
+    async fn is_harmless_prepare(&self, config: &Config, end_lsn: Lsn) -> Result<bool, Stop> {
+        let start = Start::After(Lsn(end_lsn.0.saturating_sub(1)));
+        let opened =
+            TransactionReader::open(&config.consumer, &config.consumer_options, start, true);
+        let Some(reader) = opened.await? else {
+            return Ok(false);
+        };
+        let mut earlier = Self {
+            reader,
+            scheduler_tables: Vec::new(),
+        };
+        while let Some(piece) = earlier.read_piece(config, end_lsn).await? {
+            if piece.part.kind != LinkKind::Prepare
+                || !self.list_replicated(config, &piece).is_empty()
+            {
+                break;
+            }
+            if piece.part.last {
+                return Ok(piece.end_lsn == end_lsn);
+            }
+        }
+        Ok(false)
     }
 
     /// The next piece, or `None` once everything up to `until` has been read. A piece from after
