@@ -128,7 +128,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "ddl": "ddl_commands capture.rs capture/cost capture/unseen keyless "
                "compatibility:capture.rs",
         "drift": "capture/drift pending",
-        "row_loss": "own_rows.rs own_rows/commands",
+        "row_loss": "own_rows.rs own_rows/commands standby_reads",
         "schema_diff": "schema_changes.rs schema_changes/long schema_changes/owners "
                        "schema_changes/scope create_schema pending own_rows/commands",
         "schema_map": "schema_map/commands schema_map/comparison schema_map/installation "

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use tokio_postgres::Row;
 use walbraid_catalog::{MigrationPlan, ObjectKind, StepAction};
 use walbraid_consumer::table_sync::name_own_rows;
+use walbraid_producer::inspect::committed_lsn;
+use walbraid_producer::source::standby_server::wait_for_replay;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::database::session::TEXT_SETTINGS;
@@ -26,6 +28,9 @@ const APPLICATION: &str = "walbraid count";
 
 /// The time for all counts of one command.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
+
+/// The time in which a standby must reach the publisher's position.
+const REPLAY_LIMIT: Duration = Duration::from_secs(2);
 
 /// Rows are grouped by a hash of their key. An extra and a missing row in one group count as one
 /// extra row at most, so the result is a lower bound.
@@ -121,9 +126,14 @@ impl<'a> RowLoss<'a> {
         let publisher = session::primary(self.config, APPLICATION).await?;
         let published = read_applied(self.config, &publisher).await?;
         let published = BTreeMap::from_iter(published.iter().map(|one| (name_table(one), one)));
-        configure_session(&publisher).await?;
+        let Some(source) = choose_source(&publisher).await? else {
+            self.uncounted
+                .extend(tables.iter().map(TableName::to_string));
+            return Ok(());
+        };
+        configure_session(source).await?;
         for (name, table) in tables.iter().filter_map(|one| published.get_key_value(one)) {
-            match self.count_extra_rows(&publisher, table).await? {
+            match self.count_extra_rows(source, table).await? {
                 None if table.is_mirrored() => self.uncounted.push(name.to_string()),
                 None => self.replaced.push(format!("any archived rows of {name}")),
                 Some(0) => {}
@@ -229,6 +239,18 @@ impl<'a> RowLoss<'a> {
             rows => rows.map(Some).or_stop(server.server()),
         }
     }
+}
+
+/// The server that copies are read from. `None` if that is a standby which is down or behind.
+async fn choose_source(publisher: &Session) -> Result<Option<&Session>, Stop> {
+    let standby = match publisher.standby().await {
+        Ok(Some(standby)) => standby,
+        Ok(None) => return Ok(Some(publisher)),
+        Err(_) => return Ok(None),
+    };
+    let lsn = committed_lsn(publisher).await.or_stop("publisher")?;
+    let has_replayed = wait_for_replay(standby, lsn, REPLAY_LIMIT).await;
+    Ok(has_replayed.unwrap_or(false).then_some(standby))
 }
 
 /// Makes both servers print a value alike.

@@ -154,9 +154,15 @@ impl ApplyCommand<'_> {
                 list(&replaced)
             );
         }
+        // An attachment that fails empties these partitions, and has their tables copied too.
+        let executor = self.migration.executor(comparison);
+        let resized = runnable(plan).flat_map(|step| executor.list_resized_partitions(step));
+        let resized = resized.flat_map(|partition| executor.replicated(partition));
+        replaced.extend(resized.filter(|table| !executor.servers.is_archive(table)));
+        replaced.sort();
+        replaced.dedup();
         let mut loss = RowLoss::open(self.config).await?;
-        loss.examine_plan(&self.migration.executor(comparison), plan)
-            .await?;
+        loss.examine_plan(&executor, plan).await?;
         loss.examine_copies(&replaced).await?;
         for warning in loss.into_warnings() {
             consequence += &format!(" {warning}");

@@ -221,7 +221,7 @@ impl StepExecutor<'_> {
 
     /// If the step attaches a partition: that one and the default partition. Either can hold rows
     /// that the publisher has moved to the other.
-    fn list_resized_partitions(&self, step: &MigrationStep) -> Vec<&ObjectId> {
+    pub(crate) fn list_resized_partitions(&self, step: &MigrationStep) -> Vec<&ObjectId> {
         let table = self
             .source
             .get(&step.object)
