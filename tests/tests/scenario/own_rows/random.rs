@@ -4,6 +4,7 @@ mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
     use walbraid_tests::soak;
 
     use crate::ddl::{migrate, replicating};
@@ -76,6 +77,8 @@ mod long {
             format!("{:?}", PUBLISHED.map(|one| one.0)),
         );
         let mut pipeline = follow(&bed, &config, VIA_ROOT, &schema).await;
+        // A row from while its table was unpublished can change before the copy starts.
+        pipeline.consumer().expect_in_log(event("row_missing"));
         for round in 1..=6 {
             add_own_rows(&bed, -round).await;
             for step in 0..random.random_range(1..3) {
