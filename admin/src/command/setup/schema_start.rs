@@ -80,7 +80,7 @@ impl SetupRun<'_> {
             made.say(false, "the schema on the subscriber");
             return Ok(lsn);
         }
-        // Its reports precede the start, so this subscriber discards them.
+        // This subscriber discards the audit's reports, which precede its start position.
         Box::pin(walbraid_producer::complete_shadow(
             &self.config.producer.publisher,
         ))

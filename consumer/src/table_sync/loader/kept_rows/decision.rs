@@ -55,7 +55,7 @@ impl RowTally {
     }
 }
 
-/// What becomes of an automatic copy.
+/// Whether an automatic copy is loaded or withheld.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum RowVerdict {
     Load(KeptRows),
