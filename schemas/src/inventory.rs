@@ -85,6 +85,11 @@ pub struct Inventory {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bare_roots: Vec<TableName>,
+    /// The most that the publications can omit for a table that is not listed here, because it is
+    /// created and dropped between two inventories. Earlier releases leave it out.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub omitted: OmittedRemovals,
     /// Set by a streaming producer of release 0.3.0, whose messages can survive their savepoint.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -124,6 +124,7 @@ impl Inventory {
             labels: Vec::from_iter(labels.filter(|one| scope.types.contains(&one.0))),
             database: self.database.clone(),
             bare_roots: self.bare_roots.clone(),
+            omitted: self.omitted,
             is_streaming: self.is_streaming,
             is_of_clone: self.is_of_clone,
         }

@@ -164,6 +164,19 @@ mod long {
     }
 
     #[tokio::test]
+    async fn an_archive_keeps_a_table_that_no_inventory_has_listed() {
+        let bed = Bed::new().await;
+        let mut pipeline = follow(&bed, &replicating(&bed), ARCHIVE, TABLES).await;
+        pipeline.producer.take().unwrap().terminate().await;
+        let script = "CREATE TABLE brief (id int PRIMARY KEY); INSERT INTO brief VALUES (1)
+            DROP TABLE brief";
+        migrate(&bed.publisher().await, script).await;
+        pipeline.start_producer();
+        assert_has(&pipeline.consumer().stops(26).await, &["it is an archive"]);
+        assert_eq!(list_values(&bed, "id", "brief").await, "1");
+    }
+
+    #[tokio::test]
     async fn a_replica_follows_a_rewrite_of_its_key() {
         let bed = Bed::new().await;
         let mut pipeline = follow(&bed, &replicating(&bed), VIA_ROOT, TABLES).await;

@@ -233,7 +233,8 @@ impl Baseline {
         for was in &previous.members {
             let now = self.inventory.find_member(was.oid);
             let has_left = now.is_none_or(|now| now.target_oid() != was.target_oid());
-            if has_left && (was.bounds.is_some() || was.omitted.is_archive()) {
+            let omitted = was.omitted.max(self.inventory.omitted);
+            if has_left && (was.bounds.is_some() || omitted.is_archive()) {
                 extents.push(self.describe_extent(was));
             }
         }

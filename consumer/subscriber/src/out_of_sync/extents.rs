@@ -19,6 +19,8 @@ WHERE nspname = $1 AND relname = $2";
 pub struct PublishedExtents {
     present: Vec<MemberExtent>,
     former: Vec<MemberExtent>,
+    /// What is assumed for a table that no inventory has listed.
+    unlisted: OmittedRemovals,
 }
 
 impl PublishedExtents {
@@ -28,6 +30,7 @@ impl PublishedExtents {
         let members = baseline.inventory.members.iter();
         Ok(Self {
             present: members.map(|one| baseline.describe_extent(one)).collect(),
+            unlisted: baseline.inventory.omitted,
             former: baseline.former_extents,
         })
     }
@@ -49,7 +52,7 @@ impl PublishedExtents {
         let find = |all: &[MemberExtent]| all.iter().filter(is_part).map(|one| one.omitted).max();
         Ok(find(&self.present)
             .or(find(&self.former))
-            .unwrap_or_default())
+            .unwrap_or(self.unlisted))
     }
 
     /// The conditions for the rows of a partition of `root`, which is named as in a mark. They come

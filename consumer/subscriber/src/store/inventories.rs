@@ -48,7 +48,7 @@ pub(crate) struct Baseline {
     /// The members that the consumer skips.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) excluded: BTreeSet<u32>,
-    /// The former members that had bounds or omitted removals, oldest first.
+    /// The former members that had bounds, or all if the stream omits removals. Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_extents: Vec<MemberExtent>,
     /// `None` if the next save must write everything.

@@ -174,6 +174,15 @@ fn join_operations(routes: &[MembershipPath<'_>], level: usize) -> i32 {
     routes.iter().map(effective).fold(0, |all, one| all | one)
 }
 
+/// The most that is omitted for a new table, whichever publication it joins.
+pub(super) fn find_most_omitted(catalog: &CatalogSnapshot) -> OmittedRemovals {
+    let publications = catalog.publications.iter();
+    let of_all_tables = publications.clone().filter(|one| one.all_tables);
+    let certain = of_all_tables.fold(0, |all, one| all | one.operations);
+    let omitted = publications.map(|one| find_omitted(certain | one.operations));
+    omitted.max().unwrap_or_default()
+}
+
 fn find_omitted(operations: i32) -> OmittedRemovals {
     if operations & DELETE_OPERATION == 0 {
         OmittedRemovals::Deletes

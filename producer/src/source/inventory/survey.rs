@@ -87,6 +87,7 @@ pub(super) async fn take(
     inventory
         .publications
         .extend(catalog.publications.iter().map(|one| one.summary.clone()));
+    inventory.omitted = membership::find_most_omitted(&catalog);
     let mut was_disturbed = false;
     let mut scanner = TableScanner {
         primary: sql,
