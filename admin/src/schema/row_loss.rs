@@ -161,7 +161,7 @@ impl<'a> RowLoss<'a> {
             "The copy DELETES rows that only the subscriber has:",
             &self.replaced,
             " `walbraid verify --repair --ignore-extra --table TABLE` repairs a table and keeps \
-             them.",
+             them, unless a migration has given their keys to other rows.",
         );
         add("The loss could not be counted for", &self.uncounted, "");
         warnings
