@@ -31,6 +31,7 @@ relation_parts (relation, version) AS (
     SELECT attrelid, xmin FROM pg_attribute WHERE attrelid >= 16384 AND attnum > 0
     UNION ALL SELECT adrelid, xmin FROM pg_attrdef
     UNION ALL SELECT conrelid, xmin FROM pg_constraint
+    UNION ALL SELECT objoid, xmin FROM pg_description WHERE classoid = 'pg_class'::regclass
     UNION ALL SELECT indrelid, xmin FROM pg_index
     UNION ALL SELECT inhparent, xmin FROM pg_inherits
     UNION ALL SELECT polrelid, xmin FROM pg_policy
@@ -44,6 +45,7 @@ schema_parts (namespace, version) AS (
     SELECT typnamespace, xmin FROM pg_type WHERE typrelid = 0 AND typelem = 0
     UNION ALL SELECT connamespace, xmin FROM pg_constraint WHERE conrelid = 0
     UNION ALL SELECT collnamespace, xmin FROM pg_collation
+    UNION ALL SELECT objoid, xmin FROM pg_description WHERE classoid = 'pg_namespace'::regclass
     UNION ALL SELECT oprnamespace, xmin FROM pg_operator
     UNION ALL SELECT defaclnamespace, xmin FROM pg_default_acl
     UNION ALL SELECT typnamespace, e.xmin FROM pg_enum e JOIN pg_type t ON t.oid = enumtypid
@@ -55,6 +57,10 @@ versions (version) AS (
     UNION ALL SELECT xmin FROM pg_auth_members
     UNION ALL SELECT xmin FROM pg_cast
     UNION ALL SELECT xmin FROM pg_default_acl WHERE defaclnamespace = 0
+    -- The comment on a table's row type holds walbraid's own records.
+    UNION ALL SELECT xmin FROM pg_description
+        WHERE objoid >= 16384 AND classoid <> ALL ('{pg_class,pg_namespace}'::regclass[])
+            AND objoid NOT IN (SELECT reltype FROM pg_class WHERE relkind IN ('r', 'p'))
     UNION ALL SELECT xmin FROM pg_extension
     UNION ALL SELECT xmin FROM pg_publication
     UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass)

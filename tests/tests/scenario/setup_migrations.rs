@@ -137,6 +137,17 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_lone_comment_during_setup_arrives() {
+        let bed = Bed::new().await;
+        bed.publisher().await.run(SCHEMA).await;
+        let pipeline = bed.not_set_up(&replicating(&bed));
+        let sql = "COMMENT ON TABLE work IS 'scratch'";
+        interrupt_setup(&bed, &pipeline, &["setup", "--create-schema=all"], sql).await;
+        let select = "SELECT coalesce(obj_description('work'::regclass, 'pg_class'), '')";
+        assert_eq!(bed.subscriber().await.value(select).await, "scratch");
+    }
+
+    #[tokio::test]
     async fn setup_names_a_producer_that_would_count_as_a_synchronous_standby() {
         let bed = Bed::on(Stack::own(18, 18).await).await;
         let script = "ALTER SYSTEM SET synchronous_commit = local

@@ -23,15 +23,18 @@ impl SetupRun<'_> {
             return Ok(());
         }
         let is_migration = self.config.init.is_migration;
-        let locales = LocaleComparison::read(self.publisher, self.subscriber).await?;
-        if let Some(stop) = locales.to_refusal()
+        let locales = match LocaleComparison::read(self.publisher, self.subscriber).await {
+            Err(stop) if is_migration && !self.accepts_locale => return Err(stop),
+            outcome => outcome.ok(),
+        };
+        if let Some(stop) = locales.as_ref().and_then(LocaleComparison::to_refusal)
             && is_migration
             && !self.accepts_locale
             && !self.is_stream_ready().await?
         {
             return Err(stop);
         }
-        let mut warnings = Vec::from_iter(locales.to_warning());
+        let mut warnings = Vec::from_iter(locales.and_then(|one| one.to_warning()));
         let facts = facts::facts(self.publisher).await.or_stop("publisher")?;
         warnings.extend(facts.warn_of_awaited_producer(&self.config.producer.publisher));
         if is_migration {
