@@ -19,7 +19,7 @@ WHERE nspname = $1 AND relname = $2";
 pub struct PublishedExtents {
     present: Vec<MemberExtent>,
     former: Vec<MemberExtent>,
-    /// What is assumed for a table that no inventory has listed.
+    /// The removals that count as unpublished for a table that no inventory has listed.
     unlisted: OmittedRemovals,
 }
 

@@ -174,7 +174,7 @@ fn join_operations(routes: &[MembershipPath<'_>], level: usize) -> i32 {
     routes.iter().map(effective).fold(0, |all, one| all | one)
 }
 
-/// The most that is omitted for a new table, whichever publication it joins.
+/// The removals that are omitted if a new table joins the publication that omits the most.
 pub(super) fn find_most_omitted(catalog: &CatalogSnapshot) -> OmittedRemovals {
     let publications = catalog.publications.iter();
     let of_all_tables = publications.clone().filter(|one| one.all_tables);
