@@ -26,6 +26,11 @@ impl SecuredKafka {
         Self::launch(brokers, 0, brokers, &[]).await
     }
 
+    /// Starts the brokers with further `properties`.
+    pub async fn with_properties(brokers: usize, properties: &[&str]) -> Self {
+        Self::launch(brokers, 0, brokers, properties).await
+    }
+
     /// Starts one broker that demands a new login every four seconds. On a busy machine, a client
     /// can miss that deadline and be disconnected.
     pub async fn with_short_sessions() -> Self {

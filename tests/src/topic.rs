@@ -11,6 +11,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
 use rdkafka::message::{Headers, OwnedMessage};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 const REQUEST: Duration = Duration::from_secs(10);
@@ -222,6 +223,20 @@ impl Topic {
         .await
     }
 
+    /// Leaves what a killed exporter does.
+    pub async fn write_aborted_record(&self) {
+        let producer: FutureProducer = ClientConfig::new()
+            .set("bootstrap.servers", &self.kafka)
+            .set("transactional.id", &self.name)
+            .create()
+            .unwrap();
+        producer.init_transactions(PATIENCE).unwrap();
+        producer.begin_transaction().unwrap();
+        let record = FutureRecord::to(&self.name).key("k").payload("0");
+        producer.send(record, PATIENCE).await.unwrap();
+        producer.abort_transaction(PATIENCE).unwrap();
+    }
+
     /// Deletes every record before `offset`, as retention does.
     pub async fn delete_before(&self, offset: i64) {
         self.delete_records(0, Offset::Offset(offset)).await;
@@ -275,6 +290,16 @@ impl Topic {
         })
         .await
         .unwrap()
+    }
+
+    /// Deletes a group once it is empty, as Kafka does when its offsets expire.
+    pub async fn delete_group(&self, group: &str) {
+        let admin = self.admin();
+        until("the group is deleted", PATIENCE, async || {
+            let deleted = admin.delete_groups(&[group], &AdminOptions::new()).await;
+            deleted.ok()?.pop()?.ok()
+        })
+        .await;
     }
 
     /// How many members a group has, those that stand by included.

@@ -122,6 +122,7 @@ class Cluster:
 
     def __init__(self, directory: Path, brokers: int, session_ms: int, log_replicas: int) -> None:
         self.session_ms, self.log_replicas = session_ms, log_replicas
+        self.overrides = ""
         certificates.make(Stack(directory))
         tls = directory / "tls"
         self.keystore = tls / "server.pem"
@@ -148,6 +149,7 @@ class Cluster:
         return process
 
     def start(self, overrides: str) -> None:
+        self.overrides = overrides
         launched = [self.launch(number, overrides) for number in range(len(self.nodes))]
         for node, process in zip(self.nodes, launched, strict=True):
             ready = partial(kafka.ready, node.ports["kafka"], len(self.nodes))
@@ -230,6 +232,23 @@ class Cluster:
                     self.send_acl(user, resource, name, pattern, operation)
         await_metadata()
 
+    def stop_broker(self, number: int) -> None:
+        """The broker first passes its partitions to the others."""
+        processes.stop(self.nodes[number], "kafka", kafka.CLEAN_STOP, kafka.STOP_S)
+
+    def kill_broker(self, number: int) -> None:
+        processes.kill(self.nodes[number], "kafka")
+
+    def start_broker(self, number: int) -> None:
+        node = self.nodes[number]
+        ready = partial(kafka.ready, node.ports["kafka"], len(self.nodes))
+        process = self.launch(number, self.overrides)
+        processes.wait_until_ready(node, "kafka", process, ready, READY_S)
+
+    def locate_log(self, topic: str) -> str:
+        """The first segment of the topic's first partition, on the first broker."""
+        return str(self.nodes[0].home / "kafka" / f"{topic}-0" / f"{0:020}.log")
+
     def freeze(self, number: int) -> None:
         os.kill(processes.running(self.nodes[number], "kafka"), signal.SIGSTOP)
 
@@ -244,7 +263,8 @@ def main() -> None:
         addresses = {"plain": cluster.addresses("kafka"), "secured": cluster.addresses(SECURED)}
         service.serve(addresses, cluster.set_password, cluster.allow, cluster.allow_prefix,
                       cluster.create_topic, cluster.set_quota, cluster.apply_commands,
-                      cluster.freeze)
+                      cluster.stop_broker, cluster.kill_broker, cluster.start_broker,
+                      cluster.locate_log, cluster.freeze)
     finally:
         cluster.stop()
 

@@ -1,11 +1,13 @@
 //! Kafka or the registry is away: the lane says so, and says when that is over.
 
+use std::time::Duration;
+
 use rdkafka::mocking::MockCluster;
 use walbraid_schemas::{Lsn, StopKind, TableRef, Value};
+use walbraid_tests::proxy::Proxy;
 
 use crate::bed::Bed;
 use crate::log::{insert, table};
-use crate::proxy::Proxy;
 
 const N: &str = "CREATE TABLE n (id int8 PRIMARY KEY)";
 
@@ -46,7 +48,7 @@ async fn a_lane_whose_kafka_is_back_runs_though_nothing_new_is_in_the_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lane_that_waits_for_the_registry_says_so() {
     let bed = Bed::new("registry_away", N).await;
-    let proxy = Proxy::to(&bed.registry).await;
+    let proxy = Proxy::to_url(&bed.registry).await;
     let mut config = bed.config();
     config.registry.urls = vec![proxy.address_in(&bed.registry)];
     config.registry.timeout_ms = 300;
@@ -63,7 +65,7 @@ async fn a_lane_that_waits_for_the_registry_says_so() {
         .transaction(&tables, vec![insert(0, &n, &[Value::Int(1)])])
         .await;
     says(&bed, "retrying", "registry").await;
-    proxy.thaw();
+    proxy.pass(Duration::ZERO);
     bed.drained().await;
     says(&bed, "running", "").await;
     consumer.stop().await;
@@ -83,7 +85,7 @@ async fn what_is_applied_is_read_again_without_asking_the_registry() {
     consumer.stop().await;
     let quiet = Lsn(end.0 + 0x80);
     bed.log.heartbeat(quiet).await;
-    let proxy = Proxy::to(&bed.registry).await;
+    let proxy = Proxy::to_url(&bed.registry).await;
     proxy.freeze();
     let mut config = bed.config();
     config.registry.urls = vec![proxy.address_in(&bed.registry)];

@@ -7,10 +7,10 @@ use uuid::Uuid;
 use walbraid_consumer::fence::{self, LaneKey, Taken};
 use walbraid_consumer::policy::{Cause, Failure};
 use walbraid_consumer::stream;
+use walbraid_tests::proxy::Proxy;
 use walbraid_wire::Sql;
 
 use crate::bed::{Bed, START, a_stream, connect};
-use crate::proxy::Proxy;
 
 async fn take(bed: &Bed, sql: &Sql, owner: Uuid, last_epoch: i64) -> Result<Taken, Failure> {
     take_within(None, bed, sql, owner, last_epoch).await
@@ -85,7 +85,7 @@ async fn an_epoch_that_the_subscriber_forgot_is_not_given_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscriber_that_falls_silent_while_a_lane_is_taken_is_not_waited_for() {
     let bed = Bed::new("mute", "SELECT 1").await;
-    let proxy = Proxy::to(&bed.url).await;
+    let proxy = Proxy::to_url(&bed.url).await;
     let sql = connect(&proxy.url(&bed.url)).await;
     proxy.freeze();
     let limit = Some(Duration::from_millis(200));
@@ -94,7 +94,7 @@ async fn a_subscriber_that_falls_silent_while_a_lane_is_taken_is_not_waited_for(
         panic!("{taken:?}");
     };
     assert_eq!(silent.cause, Cause::Connection);
-    proxy.thaw();
+    proxy.pass(Duration::ZERO);
     drop(sql);
     bed.done().await;
 }

@@ -31,7 +31,6 @@ mod narrowing;
 mod partitions;
 mod patience;
 mod patterns;
-mod proxy;
 mod recovery;
 mod references;
 mod resolver;

@@ -1,15 +1,17 @@
 //! A subscriber that says nothing, one that is only busy, and one that says what cannot be.
 
+use std::time::Duration;
+
 use prometheus_client::registry::Registry;
 use walbraid_consumer::Config;
 use walbraid_consumer::config::Workers;
 use walbraid_consumer::metrics::Metrics;
 use walbraid_schemas::{StopKind, Value};
+use walbraid_tests::proxy::Proxy;
 use walbraid_wire::{ConnectOptions, Environment};
 
 use crate::bed::{Bed, connect};
 use crate::log::{insert, table, update};
-use crate::proxy::Proxy;
 
 const N: &str = "CREATE TABLE n (id int8 PRIMARY KEY, v int)";
 
@@ -38,7 +40,7 @@ fn losses(registry: &Registry) -> u64 {
 
 async fn silent(name: &str, workers: usize) {
     let bed = Bed::new(name, N).await;
-    let proxy = Proxy::to(&bed.url).await;
+    let proxy = Proxy::to_url(&bed.url).await;
     let n = table("n", &["id int8*", "v int4"]);
     let tables = [bed.log.table(&n).await];
     let row = |id| [Value::Int(id), Value::Int(1)];
@@ -56,7 +58,7 @@ async fn silent(name: &str, workers: usize) {
         .await;
     let noticed = async || losses(&registry) > before;
     bed.until("the silence is noticed", noticed).await;
-    proxy.thaw();
+    proxy.pass(Duration::ZERO);
     bed.drained().await;
     assert_eq!(bed.value("SELECT count(*) FROM n").await, "2");
     let runs = async || bed.lane().await.state == "running";
@@ -78,7 +80,7 @@ async fn a_subscriber_that_is_silent_is_lost_by_several_workers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscriber_whose_first_host_is_silent_is_reached_by_the_second() {
     let bed = Bed::new("second_host", N).await;
-    let proxy = Proxy::to(&bed.url).await;
+    let proxy = Proxy::to_url(&bed.url).await;
     proxy.freeze();
     let mut config = config(&bed, &proxy, 2);
     let url = proxy.before(&bed.url);
@@ -98,7 +100,7 @@ async fn a_subscriber_whose_first_host_is_silent_is_reached_by_the_second() {
 
 async fn busy(name: &str, workers: usize) {
     let bed = Bed::new(name, N).await;
-    let proxy = Proxy::to(&bed.url).await;
+    let proxy = Proxy::to_url(&bed.url).await;
     let n = table("n", &["id int8*", "v int4"]);
     let tables = [bed.log.table(&n).await];
     let row = |id, v| [Value::Int(id), Value::Int(v)];
@@ -148,7 +150,7 @@ async fn a_subscriber_that_is_busy_is_not_taken_for_dead_by_several_workers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answer_that_nobody_asked_for_ends_the_process_and_loses_nothing() {
     let bed = Bed::new("unasked", N).await;
-    let proxy = Proxy::to(&bed.url).await;
+    let proxy = Proxy::to_url(&bed.url).await;
     let n = table("n", &["id int8*", "v int4"]);
     let tables = [bed.log.table(&n).await];
     let row = |id| [Value::Int(id), Value::Int(1)];

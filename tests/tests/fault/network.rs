@@ -5,23 +5,17 @@ use std::time::Duration;
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
-use walbraid_tests::proxy::Proxy;
+use walbraid_tests::proxy::{ClientFate, Proxy, RequestFilter};
 use walbraid_tests::session::with_port;
 use walbraid_tests::trouble::{CARRYING, CATALOGUE, LANE};
 use walbraid_tests::wait::{PATIENCE, until};
-
-/// Host and port of a URL of the stack.
-fn authority(url: &str) -> String {
-    let rest = url.split_once('@').unwrap().1;
-    rest.split('/').next().unwrap().to_owned()
-}
 
 #[tokio::test]
 async fn the_network_to_both_servers_breaks_and_stalls() {
     let bed = Bed::new().await.watched();
     bed.both(bank::SCHEMA).await;
-    let to_publisher = Proxy::to(&authority(&bed.publisher_url)).await;
-    let to_subscriber = Proxy::to(&authority(&bed.subscriber_url)).await;
+    let to_publisher = Proxy::to_url(&bed.publisher_url).await;
+    let to_subscriber = Proxy::to_url(&bed.subscriber_url).await;
     let mut config = bed.config();
     config
         .set("consumer", "workers", 8)
@@ -74,7 +68,7 @@ async fn answer_lost(workers: u32) {
     bed.both("CREATE TABLE log (n int)").await;
     let subscriber = bed.subscriber().await;
     subscriber.run(WAIT_IN_COMMIT).await;
-    let proxy = Proxy::to(&authority(&bed.subscriber_url)).await;
+    let proxy = Proxy::to_url(&bed.subscriber_url).await;
     let url = with_port(&bed.subscriber_url, proxy.port());
     let mut config = bed.config();
     config
@@ -126,4 +120,40 @@ async fn answer_lost(workers: u32) {
 #[tokio::test]
 async fn a_commit_whose_answer_is_lost_is_not_applied_twice() {
     tokio::join!(answer_lost(1), answer_lost(8));
+}
+
+async fn deliver_commit_late(workers: u32) {
+    let bed = Bed::new().await.watched();
+    bed.both("CREATE TABLE log (n int)").await;
+    let proxy = Proxy::to_url(&bed.subscriber_url).await;
+    let mut config = bed.config();
+    config
+        .text("subscriber", "url", &proxy.url(&bed.subscriber_url))
+        .set("consumer", "workers", workers);
+    let mut pipeline = bed.pipeline_with(&config).await;
+    pipeline.consumer().expect(&[LANE, CATALOGUE]);
+    let publisher = bed.publisher().await;
+    pipeline.catch_up().await;
+    // This is the end of the Bind message for the worker's prepared COMMIT.
+    let commit = RequestFilter::Bytes(b"\0commit\0\0".to_vec());
+    let mut trap = proxy.hold_request(commit, ClientFate::Reset);
+    let held = until("a COMMIT is held", PATIENCE, async || {
+        publisher
+            .run("INSERT INTO log SELECT count(*) FROM log")
+            .await;
+        trap.try_recv().ok()
+    })
+    .await;
+    pipeline.catch_up().await;
+    held.deliver().await;
+    publisher.run("INSERT INTO log VALUES (-1)").await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.consumer().recovers(LANE, 1..=1).await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn a_commit_that_arrives_after_the_worker_has_reconnected_is_not_applied_twice() {
+    tokio::join!(deliver_commit_late(1), deliver_commit_late(8));
 }
