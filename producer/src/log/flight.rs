@@ -7,6 +7,8 @@
 //!
 //! The queue has no limit of its own: the caller bounds the records that are pending.
 
+mod gate;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -17,6 +19,9 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::OwnedHeaders;
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, PurgeConfig, ThreadedProducer};
 use walbraid_kafka::client;
+
+use self::gate::PartitionGate;
+pub(super) use self::gate::ReportCounts;
 
 /// How long a flight holds back one for other partitions. A stalled lane must not stop the others.
 const FLUSH_TIME: Duration = Duration::from_millis(250);
@@ -43,6 +48,8 @@ pub(super) struct FlightConfig {
     pub(super) interval: Duration,
     /// The size of the client's batches. A flight has one batch for each partition.
     pub(super) batch_limit: BatchLimit,
+    /// The client's context must count every delivery report here.
+    pub(super) reports: Arc<ReportCounts>,
 }
 
 /// The limits of one batch of the client.
@@ -160,7 +167,7 @@ pub(super) struct FlightSender<C: ProducerContext + 'static> {
 }
 
 impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
-    /// Starts the thread. If the client refuses a record, it calls `refused` and ends.
+    /// Starts the thread. If the client can take no more records, it calls `refused` and ends.
     pub(super) fn start(
         producer: Arc<ThreadedProducer<C>>,
         config: FlightConfig,
@@ -253,8 +260,17 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
         (RecordFlight::default(), Instant::now(), true);
     // The partitions that have had records.
     let mut partitions = BTreeSet::new();
-    while let Some(mut flight) = queue.take(used, next_start, is_flushed) {
-        let (started, has_records) = (Instant::now(), !flight.records.is_empty());
+    let mut gate = PartitionGate::new(config.batch_limit, Arc::clone(&config.reports));
+    loop {
+        let next = if gate.can_release() {
+            Some(used)
+        } else {
+            queue.take(used, next_start, is_flushed)
+        };
+        let Some(mut flight) = next else { break };
+        let started = Instant::now();
+        gate.admit(&mut flight, started);
+        let has_records = !flight.records.is_empty();
         next_start = started
             + if flight.records.len() >= BUSY_RECORDS {
                 config.interval.clamp(BUSY_INTERVAL, INTERVAL_MAX)
@@ -286,8 +302,10 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
         used = flight;
         is_flushed = client::flush(producer, FLUSH_TIME);
         while !is_flushed && partitions.len() == 1 && queue.is_only_for(&partitions) {
+            gate.collect_reports(Instant::now())?;
             is_flushed = client::flush(producer, FLUSH_TIME);
         }
+        gate.collect_reports(Instant::now())?;
         if has_records {
             queue.note_round_trip(started.elapsed());
         }
@@ -333,6 +351,7 @@ mod tests {
         let config = FlightConfig {
             topic: "t".to_owned(),
             interval: Duration::ZERO,
+            reports: Arc::default(),
             batch_limit: BatchLimit {
                 records: 100,
                 bytes: 100_000,

@@ -20,7 +20,7 @@ use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use tokio::sync::mpsc;
 use walbraid_kafka::client::{self, Verbosity};
 
-use crate::log::flight::{FlightConfig, FlightSender};
+use crate::log::flight::{FlightConfig, FlightSender, ReportCounts};
 use crate::log::properties;
 
 /// How long a fatal error waits for the report of the record that caused it.
@@ -96,6 +96,7 @@ impl KafkaWriter {
             closing: Arc::clone(&closing),
             counted: AtomicI64::new(-1),
             first_partition: lane,
+            counts: Arc::default(),
         };
         let mut config = config.clone();
         if !matches!(config.log_level, RDKafkaLogLevel::Debug) {
@@ -106,6 +107,7 @@ impl KafkaWriter {
             topic: topic.to_owned(),
             interval: properties::take_linger(&mut config),
             batch_limit: properties::batch_limit(&config),
+            reports: Arc::clone(&context.counts),
         };
         let batch_bytes_max = (flight.batch_limit.bytes).saturating_sub(properties::FRAMING_BYTES);
         let producer: Arc<ThreadedProducer<ReportForwarder>> = client::create(&config, context)?;
@@ -206,6 +208,7 @@ struct ReportForwarder {
     /// What the client would give as the next offset of a batch that has none; -1 in any other.
     counted: AtomicI64,
     first_partition: i32,
+    counts: Arc<ReportCounts>,
 }
 
 impl ReportForwarder {
@@ -250,6 +253,8 @@ impl ProducerContext for ReportForwarder {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, sequence: usize) {
+        let (Ok(record) | Err((_, record))) = result;
+        self.counts.add_report(record.partition());
         self.pass(match result {
             Ok(message) => ClientReport::Acknowledged {
                 lane: message.partition().abs_diff(self.first_partition),

@@ -1,4 +1,4 @@
-//! A broker refuses the first batch for a new topic, while the second is already on its way.
+//! A broker refuses the first batch of an unknown producer, and could accept the second.
 
 mod long {
     use std::time::Duration;
@@ -6,6 +6,8 @@ mod long {
     use walbraid_tests::bed::Bed;
     use walbraid_tests::log::event;
     use walbraid_tests::proxy::Proxy;
+    use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::wait::moment;
 
     use super::super::{TABLE, alone, events, start, topic, wait};
 
@@ -19,6 +21,39 @@ mod long {
             topic.as_bytes(),
         ]
         .concat()
+    }
+
+    #[tokio::test]
+    async fn a_refused_batch_leaves_no_hole_in_a_lane_once_the_producer_id_has_expired() {
+        let expiry = [
+            "producer.id.expiration.ms=3000",
+            "producer.id.expiration.check.interval.ms=200",
+        ];
+        let kafka = SecuredKafka::with_properties(1, &expiry).await;
+        let mut bed = Bed::new().await;
+        bed.topic.kafka = kafka.service.address("plain").to_owned();
+        bed.both(TABLE).await;
+        let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
+        let mut config = bed.config();
+        config
+            .text("kafka", "bootstrap.servers", &proxy.address())
+            .set("kafka", "partitions", 2)
+            .set("producer", "record_bytes_max", 100_000)
+            .set("producer", "heartbeat_interval_ms", 60_000);
+        let mut pipeline = bed.pipeline_with(&config).await;
+        let publisher = bed.publisher().await;
+        publisher.run("INSERT INTO t VALUES (0)").await;
+        pipeline.catch_up().await;
+        moment(Duration::from_secs(6)).await;
+
+        proxy.pass(Duration::from_millis(300));
+        proxy.corrupt_once(encode_request_part(&bed.topic.name));
+        let insert = "INSERT INTO t SELECT g, repeat('x', 90000) FROM generate_series(1, 3) g";
+        publisher.run(insert).await;
+        pipeline.catch_up().await;
+        proxy.pass(Duration::ZERO);
+        bed.assert_equal().await;
+        pipeline.terminate().await;
     }
 
     #[tokio::test]
