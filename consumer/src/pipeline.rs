@@ -314,7 +314,10 @@ impl MemberLanes<'_> {
         let grace = Duration::from_millis(FENCE_GRACE_MS);
         let is_fresh = self.answered_at.is_some_and(|at| at.elapsed() < grace);
         matches!(event, Membership::Trouble(error) if *error == fatal)
-            && (self.lost || trouble.reason().is_some() || is_fresh)
+            && (self.lost
+                || trouble.reason().is_some()
+                || is_fresh
+                || self.group.may_have_stray_join())
     }
 
     /// Whether the member was told that there is no such topic, and it is there: a broker that has

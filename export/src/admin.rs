@@ -15,7 +15,8 @@ use crate::handover::{remove_predecessor, remove_state_topic};
 use crate::listing::has_followed;
 use crate::producer::TransactionalProducer;
 use crate::state::{
-    ExportEnd, ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, TableListing, encode,
+    ExportEnd, ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, SETUP_KEY, TableListing,
+    encode,
 };
 use crate::state_topic::{StateReader, write_records};
 use crate::table_topics::list_former_tables;
@@ -150,6 +151,12 @@ impl ExportWatch {
         self.state.is_empty()
     }
 
+    /// The topics that have outbox records or messages. Their names can hold routing values.
+    #[doc(hidden)]
+    pub fn list_routed_topics(&self) -> Vec<String> {
+        self.state.routes().keys().cloned().collect()
+    }
+
     /// Whether the last status reflects every migration that `inventory` shows.
     #[doc(hidden)]
     pub fn has_followed(&self, inventory: &Inventory) -> bool {
@@ -190,6 +197,8 @@ impl ExportWatch {
         match read.await.map_err(Failure::into_stop) {
             // The record of a prepared transaction can expire before the position does.
             Ok(()) => Ok(has_stopped),
+            // Only the producer's next record shows whether an expired topic has lost anything.
+            Err(stop) if stop.kind == StopKind::PipelineStopped => Ok(has_stopped),
             Err(stop) if stop.kind == StopKind::Incarnation => Ok(!config.exports_existing_rows),
             Err(stop) if stop.kind.is_loss_of_stream() => Ok(true),
             Err(stop) => Err(stop),
@@ -225,7 +234,13 @@ impl ExportWatch {
 
 /// Creates the state topic, and returns false if it exists.
 pub async fn create_export(config: &ExportConfig) -> Result<bool, Stop> {
-    Ok(TopicAdmin::new(config)?.create_state_topic(config).await?)
+    let is_new = TopicAdmin::new(config)?.create_state_topic(config).await?;
+    // Only an exporter that may not read the list of subscribers looks for this record.
+    let record = (SETUP_KEY.to_owned(), Some(encode(&true)));
+    if let Err(error) = write_records(config, &[record]).await {
+        tracing::debug!("could not record the export's setup: {}", error.stop);
+    }
+    Ok(is_new)
 }
 
 /// Leaves requests for the exporter, which takes them now or at its next start.

@@ -22,6 +22,7 @@ mod pipeline;
 mod prepared;
 mod producer;
 mod read_back;
+mod record_hash;
 mod registry_watch;
 mod replay;
 mod routing;

@@ -180,11 +180,20 @@ pub(crate) fn mark_table(state: &mut ExportState, table: &TableName, reason: &st
 
 /// Records why logical messages may be incomplete.
 pub(crate) fn mark_messages(state: &mut ExportState, reason: &str) {
+    mark_pseudo_table(state, "messages", reason);
+}
+
+/// Records why the BEGIN and END events may be incomplete.
+pub(crate) fn mark_transactions(state: &mut ExportState, reason: &str) {
+    mark_pseudo_table(state, "transactions", reason);
+}
+
+fn mark_pseudo_table(state: &mut ExportState, name: &str, reason: &str) {
     // No table can have this name, because PostgreSQL reserves the schema's prefix. A table that
     // has gone is shown only while it is marked, and is never copied.
-    let messages = TableName::new("pg_logical", "messages");
-    state.change_table(&messages).listing = TableListing::Gone;
-    mark_table(state, &messages, reason);
+    let table = TableName::new("pg_logical", name);
+    state.change_table(&table).listing = TableListing::Gone;
+    mark_table(state, &table, reason);
 }
 
 /// Marks a table whose key has other columns. A migration can pass through several keys, so a mark

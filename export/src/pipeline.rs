@@ -107,6 +107,10 @@ async fn run_exporter(context: &SessionContext) -> Result<(), Failure> {
         let began = Instant::now();
         let stop = match Box::pin(run_member(context, &mut stops)).await {
             Err(Failure::Definite(stop)) => stop,
+            Err(Failure::Fenced) => {
+                tracing::info!(event = "group_rejoined", "rejoining the consumer group");
+                continue;
+            }
             ended => return ended,
         };
         let pause = stops.plan_retry(stop, began.elapsed(), false).await?;
@@ -115,6 +119,7 @@ async fn run_exporter(context: &SessionContext) -> Result<(), Failure> {
     }
 }
 
+/// Fails with [`Failure::Fenced`] if the group may have replaced the member by its own request.
 async fn run_member(context: &SessionContext, stops: &mut StopTracker<'_>) -> Result<(), Failure> {
     let (config, shutdown) = (&context.config, &context.shutdown);
     let created = shutdown
@@ -155,7 +160,14 @@ async fn run_member(context: &SessionContext, stops: &mut StopTracker<'_>) -> Re
             stops.stand_by();
         }
     };
-    let ended = ended.await;
+    let ended = match ended.await {
+        Err(Failure::Definite(stop))
+            if stop.kind == StopKind::LaneOwnedElsewhere && group.may_have_stray_join() =>
+        {
+            Err(Failure::Fenced)
+        }
+        ended => ended,
+    };
     drop(events);
     group.leave(grace).await;
     ended

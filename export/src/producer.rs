@@ -2,6 +2,11 @@
 //!
 //! After an error, the outcome of the open transaction is unknown. Open a new producer, and read
 //! the state topic to learn it.
+//!
+//! A request on a closed connection can still reach the broker, after librdkafka has repeated it on
+//! another. All transactions of a producer share one epoch, so the broker would apply it to the
+//! next one (KAFKA-17754). A producer with such a *stray request* therefore begins no further
+//! transaction. Its successor's epoch fences the request.
 
 mod delivery;
 #[cfg(test)]
@@ -9,7 +14,7 @@ mod tests;
 mod transaction_log;
 mod window;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -23,6 +28,7 @@ use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_schemas::{Stop, StopKind};
 
 use self::delivery::DeliveryWatch;
+pub(crate) use self::delivery::{PartitionDelivery, TopicDeliveries};
 use self::window::{SendWindow, WINDOW_BYTES_MIN};
 use crate::config::ExportConfig;
 use crate::state::{StateRecord, THROTTLE_HINT, ThrottleWatch};
@@ -44,6 +50,9 @@ pub(crate) struct TransactionalProducer {
     client: Client<KafkaProducer>,
     state_topic: String,
     opened_at: Mutex<Option<Instant>>,
+    /// The number of closed connections when the transaction began.
+    initial_disconnections: AtomicU64,
+    may_have_stray_request: AtomicBool,
     records: AtomicU64,
     /// The size of the keys and values of all records that were queued.
     sent_bytes: AtomicU64,
@@ -87,6 +96,8 @@ impl TransactionalProducer {
             .set("socket.timeout.ms", milliseconds(socket_timeout))
             .set("enable.idempotence", "true")
             .set("acks", "all")
+            // Every timeout closes its connection, and so reveals a stray request.
+            .set("socket.max.fails", "1")
             // Java's partitioner, so that a key stays in the partition that Debezium chose.
             .set("partitioner", "murmur2_random")
             .set("topic.metadata.propagation.max.ms", "5000")
@@ -103,6 +114,8 @@ impl TransactionalProducer {
             client: client::create_listening_producer(&settings, context)?.into(),
             state_topic,
             opened_at: Mutex::new(None),
+            initial_disconnections: AtomicU64::default(),
+            may_have_stray_request: AtomicBool::default(),
             records: AtomicU64::default(),
             sent_bytes: AtomicU64::default(),
             window: Mutex::default(),
@@ -158,12 +171,33 @@ impl TransactionalProducer {
         self.send_record(record).await
     }
 
+    /// Whether this producer must be replaced, although its transactions have ended as reported.
+    pub(crate) fn may_have_stray_request(&self) -> bool {
+        self.may_have_stray_request.load(Ordering::Relaxed)
+    }
+
+    fn begin(&self) -> Result<(), Failure> {
+        if self.may_have_stray_request() {
+            let message = "a connection to Kafka was lost at the end of a transaction".to_owned();
+            return Err(Failure::transient(
+                Cause::Kafka,
+                StopKind::KafkaUnreachable,
+                message,
+            ));
+        }
+        let disconnections = self.client.context().count_disconnections();
+        self.initial_disconnections
+            .store(disconnections, Ordering::Relaxed);
+        self.client
+            .begin_transaction()
+            .map_err(|error| self.classify(&error))?;
+        *self.lock_opened_at() = Some(Instant::now());
+        Ok(())
+    }
+
     async fn send_record(&self, mut record: BaseRecord<'_, [u8], [u8]>) -> Result<(), Failure> {
         if self.lock_opened_at().is_none() {
-            self.client
-                .begin_transaction()
-                .map_err(|error| self.classify(&error))?;
-            *self.lock_opened_at() = Some(Instant::now());
+            self.begin()?;
         }
         while !self.has_room() {
             tokio::time::sleep(QUEUE_POLL).await;
@@ -199,6 +233,16 @@ impl TransactionalProducer {
         pending < window.measure_limit(Instant::now(), reported)
     }
 
+    /// Waits until Kafka has acknowledged the transaction's events, and returns their offsets.
+    pub(crate) async fn flush_events(&self) -> Result<TopicDeliveries, Failure> {
+        if self.open_time().is_some() {
+            let timeout = self.delivery_timeout;
+            self.call(move |client| await_deliveries(client, timeout))
+                .await?;
+        }
+        Ok(self.client.context().take_deliveries(&self.state_topic))
+    }
+
     /// Adds records to the state topic, and commits.
     pub(crate) async fn commit(&self, records: &[StateRecord]) -> Result<(), Failure> {
         for (key, value) in records {
@@ -207,14 +251,13 @@ impl TransactionalProducer {
             self.send_record(record).await?;
         }
         let timeout = self.delivery_timeout;
-        self.call(move |client| {
+        let commit = move |client: &KafkaProducer| {
             await_deliveries(client, timeout)?;
-            if client.context().has_unproven_record() {
-                return Err(KafkaError::Flush(Code::OutOfOrderSequenceNumber));
-            }
-            client.commit_transaction(timeout)
-        })
-        .await?;
+            // A late copy of an acknowledged batch is harmless, because of its sequence number.
+            let disconnections = client.context().count_disconnections();
+            client.commit_transaction(timeout).map(|()| disconnections)
+        };
+        self.note_disconnections(self.call(commit).await?);
         *self.lock_opened_at() = None;
         Ok(())
     }
@@ -228,13 +271,23 @@ impl TransactionalProducer {
             .await?;
         // The purged records were reported as failures.
         self.client.context().take_error();
+        self.client.context().take_deliveries(&self.state_topic);
+        // A purged batch may have been sent at any time of the transaction.
+        self.note_disconnections(self.initial_disconnections.load(Ordering::Relaxed));
         Ok(())
     }
 
-    async fn call(
+    /// Retires this producer if a connection was closed since their number was `earlier`.
+    fn note_disconnections(&self, earlier: u64) {
+        if self.client.context().count_disconnections() != earlier {
+            self.may_have_stray_request.store(true, Ordering::Relaxed);
+        }
+    }
+
+    async fn call<T: Send + 'static>(
         &self,
-        call: impl FnOnce(&KafkaProducer) -> KafkaResult<()> + Send + 'static,
-    ) -> Result<(), Failure> {
+        call: impl FnOnce(&KafkaProducer) -> KafkaResult<T> + Send + 'static,
+    ) -> Result<T, Failure> {
         let client = Arc::clone(&self.client);
         let result = tokio::task::spawn_blocking(move || call(&client)).await;
         result
@@ -257,8 +310,8 @@ impl TransactionalProducer {
             (_, Some((code, topic)), _) => (code, code.to_string(), Some(topic)),
             (.., KafkaError::Transaction(error)) => (error.code(), error.string(), None),
             _ if self.client.context().has_unproven_record() => {
-                let message = "Kafka acknowledged an event without an offset, and may not have \
-                               stored it; its transaction is written again";
+                let message = "Kafka acknowledged a record without an offset or below an earlier \
+                               one, so its transaction is written again";
                 return Failure::transient(
                     Cause::Kafka,
                     StopKind::KafkaUnreachable,
@@ -317,18 +370,16 @@ impl TransactionalProducer {
     }
 }
 
-/// Succeeds once the context has seen every record's report. The library's own wait sleeps for
-/// 100 ms at a time.
-fn await_deliveries(client: &KafkaProducer, timeout: Duration) -> KafkaResult<()> {
+/// Succeeds once the context has seen every record's report, unless an offset is in doubt.
+fn await_deliveries(producer: &KafkaProducer, timeout: Duration) -> KafkaResult<()> {
     // A record's timeout normally ends the wait first, and its report names the topic.
-    let deadline = Instant::now() + 2 * timeout;
-    loop {
-        let flushed = client.flush(Duration::ZERO);
-        if flushed.is_ok() || Instant::now() >= deadline {
-            return flushed;
-        }
-        std::thread::sleep(QUEUE_POLL);
+    if !client::flush(producer, 2 * timeout) {
+        return Err(KafkaError::Flush(Code::OperationTimedOut));
     }
+    if producer.context().has_unproven_record() {
+        return Err(KafkaError::Flush(Code::OutOfOrderSequenceNumber));
+    }
+    Ok(())
 }
 
 fn too_large(topic: &str) -> Stop {

@@ -40,7 +40,7 @@ const DELTA_WAIT_PER_TABLE: Duration = Duration::from_millis(3);
 /// Why a session ended without a failure.
 pub(crate) enum SessionEnd {
     Shutdown,
-    /// A reset was requested, or a topic has gone. The next session deals with that.
+    /// A reset was requested, a topic has gone, or the Kafka client must be replaced.
     Restart,
 }
 
@@ -182,6 +182,7 @@ impl<'a> ExportSession<'a> {
             self.topics_compared_at = Instant::now();
             return Ok(!self.writer.compare_topics().await?);
         }
+        self.writer.inspect_gaps().await;
         Ok(true)
     }
 }

@@ -6,6 +6,7 @@
 
 mod copy;
 mod mark;
+mod offsets;
 mod progress;
 mod removal;
 mod request;
@@ -28,6 +29,8 @@ use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 pub(crate) use copy::*;
 pub(crate) use mark::{MarkKind, TableMark};
+use offsets::OFFSETS_PREFIX;
+pub(crate) use offsets::{EventGap, PartitionEnd, TopicOffsets};
 pub(crate) use progress::*;
 pub use request::*;
 pub(crate) use route::RouteState;
@@ -45,6 +48,9 @@ pub(crate) const PROGRESS_KEY: &str = "progress";
 pub(crate) const OWNER_KEY: &str = "owner";
 pub(crate) const STOP_KEY: &str = "stop";
 pub(crate) const REQUEST_PREFIX: &str = "request/";
+/// Shows that `setup` has run for the export on this cluster.
+pub(crate) const SETUP_KEY: &str = "setup";
+const TAKEN_KEY: &str = "taken";
 const RESET_KEY: &str = "reset";
 const END_KEY: &str = "end";
 const BASELINE_KEY: &str = "baseline";
@@ -59,6 +65,8 @@ const TABLES_PER_DELTA: usize = 8;
 
 /// Below the lowest `export.message_bytes_max`.
 const INVENTORY_PIECE_BYTES: usize = 60_000;
+/// So many keys of requests fit into a record of that size.
+const TAKEN_REQUESTS_MAX: usize = 800;
 /// The chunks of an inventory name an incarnation, which the progress record holds instead.
 const ANY_INCARNATION: Incarnation = Incarnation([0; 16]);
 
@@ -81,9 +89,14 @@ pub(crate) struct ExportState {
     pub(crate) predecessor: Option<ExportPredecessor>,
     /// By key, which orders them by time.
     pub(crate) requests: BTreeMap<String, ExportRequest>,
+    /// The keys of the last requests that were carried out. A request can appear again, if it was
+    /// sent twice, or if a replica has missed its tombstone.
+    taken_requests: Vec<String>,
     tables: BTreeMap<TableName, TableState>,
     /// The topics that have outbox records or message events.
     routes: BTreeMap<String, RouteState>,
+    offsets: BTreeMap<String, TopicOffsets>,
+    forgotten_topics: BTreeSet<String>,
     /// The inventory that `tables` was last compared with.
     inventory: Option<Inventory>,
     /// The deltas that were written since the last whole inventory.
@@ -108,6 +121,8 @@ impl ExportState {
             self.throttle = parse(key, value)?;
         } else if key == RESET_KEY {
             self.before_reset = parse(key, value)?;
+        } else if key == TAKEN_KEY {
+            self.taken_requests = parse(key, value)?.unwrap_or_default();
         } else if key == BASELINE_KEY {
             self.awaits_handover = value.is_some();
         } else if key == PREDECESSOR_KEY {
@@ -123,6 +138,11 @@ impl ExportState {
             match parse(key, value)? {
                 Some(route) => self.routes.insert(topic.to_owned(), route),
                 None => self.routes.remove(topic),
+            };
+        } else if let Some(topic) = key.strip_prefix(OFFSETS_PREFIX) {
+            match parse(key, value)? {
+                Some(offsets) => self.offsets.insert(topic.to_owned(), offsets),
+                None => self.offsets.remove(topic),
             };
         } else if key.starts_with(INVENTORY_PREFIX) || key.starts_with(DELTA_PREFIX) {
             self.apply_inventory(value.unwrap_or_default());
@@ -275,11 +295,19 @@ impl ExportState {
         self.inventory = None;
     }
 
-    /// Removes the requests. The next commit deletes their records.
+    /// Removes the requests, and returns the new ones. The next commit deletes their records.
     pub(crate) fn take_requests(&mut self) -> Vec<ExportRequest> {
-        let requests = std::mem::take(&mut self.requests);
+        let mut requests = std::mem::take(&mut self.requests);
         self.changed_records
             .extend(requests.keys().map(|key| (key.clone(), None)));
+        let taken = &mut self.taken_requests;
+        requests.retain(|key, _| !taken.contains(key));
+        if !requests.is_empty() {
+            taken.extend(requests.keys().cloned());
+            taken.drain(..taken.len().saturating_sub(TAKEN_REQUESTS_MAX));
+            self.changed_records
+                .push((TAKEN_KEY.to_owned(), Some(encode(taken))));
+        }
         requests.into_values().collect()
     }
 
@@ -429,6 +457,21 @@ mod tests {
         for value in cut.chain([later.as_str()]) {
             let error = state.apply("progress", Some(value.as_bytes())).unwrap_err();
             assert_eq!(error.kind, StopKind::Undecodable);
+        }
+    }
+
+    #[test]
+    fn a_request_that_appears_again_is_carried_out_once() {
+        let request = encode(&ExportRequest::Reset);
+        let mut topic: Vec<StateRecord> = Vec::new();
+        for (key, expected) in [("request/2", 1), ("request/2", 0), ("request/1", 1)] {
+            topic.push((key.to_owned(), Some(request.clone())));
+            let mut state = ExportState::default();
+            for (key, value) in &topic {
+                state.apply(key, value.as_deref()).unwrap();
+            }
+            assert_eq!(state.take_requests().len(), expected, "{key}");
+            topic.extend(state.take_changes());
         }
     }
 }

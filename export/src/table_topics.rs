@@ -2,10 +2,13 @@
 //!
 //! The state holds the topic's id. Another id, or none, means that exported events are gone. Events
 //! in a topic to which the export has not written are of another table or an earlier export, whose
-//! rows may no longer exist. `ends` covers mirrors, and brokers without topic ids.
+//! rows may no longer exist. `ends` covers mirrors, and brokers without topic ids. `losses` covers
+//! the records that Kafka loses in a topic that stays.
 
 mod digest;
 mod ends;
+mod gaps;
+mod losses;
 mod names;
 mod repeats;
 pub(crate) mod routed;
@@ -33,6 +36,8 @@ use crate::listing::{is_in_shared_topic, mark_table};
 use crate::state::{ExportState, TableListing};
 use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, with_privileges};
 
+use gaps::GapQueue;
+use losses::LossWatch;
 use names::check_routed_topics;
 pub use names::check_topic_names;
 
@@ -69,6 +74,8 @@ pub(crate) struct TableTopics<'a> {
     reader: Option<Client<Probe>>,
     /// False once the state topic's settings have turned out to be hidden.
     may_read_settings: bool,
+    losses: LossWatch,
+    gaps: GapQueue,
 }
 
 impl<'a> TableTopics<'a> {
@@ -82,6 +89,8 @@ impl<'a> TableTopics<'a> {
             owners: current.map(owner).collect(),
             reader: None,
             may_read_settings: true,
+            losses: LossWatch::default(),
+            gaps: GapQueue::new(state),
         })
     }
 
@@ -139,7 +148,7 @@ impl<'a> TableTopics<'a> {
         if self.may_read_settings {
             self.may_read_settings = self.admin.check_state_settings(self.config).await?;
         }
-        let has_loss = Box::pin(self.compare_ends(state)).await?;
+        let mut has_loss = Box::pin(self.compare_ends(state)).await?;
         self.forget_deleted(state).await?;
         let routed = Vec::from_iter(state.routes().keys().cloned());
         self.compare_routed_topics(state, &routed).await?;
@@ -147,7 +156,9 @@ impl<'a> TableTopics<'a> {
             one.listing != TableListing::Gone && !self.config.is_outbox(table)
         });
         let tables = Vec::from_iter(current.map(|(table, _)| table.clone()));
-        Ok(self.compare_topics(state, &tables, &HashSet::new()).await? || has_loss)
+        has_loss |= self.compare_topics(state, &tables, &HashSet::new()).await?;
+        Box::pin(self.compare_offsets(state)).await;
+        Ok(has_loss)
     }
 
     /// Forgets the former tables whose topic has been deleted. A broker that has just started may
@@ -206,6 +217,9 @@ impl<'a> TableTopics<'a> {
             if before.as_ref() == topic.map(|one| &one.id) {
                 compare_partitions(state, table, partitions);
                 continue;
+            }
+            if before.is_some() {
+                state.forget_offsets(&name);
             }
             let entry = state.change_table(table);
             entry.topic_partitions = partitions;

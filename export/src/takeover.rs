@@ -5,7 +5,9 @@ mod relocation;
 use std::time::{Duration, Instant};
 
 use walbraid_reader::error::{Cause, Failure, Transient};
-use walbraid_reader::log::transactions::{ReadPosition, Start, TransactionReader};
+use walbraid_reader::log::transactions::{
+    ReadPosition, Start, TransactionReader, refuse_expired_topic,
+};
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -43,7 +45,7 @@ pub(crate) async fn open_session<'a>(
     follow_requests(&mut state);
     let resumed = resume_reader(config, &mut state).await?;
     let is_new = resumed.is_none();
-    let may_have_moved = Box::pin(relocation::may_have_moved(config, &state)).await?;
+    let move_mark = Box::pin(relocation::detect_move(config, &state)).await?;
     let mut reader = match resumed {
         Some(reader) => reader,
         None => open_reader(config, Start::End).await?,
@@ -66,8 +68,8 @@ pub(crate) async fn open_session<'a>(
     }
     reader.set_inventory(&inventory);
     follow_inventory(&mut state, config, inventory);
-    if may_have_moved {
-        relocation::mark_moved_export(&mut state, config);
+    if let Some(reason) = move_mark {
+        relocation::mark_moved_export(&mut state, config, reason);
     }
     let (prefix, lsn) = (&config.events.topic_prefix, reader.position().end_lsn());
     tracing::info!(
@@ -144,6 +146,9 @@ fn describe_unfinished_cutover() -> Failure {
 async fn open_reader(config: &ExportConfig, start: Start) -> Result<TransactionReader, Failure> {
     let reader =
         TransactionReader::open(&config.source, &config.source_options, start, true).await?;
+    if reader.is_none() {
+        refuse_expired_topic(&config.source).await?;
+    }
     reader.ok_or_else(|| {
         let message = format!(
             "topic \"{}\" has no records of walbraid",

@@ -387,6 +387,15 @@ impl<'a> ExportWriter<'a> {
             .await
     }
 
+    /// Looks for lost and repeated events in a few topics, if any need that.
+    pub(crate) async fn inspect_gaps(&mut self) {
+        self.output
+            .factory
+            .topics
+            .inspect_gaps(&mut self.state)
+            .await;
+    }
+
     /// Stores the ends by which a mirror of the topics is checked. Call it after the last commit.
     /// A failure costs only marks on a mirror, so it does not fail the stop.
     pub(crate) async fn commit_topic_ends(&mut self) {
@@ -411,8 +420,11 @@ impl<'a> ExportWriter<'a> {
 
     /// Commits the written events together with the state.
     pub(crate) async fn commit(&mut self) -> Result<(), Failure> {
-        let has_table_changes = self.state.has_changes();
+        let mut has_table_changes = self.state.has_changes();
         let began = Instant::now();
+        let deliveries = self.output.producer.flush_events().await?;
+        let topics = &mut self.output.factory.topics;
+        has_table_changes |= topics.follow_deliveries(&mut self.state, deliveries);
         self.output
             .producer
             .commit(&self.state.take_changes())

@@ -3,11 +3,11 @@
 mod events;
 mod fetch_size;
 mod lifecycle;
+mod listener;
 mod native;
 mod probe;
 mod refresh;
 mod sasl;
-mod throttle;
 mod timeouts;
 
 use std::collections::BTreeMap;
@@ -21,14 +21,14 @@ pub use events::{Verbosity, log_line, on_error};
 #[doc(hidden)]
 pub use fetch_size::{BatchCodec, adopt_topic_codec, find_user_fetch_bytes};
 pub use lifecycle::{Client, close, prompt_producer_id};
+#[doc(hidden)]
+pub use listener::{BrokerListener, create_listening_producer};
 pub use native::{AclOperation, Handle, TopicDescription, cached_end_offset, flush, read_headers};
 pub(crate) use native::{
     AdminError, cached_start_offset, create_topics, describe_topics, describe_topics_with,
 };
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
-#[doc(hidden)]
-pub use throttle::{ThrottleListener, create_listening_producer};
 #[doc(hidden)]
 pub use timeouts::{LARGE_BATCH_FACTOR, extend_timeout, is_request_timeout};
 

@@ -44,7 +44,8 @@
 //!   go back, after losing its walsender or after a fatal error of the Kafka client, claims again.
 //! - Confirm only what is acknowledged, and only up to the first foreign claim after their own.
 //!
-//! Kafka's idempotent producer prevents a retried batch from landing after later records.
+//! Kafka's idempotent producer prevents a retried batch from landing after later records, as long
+//! as the broker remembers its id. After a silence, a producer therefore sends one record alone.
 //!
 //! # Hazards
 //!
@@ -90,10 +91,11 @@
 //!    a run that ends above P cannot be the first thing that the reader sees.
 //! 10. *The truncated head.* Retention has removed the offset where P was accepted. The reader
 //!     starts at the topic's first record and cannot go back. It continues only if that record
-//!     shows that it follows P in P's own view (`previous = P`, same options). Otherwise it stops,
-//!     because the topic is truncated. Known limit: if the options changed in or just after the
-//!     removed range, the reader may read that range in a different view than earlier readers did.
-//!     The range is read completely and in one view, but the topic no longer shows which.
+//!     shows that no link follows P: `previous = P`, or `previous < P` under other options.
+//!     Otherwise it stops, because the topic is truncated. The options need not be P's, because an
+//!     idle lane outlives them. A confirmed link in between would be the record's predecessor, and
+//!     the range of an unconfirmed one was sent again. Known limit: the reader may read that range
+//!     in a different view than earlier readers did, though completely and in one view.
 //! 11. *The lost tail.* Kafka lost acknowledged records in an unclean leader election. If the
 //!     producer continues, its next link has a predecessor above K (rule 3). If it has restarted,
 //!     its C is above K (rule 2). [`Tail`] then also finds no record at C, and stops instead of

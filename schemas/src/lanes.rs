@@ -174,6 +174,12 @@ impl Layout {
         }
     }
 
+    /// Whether an earlier change may have added some of the lanes, before `since_lsn`.
+    #[doc(hidden)]
+    pub fn follows_a_change(self) -> bool {
+        self.epoch > 1
+    }
+
     /// The layout that replaces this one at `since_lsn`.
     pub fn next(self, lanes: u32, rules: &Rules, since_lsn: Lsn) -> Self {
         Self {

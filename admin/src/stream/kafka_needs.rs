@@ -3,6 +3,7 @@
 //! `init --print-kafka` prints it, and `check` and the rehearsals of `cutover` test it. It never
 //! has CREATE or DELETE. Clients that only assign partitions join no group, and need no ACL on one.
 
+mod durability;
 pub(crate) mod findings;
 pub mod script;
 #[cfg(test)]

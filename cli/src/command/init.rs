@@ -77,6 +77,16 @@ fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
         mode: 0o600,
     };
     create_files(&configuration, &scripts)?;
+    if let Some(export) = config.lone_export()
+        && !(export.include_tables.is_empty() && export.exclude_tables.is_empty())
+    {
+        tracing::warn!(
+            event = "unexported_tables_published",
+            hint = "To keep them out of Kafka, leave them out of the publication.",
+            "the changes of published tables that the export omits still reach topic \"{}\"",
+            config.producer.kafka.topic
+        );
+    }
     let steps = next_steps(path, &scripts, options);
     if has_goal || io::stdout().is_terminal() {
         steps.iter().for_each(line);

@@ -40,6 +40,7 @@ pub(super) async fn run_sessions(
         throttle: Arc::clone(&throttle),
         retry: Retry::new("the export"),
         has_failed: false,
+        has_reconnected: false,
     };
     tokio::select! {
         ended = Box::pin(runner.run()) => ended,
@@ -58,11 +59,15 @@ struct SessionRunner<'a, 'c> {
     retry: Retry,
     /// Whether a session has met a definite error since the last success.
     has_failed: bool,
+    /// Whether a client was replaced since then. The next one that must be is a temporary failure.
+    has_reconnected: bool,
 }
 
 impl SessionRunner<'_, '_> {
     async fn run(mut self) -> Result<(), Failure> {
         let context = self.context;
+        // Opening a session can take long, and `wait` would report a predecessor's error meanwhile.
+        self.stops.remove_passed_stop().await;
         loop {
             let began = Instant::now();
             let ended = Box::pin(self.run_session()).await;
@@ -123,6 +128,18 @@ impl SessionRunner<'_, '_> {
             }
         };
         let ended = ended.await;
+        if producer.may_have_stray_request()
+            && matches!(ended, Err(Failure::Transient(_)))
+            && !std::mem::replace(&mut self.has_reconnected, true)
+        {
+            context.metrics.retries.inc();
+            tracing::info!(
+                event = "export_reconnected",
+                "a connection to Kafka was lost at the end of a transaction, so the export \
+                 continues with a new client"
+            );
+            return Ok(SessionEnd::Restart);
+        }
         // If this fails, the next exporter aborts the transaction, or Kafka does at its timeout.
         if let Err(failure) = producer.abort().await {
             tracing::debug!("could not abort the transaction: {}", failure.into_stop());
@@ -151,6 +168,7 @@ impl SessionRunner<'_, '_> {
         if self.context.successes.swap(0, Ordering::Relaxed) > 0 {
             self.retry.worked();
             self.has_failed = false;
+            self.has_reconnected = false;
         }
     }
 }

@@ -98,7 +98,7 @@ impl<'a> StopTracker<'a> {
 
     /// Ends the wait if the session, which has run for `age`, is past the error.
     pub(super) async fn check_resumed(&mut self, age: Duration) {
-        let (config, metrics) = (&self.context.config, &self.context.metrics);
+        let metrics = &self.context.metrics;
         let exported_lsn = read_exported_lsn(self.context);
         let is_past = |awaited: &mut AwaitedRepair| {
             let has_advanced = match awaited.commit_lsn {
@@ -113,10 +113,17 @@ impl<'a> StopTracker<'a> {
             tracing::info!(event = "export_resumed", "the stopped export has resumed");
         }
         metrics.active.set(i64::from(!self.is_stopped()));
-        if self.may_have_record && !self.is_stopped() {
-            let removed = write_records(config, &[(STOP_KEY.to_owned(), None)]).await;
-            self.may_have_record = removed.is_err();
+        if self.remove_passed_stop().await {
+            self.may_have_record = false;
         }
+    }
+
+    /// Removes the stop record, unless this exporter waits at an error. Returns whether it did.
+    pub(super) async fn remove_passed_stop(&self) -> bool {
+        let removal = [(STOP_KEY.to_owned(), None)];
+        self.may_have_record
+            && !self.is_stopped()
+            && write_records(&self.context.config, &removal).await.is_ok()
     }
 }
 

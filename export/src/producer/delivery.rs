@@ -5,17 +5,35 @@
 //! it creates the partition, and store the second. librdkafka concludes that the first was stored
 //! too, and reports it as delivered, without an offset.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::message::BorrowedMessage;
 use rdkafka::producer::{DeliveryResult, ProducerContext};
 use rdkafka::{ClientContext, Message};
-use walbraid_kafka::client::{self, ThrottleListener, Verbosity};
+use walbraid_kafka::client::{self, BrokerListener, Verbosity};
 
+use crate::record_hash::hash_identity;
 use crate::state::ThrottleWatch;
+
+/// The acknowledged events of one transaction in one partition.
+#[derive(Clone, Debug)]
+pub(crate) struct PartitionDelivery {
+    /// From the first event to the end of the last.
+    pub(crate) offsets: Range<i64>,
+    /// See [`hash_identity`].
+    pub(crate) first_identity: u64,
+    /// The size of the last event's value, unless that is a tombstone.
+    pub(crate) last_bytes: Option<usize>,
+}
+
+/// By topic and partition.
+pub(crate) type TopicDeliveries = BTreeMap<String, BTreeMap<i32, PartitionDelivery>>;
 
 /// The producer's context.
 #[derive(Default)]
@@ -24,6 +42,8 @@ pub(super) struct DeliveryWatch {
     first_error: Mutex<Option<(Code, String)>>,
     has_unproven_record: AtomicBool,
     reported_bytes: AtomicU64,
+    deliveries: Mutex<TopicDeliveries>,
+    disconnections: AtomicU64,
     pub(super) throttle: Arc<ThrottleWatch>,
 }
 
@@ -47,7 +67,47 @@ impl DeliveryWatch {
             .take()
     }
 
-    /// Whether a record was delivered without an offset. This producer must then never commit.
+    pub(super) fn count_disconnections(&self) -> u64 {
+        self.disconnections.load(Ordering::SeqCst)
+    }
+
+    /// The deliveries since the last call. Those of `state_topic` stay, so that its offsets must
+    /// rise throughout the session.
+    pub(super) fn take_deliveries(&self, state_topic: &str) -> TopicDeliveries {
+        let mut kept = self.lock_deliveries();
+        let mut taken = std::mem::take(&mut *kept);
+        kept.extend(taken.remove_entry(state_topic));
+        taken
+    }
+
+    fn lock_deliveries(&self) -> MutexGuard<'_, TopicDeliveries> {
+        self.deliveries
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns false unless the record has an offset above that of its predecessor.
+    fn note_offset(&self, record: &BorrowedMessage<'_>) -> bool {
+        let offset = record.offset();
+        let topic = record.topic();
+        let last_bytes = record.payload().map(<[u8]>::len);
+        let mut deliveries = self.lock_deliveries();
+        let partitions = deliveries.get_mut(topic);
+        if let Some(known) = partitions.and_then(|all| all.get_mut(&record.partition())) {
+            known.last_bytes = last_bytes;
+            return std::mem::replace(&mut known.offsets.end, offset + 1) <= offset;
+        }
+        let delivery = PartitionDelivery {
+            offsets: offset..offset + 1,
+            first_identity: hash_identity(record),
+            last_bytes,
+        };
+        let partitions = deliveries.entry(topic.to_owned()).or_default();
+        partitions.insert(record.partition(), delivery);
+        offset >= 0
+    }
+
+    /// Whether a delivered record may not be stored. This producer must then never commit.
     pub(super) fn has_unproven_record(&self) -> bool {
         self.has_unproven_record.load(Ordering::Acquire)
     }
@@ -63,9 +123,13 @@ impl ClientContext for DeliveryWatch {
     }
 }
 
-impl ThrottleListener for DeliveryWatch {
+impl BrokerListener for DeliveryWatch {
     fn note_throttle(&self, delay: Duration) {
         self.throttle.note_delay(delay);
+    }
+
+    fn note_disconnection(&self) {
+        self.disconnections.fetch_add(1, Ordering::SeqCst);
     }
 }
 
@@ -73,7 +137,10 @@ impl ProducerContext for DeliveryWatch {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        if result.as_ref().is_ok_and(|record| record.offset() < 0) {
+        if result
+            .as_ref()
+            .is_ok_and(|record| !self.note_offset(record))
+        {
             self.has_unproven_record.store(true, Ordering::Release);
         }
         if let Err((error, record)) = result

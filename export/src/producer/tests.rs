@@ -1,20 +1,58 @@
-//! Commits to a mock broker that acknowledges a batch without storing it.
+//! Commits to a mock broker that does not store a batch, or closes a connection.
 
 use rdkafka::mocking::MockCluster;
+use rdkafka::producer::{BaseRecord, DefaultProducerContext};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use walbraid_reader::error::Failure;
 
 use super::TransactionalProducer;
 use crate::config::sample::build_config;
 
-#[tokio::test]
-async fn a_record_without_an_offset_prevents_the_commit() {
-    let cluster = MockCluster::new(1).unwrap();
+async fn open(cluster: &MockCluster<'_, DefaultProducerContext>) -> TransactionalProducer {
     let mut config = build_config();
     let properties = &mut config.producer_properties;
     properties.insert("bootstrap.servers".to_owned(), cluster.bootstrap_servers());
     cluster.create_topic(&config.state_topic(), 1, 1).unwrap();
-    let producer = TransactionalProducer::open(&config).await.unwrap();
+    TransactionalProducer::open(&config).await.unwrap()
+}
+
+#[tokio::test]
+async fn no_transaction_follows_an_end_that_was_repeated_on_another_connection() {
+    use RDKafkaRespErr::{
+        RD_KAFKA_RESP_ERR__TRANSPORT as CLOSED, RD_KAFKA_RESP_ERR_CONCURRENT_TRANSACTIONS as BUSY,
+    };
+    for (request, error, commits, may_continue) in [
+        (RDKafkaApiKey::EndTxn, CLOSED, true, false),
+        (RDKafkaApiKey::EndTxn, CLOSED, false, false),
+        (RDKafkaApiKey::EndTxn, BUSY, true, true),
+        (RDKafkaApiKey::EndTxn, BUSY, false, true),
+        (RDKafkaApiKey::Produce, CLOSED, true, true),
+        (RDKafkaApiKey::Produce, CLOSED, false, false),
+    ] {
+        let cluster = MockCluster::new(1).unwrap();
+        let producer = open(&cluster).await;
+        let records = [("key".to_owned(), None)];
+        producer.commit(&records).await.unwrap();
+        cluster.request_errors(request, &[error]);
+        producer
+            .send_record(BaseRecord::to(&producer.state_topic))
+            .await
+            .unwrap();
+        producer.flush_events().await.unwrap();
+        if commits {
+            producer.commit(&records).await.unwrap();
+        } else {
+            producer.abort().await.unwrap();
+        }
+        let next = producer.commit(&records).await;
+        assert_eq!(next.is_ok(), may_continue, "{error:?}, {commits}: {next:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_record_without_an_offset_prevents_the_commit() {
+    let cluster = MockCluster::new(1).unwrap();
+    let producer = open(&cluster).await;
     let records = [("key".to_owned(), None)];
     producer.commit(&records).await.unwrap();
 

@@ -45,6 +45,9 @@ pub(crate) struct ExportProgress {
     /// Whether no event follows the stored ends of the topics. An earlier release drops the field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_current_ends: bool,
+    /// Whether the stored offsets cover the last events. An earlier release drops the field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_current_offsets: bool,
 }
 
 impl ExportProgress {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: after them, the topic reads like a new one, both before and after its compaction.
 
-use super::{ExportState, INVENTORY_PREFIX, OWNER_KEY, PROGRESS_KEY, StateRecord};
+use super::{ExportState, INVENTORY_PREFIX, OWNER_KEY, PROGRESS_KEY, SETUP_KEY, StateRecord};
 
 impl ExportState {
     /// Follows which keys have a value, including those that this version does not know.
@@ -19,7 +19,12 @@ impl ExportState {
 
     /// Whether the topic is unused or has been emptied.
     pub(crate) fn is_empty(&self) -> bool {
-        self.stored_keys.is_empty()
+        self.stored_keys.iter().all(|key| key == SETUP_KEY)
+    }
+
+    /// Whether `setup` is known to have run for the export on this cluster.
+    pub(crate) fn is_set_up(&self) -> bool {
+        self.stored_keys.contains(SETUP_KEY)
     }
 
     /// Whether an exporter or a cutover has written to the topic in a transaction.

@@ -8,12 +8,12 @@ use std::ops::Range;
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
-use rdkafka::message::BorrowedMessage;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use tokio_util::sync::CancellationToken;
-use walbraid_kafka::client::{Probe, TopicDescription, read_headers};
+use walbraid_kafka::client::{Probe, TopicDescription};
 use walbraid_kafka::topic::RangeReader;
 
+use crate::record_hash::{EMPTY_DIGEST, add_field, hash_record};
 use crate::state::TopicEnd;
 use crate::topics::REQUEST_TIMEOUT;
 
@@ -22,10 +22,6 @@ const DIGEST_RECORDS: usize = 100;
 /// Transaction markers and aborted records take offsets too, so a window may have to grow.
 const WINDOW_OFFSETS: i64 = 256;
 const WINDOW_GROWTH: i64 = 8;
-
-/// The digest of a topic without records, which is the offset basis of FNV-1a.
-pub(super) const EMPTY_DIGEST: u64 = 0xcbf2_9ce4_8422_2325;
-const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 /// The topics' ends without digests. It sends two requests to each broker.
 pub(super) fn read_offsets(
@@ -51,7 +47,7 @@ pub(super) fn read_offsets(
     Ok(ends)
 }
 
-fn list_offsets(
+pub(super) fn list_offsets(
     client: &Probe,
     topics: &HashMap<String, TopicDescription>,
     wanted: Offset,
@@ -109,22 +105,4 @@ pub(super) fn read_digest(
     Ok(hashes.fold(EMPTY_DIGEST, |digest, hash| {
         add_field(digest, &hash.to_be_bytes())
     }))
-}
-
-pub(super) fn hash_record(record: &BorrowedMessage<'_>) -> u64 {
-    let mut hash = add_field(EMPTY_DIGEST, &record.partition().to_be_bytes());
-    hash = add_field(hash, record.key().unwrap_or_default());
-    hash = add_field(hash, record.payload().unwrap_or_default());
-    for (name, value) in read_headers(record) {
-        hash = add_field(add_field(hash, name.as_bytes()), value);
-    }
-    hash
-}
-
-fn add_field(mut hash: u64, field: &[u8]) -> u64 {
-    let length = (field.len() as u64).to_be_bytes();
-    for byte in length.iter().chain(field) {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
-    }
-    hash
 }

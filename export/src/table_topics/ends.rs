@@ -17,12 +17,13 @@ use walbraid_kafka::topic::RangeReader;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 
-use super::digest::{self, EMPTY_DIGEST};
-use super::repeats::has_repeated_record;
+use super::digest;
+use super::repeats::{has_repeated_change, has_repeated_record};
 use super::routed::mark_writers;
 use super::{DELETED_TOPIC, TableTopics, name_topic};
 use crate::config::ExportConfig;
 use crate::listing::mark_table;
+use crate::record_hash::EMPTY_DIGEST;
 use crate::state::{ExportState, TableListing, TopicEnd};
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
 
@@ -39,9 +40,9 @@ type TopicScan<T> = fn(RangeReader<Probe>, Vec<Range<i64>>, &CancellationToken) 
 
 /// A topic to which the export writes.
 #[derive(Default)]
-struct EventTopic {
+pub(super) struct EventTopic {
     /// Empty for a topic of outbox records or messages.
-    tables: Vec<TableName>,
+    pub(super) tables: Vec<TableName>,
     stored: Option<TopicEnd>,
 }
 
@@ -84,6 +85,9 @@ impl TableTopics<'_> {
         };
         let former_id = progress.state_topic_id.replace(id.clone());
         let is_mirror = former_id.is_some_and(|former| former != id);
+        if !std::mem::replace(&mut progress.has_current_offsets, true) || is_mirror {
+            state.retain_offsets(|_| false);
+        }
         if !is_mirror && id.bytes().any(|digit| digit != b'0') {
             return Ok(false);
         }
@@ -94,16 +98,20 @@ impl TableTopics<'_> {
             let mut end = ends.remove(name).unwrap_or_default();
             let stored = topic.stored.as_ref();
             if is_mirror || stored.is_some_and(|stored| has_fallen(stored, &end)) {
+                state.forget_offsets(name);
                 let has_proof = is_current && stored.is_some_and(|one| one.digest.is_some());
                 if has_proof {
                     end.digest = Some(self.scan_topic(name, &end, digest::read_digest).await?);
                 }
                 if has_proof && stored.is_some_and(|stored| is_intact(stored, &end)) {
                     adopt_topic(state, topic, &end);
-                    if topic.tables.is_empty()
-                        && self.scan_topic(name, &end, has_repeated_record).await?
-                    {
-                        mark_writers(state, self.config, name, REPEATING_MIRROR);
+                    let scan: TopicScan<bool> = if topic.tables.is_empty() {
+                        has_repeated_record
+                    } else {
+                        has_repeated_change
+                    };
+                    if self.scan_topic(name, &end, scan).await? {
+                        mark_topic(state, self.config, name, topic, REPEATING_MIRROR);
                     }
                 } else if is_mirror {
                     let reason = if has_proof {
@@ -170,7 +178,10 @@ pub(super) fn describe_failure(error: &KafkaError, topic: Option<&str>) -> Failu
     error.into()
 }
 
-fn list_event_topics(config: &ExportConfig, state: &ExportState) -> BTreeMap<String, EventTopic> {
+pub(super) fn list_event_topics(
+    config: &ExportConfig,
+    state: &ExportState,
+) -> BTreeMap<String, EventTopic> {
     let mut topics: BTreeMap<String, EventTopic> = BTreeMap::new();
     for (name, route) in state.routes() {
         let topic = topics.entry(name.clone()).or_default();

@@ -1,17 +1,17 @@
-//! Finds repeated events in the topics of outbox records and messages, where no later event of a
-//! key makes up for them.
+//! Finds events that a mirror has repeated, or that a new export is about to repeat.
 
 use std::collections::HashSet;
 use std::ops::Range;
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
-use rdkafka::{Message, Offset, TopicPartitionList};
+use rdkafka::message::BorrowedMessage;
+use rdkafka::{Message, Offset, Timestamp, TopicPartitionList};
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::client::Probe;
 use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION};
 
-use super::digest::hash_record;
+use crate::record_hash::{add_field, hash_record};
 use crate::topics::REQUEST_TIMEOUT;
 
 /// A record is compared with at least this many predecessors, which takes under 50 MB.
@@ -19,16 +19,44 @@ const WINDOW_RECORDS: usize = 1_000_000;
 
 /// Whether a record occurs twice. So does one whose aborted first attempt a mirror has copied.
 pub(super) fn has_repeated_record(
+    reader: RangeReader<Probe>,
+    offsets: Vec<Range<i64>>,
+    cancel: &CancellationToken,
+) -> KafkaResult<bool> {
+    has_repeated_hash(reader, offsets, cancel, |record| Some(hash_record(record)))
+}
+
+/// The same for a table's topic. Its tombstones and flattened rows can recur at a later time.
+pub(super) fn has_repeated_change(
+    reader: RangeReader<Probe>,
+    offsets: Vec<Range<i64>>,
+    cancel: &CancellationToken,
+) -> KafkaResult<bool> {
+    has_repeated_hash(reader, offsets, cancel, |record| {
+        record.payload()?;
+        // A mirror keeps only the writer's timestamp.
+        let time_ms = match record.timestamp() {
+            Timestamp::CreateTime(time_ms) => time_ms,
+            _ => 0,
+        };
+        Some(add_field(hash_record(record), &time_ms.to_be_bytes()))
+    })
+}
+
+fn has_repeated_hash(
     mut reader: RangeReader<Probe>,
     offsets: Vec<Range<i64>>,
     cancel: &CancellationToken,
+    compute_hash: fn(&BorrowedMessage<'_>) -> Option<u64>,
 ) -> KafkaResult<bool> {
     let mut newer: HashSet<u64> = HashSet::new();
     let mut older: HashSet<u64> = HashSet::new();
     let mut is_repeated = false;
     reader.assign((0..).zip(offsets), false)?;
     while !is_repeated && let Some(record) = reader.next_blocking(cancel)? {
-        let hash = hash_record(&record);
+        let Some(hash) = compute_hash(&record) else {
+            continue;
+        };
         is_repeated = older.contains(&hash) || !newer.insert(hash);
         if newer.len() == WINDOW_RECORDS {
             older = std::mem::take(&mut newer);

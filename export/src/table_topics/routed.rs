@@ -86,6 +86,7 @@ pub(crate) fn follow_routed_shape(
     match stored.filter(|(known, _)| *known == id) {
         Some((_, before)) if partitions <= *before => return,
         Some(_) => mark_writers(state, config, topic, MORE_PARTITIONS),
+        None if stored.is_some() => state.forget_offsets(topic),
         None => {}
     }
     state.change_route(topic, |route| route.shape = Some((id, partitions)));

@@ -14,45 +14,57 @@ use crate::state::ExportState;
 
 const MOVED_STREAM: &str = "the export started without a position after the stream had moved to \
     this cluster, so events may be missing or repeated";
+const UNKNOWN_HISTORY: &str = "the export started without \"walbraid setup\", and may not read the \
+    list of subscribers, so events may be missing if it has run on another cluster";
 
-/// Whether the state is empty although the export may have run elsewhere. A `setup` after the move
-/// leaves marked tables in the state, and a subscriber cannot move without one.
-pub(super) async fn may_have_moved(
+/// The mark of an export whose state is empty although it may have run elsewhere. A `setup` after
+/// the move leaves marked tables in the state, and a subscriber cannot move without one.
+pub(super) async fn detect_move(
     config: &ExportConfig,
     state: &ExportState,
-) -> Result<bool, Failure> {
+) -> Result<Option<&'static str>, Failure> {
     let has_history = state.progress.is_some() || state.before_reset.is_some();
     if config.has_subscriber || has_history || !state.tables().is_empty() {
-        return Ok(false);
+        return Ok(None);
     }
     let registry = open_registry(config).map_err(Failure::Definite)?;
-    match has_stream_moved(config, registry).await {
+    let has_moved = match has_stream_moved(config, registry).await {
         // The privileges that an exporter needs cover neither the roster nor its subject.
-        Err(error) if error.code == Some(ErrorCode::Forbidden) => Ok(false),
-        found => Ok(found?),
-    }
+        Err(error) if error.code == Some(ErrorCode::Forbidden) => None,
+        found => found?,
+    };
+    Ok(match has_moved {
+        Some(has_moved) => has_moved.then_some(MOVED_STREAM),
+        None => (!state.is_set_up()).then_some(UNKNOWN_HISTORY),
+    })
 }
 
 /// The roster records a move, unless a registry shows that the stream had a roster elsewhere.
+/// `None` if the ACLs hide the roster.
 async fn has_stream_moved(
     config: &ExportConfig,
     registry: Option<RegistryClient>,
-) -> Result<bool, Error> {
+) -> Result<Option<bool>, Error> {
     let topic = &config.source.kafka.topic;
     let roster = Roster::new(topic, &config.producer_properties);
     let subscribers = roster.read().await?;
+    if subscribers.is_empty() && roster.is_hidden().await? {
+        return Ok(None);
+    }
     let Some(registry) = registry.filter(|_| subscribers.is_empty()) else {
-        return Ok(subscribers.iter().any(|one| one.has_moved));
+        return Ok(Some(subscribers.iter().any(|one| one.has_moved)));
     };
-    Ok(!registry.schemas_of(&roster.subject()).await?.is_empty() && !roster.is_hidden().await?)
+    Ok(Some(
+        !registry.schemas_of(&roster.subject()).await?.is_empty(),
+    ))
 }
 
 /// Marks every table of the state, and the messages if they are exported.
-pub(super) fn mark_moved_export(state: &mut ExportState, config: &ExportConfig) {
+pub(super) fn mark_moved_export(state: &mut ExportState, config: &ExportConfig, reason: &str) {
     for table in Vec::from_iter(state.tables().keys().cloned()) {
-        mark_table(state, &table, MOVED_STREAM);
+        mark_table(state, &table, reason);
     }
     if !config.events.message_prefixes.is_empty() {
-        mark_messages(state, MOVED_STREAM);
+        mark_messages(state, reason);
     }
 }

@@ -309,6 +309,8 @@ pub struct TopicDescription {
     pub id: String,
     /// The number of its partitions.
     pub partitions: usize,
+    /// The fewest replicas of any partition.
+    pub(crate) replicas: usize,
     /// The user's permitted operations, if they were requested and the broker reports them.
     pub(crate) operations: Option<Vec<AclOperation>>,
 }
@@ -383,6 +385,7 @@ pub(crate) fn describe_topics_with(
                     Ok(TopicDescription {
                         id,
                         partitions,
+                        replicas: count_replicas(topic),
                         operations: read_operations(topic),
                     })
                 } else {
@@ -399,6 +402,23 @@ pub(crate) fn describe_topics_with(
             RDKafkaErrorCode::NoError => Ok(found),
             code => Err(code),
         }
+    }
+}
+
+/// # Safety
+///
+/// `topic` must point to a live description.
+unsafe fn count_replicas(topic: *const bindings::rd_kafka_TopicDescription_t) -> usize {
+    let mut length = 0;
+    // SAFETY: the description owns the list, which has `length` elements.
+    unsafe {
+        let partitions = bindings::rd_kafka_TopicDescription_partitions(topic, &raw mut length);
+        let counts = (0..length).map(|index| {
+            let mut count = 0;
+            bindings::rd_kafka_TopicPartitionInfo_replicas(*partitions.add(index), &raw mut count);
+            count
+        });
+        counts.min().unwrap_or_default()
     }
 }
 

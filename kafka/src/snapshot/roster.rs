@@ -11,7 +11,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::groups::GroupMemberInfo;
 use rdkafka::{Message, Offset};
 use serde::{Deserialize, Serialize};
-use walbraid_schemas::{StopKind, names};
+use walbraid_schemas::names;
 
 use super::clients::{self, Client, READ_TIMEOUT, REQUEST_TIMEOUT, partition_list};
 use super::removal::TopicRemoval;
@@ -20,7 +20,7 @@ use super::topics::{
 };
 use super::writer::Writer;
 use crate::client::Probe;
-use crate::error::{Error, classify_call};
+use crate::error::{Error, ErrorCode, classify_call};
 use crate::topic::{ReadError, TopicSpec, WHOLE_PARTITION};
 
 /// A present or former subscriber.
@@ -99,7 +99,7 @@ impl Roster {
             .replicas(&self.name)
             .await;
         match found {
-            Err(error) if error.stop.kind == StopKind::KafkaAuthorization => Ok(true),
+            Err(error) if error.code == Some(ErrorCode::Forbidden) => Ok(true),
             found => visible(found).map(|_| false),
         }
     }

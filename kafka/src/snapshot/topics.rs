@@ -11,7 +11,7 @@ use walbraid_schemas::{SnapshotSettings, StopKind};
 use super::clients::{Client, REQUEST_TIMEOUT, classify, partition_list};
 use super::writer::Writer;
 use crate::client::{self, LastError, Probe};
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 use crate::topic::{self, SIDE_MESSAGE_BYTES_MAX, TopicRefusal, TopicResponse, TopicSpec};
 
 const PROPAGATION_POLL: Duration = Duration::from_millis(25);
@@ -260,11 +260,12 @@ pub(super) async fn delete_if_present(admin: &SideTopicAdmin, name: &str) -> Kaf
 
 /// `Usage` is an invalid name: the main topic's name can be too long for a suffix.
 pub(super) fn visible<T>(response: Result<T, Error>) -> Result<bool, Error> {
-    use StopKind::{KafkaAuthorization, TopicMissing, Usage};
+    use StopKind::{TopicMissing, Usage};
     match response {
         Ok(_) => Ok(true),
+        Err(error) if error.code == Some(ErrorCode::Forbidden) => Ok(false),
         Err(error) => match error.stop.kind {
-            TopicMissing | KafkaAuthorization | Usage => Ok(false),
+            TopicMissing | Usage => Ok(false),
             _ => Err(error),
         },
     }

@@ -26,7 +26,7 @@ pub enum TopicAvailability {
 }
 
 /// A client for these questions.
-pub struct TopicInspector(Client<AdminClient<LastError>>);
+pub struct TopicInspector(pub(super) Client<AdminClient<LastError>>);
 
 impl TopicInspector {
     /// Connects with the user's librdkafka `properties`.

@@ -73,6 +73,14 @@ impl From<ReadError> for KafkaError {
 /// A record, or `None` if there is none to wait for.
 type ReadResult<'a> = Result<Option<BorrowedMessage<'a>>, ReadError>;
 
+/// Whether a client has stopped fetching a partition, normally because its offset is gone.
+pub fn ends_fetching(error: &KafkaError) -> bool {
+    matches!(
+        error.rdkafka_error_code(),
+        Some(Code::AutoOffsetReset | Code::Fatal)
+    )
+}
+
 /// Whether a client goes on fetching after this error of a poll.
 ///
 /// A failed login counts as recoverable, because a poll does not report whether it was refused or
@@ -81,7 +89,7 @@ fn is_recoverable(error: &KafkaError) -> bool {
     match error.rdkafka_error_code() {
         // librdkafka looks up the group's coordinator although it never joins.
         Some(Code::GroupAuthorizationFailed) => true,
-        Some(Code::AutoOffsetReset | Code::Fatal) => false,
+        _ if ends_fetching(error) => false,
         _ => classify_call(error, None).retrying_login().is_temporary,
     }
 }

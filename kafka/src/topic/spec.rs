@@ -104,6 +104,8 @@ impl TopicSpec {
 
     /// An export's state. It gets a record and a transaction marker with every commit. Compaction
     /// removes both only from closed segments, and the markers only after `delete.retention.ms`.
+    /// Kafka's default of a day would make every reader fetch millions of them. The state therefore
+    /// tolerates a replica that has missed a tombstone.
     pub fn for_export_state(replicas: i32) -> Self {
         Self::new(1, replicas)
             .with(SettingNeed::Required, "cleanup.policy", "compact")

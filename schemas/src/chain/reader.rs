@@ -361,12 +361,12 @@ impl Reader {
         if known {
             return Ok(Some(Verdict::Nothing(Nothing::Repeat)));
         }
-        let same_view = self
-            .position
-            .options_hash
-            .is_none_or(|hash| hash == record.options_hash);
+        // Under other options, P itself may be no link (hazard 5).
+        let has_other_view =
+            (self.position.options_hash).is_some_and(|hash| hash != record.options_hash);
+        let follows = record.previous_end_lsn == p || has_other_view && record.previous_end_lsn < p;
         let begun_before = matches!(&record.body, Body::Part(part) if part.number > 0);
-        if record.previous_end_lsn != p || !same_view || begun_before {
+        if !follows || begun_before {
             return Err(refusal::truncated(offset, record, &self.position));
         }
         self.place = StartStatus::FollowingFromLogStart;

@@ -214,6 +214,10 @@ mod long {
         publisher.run("INSERT INTO t VALUES (3)").await;
         await_warnings(&first, &[&own, &further, &export]).await;
         await_metric(&first, &own).await;
+        bed.topic
+            .delete_group(&format!("walbraid.{}", other.name))
+            .await;
+        await_warnings(&first, &[&own, &further, &export]).await;
 
         // This also resets retention.ms to the broker's default.
         bed.topic.configure("retention.bytes", "100").await;

@@ -29,6 +29,7 @@ pub(super) async fn check_topics(
             needs.postpone_roster();
         }
         let mut findings = needs.test_topics(config, TestedStream::Configured).await?;
+        findings.extend(Box::pin(needs.test_durability(config)).await);
         if config.init.is_reversible
             && let Some(reverse) = derive_reverse(config)
         {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
+use walbraid_export::{ExportConfig, ExportStatus, ExportStop, ExportWatch};
 use walbraid_producer::log::{reader, topic};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -35,6 +35,8 @@ pub struct ExportWait<'a> {
     /// The last state that was read.
     status: ExportStatus,
     has_state: bool,
+    /// The error of an exporter that has exited, while another one is in the group.
+    outdated_stop: Option<ExportStop>,
 }
 
 impl<'a> ExportWait<'a> {
@@ -52,6 +54,7 @@ impl<'a> ExportWait<'a> {
             tables: HashSet::new(),
             status: ExportStatus::default(),
             has_state: false,
+            outdated_stop: None,
         }
     }
 
@@ -113,6 +116,16 @@ impl<'a> ExportWait<'a> {
                 return Ok(Some(()));
             }
             let is_check_due = Instant::now() >= check_at;
+            if is_check_due
+                && self
+                    .status
+                    .stop
+                    .as_ref()
+                    .is_some_and(|stop| !stop.is_waiting)
+            {
+                let has_successor = watch.has_exporter().await.unwrap_or(false);
+                self.outdated_stop = old_stop.clone().filter(|_| has_successor);
+            }
             if let Some(stop) = self
                 .find_stop()
                 .filter(|_| is_check_due || self.status.stop != old_stop)
@@ -175,7 +188,11 @@ impl<'a> ExportWait<'a> {
     }
 
     fn find_stop(&self) -> Option<Stop> {
-        self.status.stop.as_ref().filter(|stop| !stop.is_retrying)?;
+        let is_current = self.status.stop != self.outdated_stop;
+        self.status
+            .stop
+            .as_ref()
+            .filter(|stop| is_current && !stop.is_retrying)?;
         let stop = describe_stop(&self.status)?;
         let message = format!("the export stopped before {}: {}", self.lsn, stop.kind);
         Some(because(message, (&stop).into()))

@@ -115,9 +115,13 @@ impl Group {
             events,
             in_trouble: AtomicBool::new(false),
             leaves: AtomicBool::new(false),
+            has_joined: AtomicBool::new(false),
+            may_have_stray_join: AtomicBool::new(false),
         };
-        let consumer: Arc<BaseConsumer<MemberContext>> =
-            client::create(&clients.member(instance.as_deref()), context)?;
+        let mut config = clients.member(instance.as_deref());
+        // librdkafka reports a closed connection only at this level.
+        config.set_log_level(RDKafkaLogLevel::Info);
+        let consumer: Arc<BaseConsumer<MemberContext>> = client::create(&config, context)?;
         consumer.subscribe(&[topic])?;
         let stop = CancellationToken::new();
         let ended = CancellationToken::new();
@@ -194,6 +198,16 @@ impl Group {
     /// Whether the group was out of reach when it was heard of last.
     pub fn is_in_trouble(&self) -> bool {
         self.consumer.context().in_trouble.load(Ordering::Relaxed)
+    }
+
+    /// Whether a connection was lost while the member joined. Its request can still arrive, and the
+    /// group then takes that for a new process with the same instance id.
+    #[doc(hidden)]
+    pub fn may_have_stray_join(&self) -> bool {
+        self.consumer
+            .context()
+            .may_have_stray_join
+            .load(Ordering::Relaxed)
     }
 
     /// Waits until this is no member any more, which is by a panic where nobody has it leave.
@@ -285,11 +299,20 @@ pub struct MemberContext {
     in_trouble: AtomicBool,
     /// Whether to leave the group before the client closes.
     leaves: AtomicBool,
+    /// Whether the group has accepted the member, and has not given it up since.
+    has_joined: AtomicBool,
+    may_have_stray_join: AtomicBool,
 }
 
 impl ClientContext for MemberContext {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
-        client::log_line(Verbosity::Warnings, level, facility, message);
+        let has_lost_coordinator = facility == "FAIL" && message.contains("GroupCoordinator");
+        if has_lost_coordinator && !self.has_joined.load(Ordering::Relaxed) {
+            self.may_have_stray_join.store(true, Ordering::Relaxed);
+        }
+        if !matches!(level, RDKafkaLogLevel::Notice | RDKafkaLogLevel::Info) {
+            client::log_line(Verbosity::Warnings, level, facility, message);
+        }
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
@@ -332,6 +355,7 @@ impl MemberContext {
         consumer: &BaseConsumer<Self>,
         list: &mut TopicPartitionList,
     ) -> KafkaResult<()> {
+        self.has_joined.store(true, Ordering::Relaxed);
         // With an offset given, librdkafka does not ask for the committed one.
         list.set_all_offsets(Offset::Beginning)?;
         match consumer.rebalance_protocol() {
@@ -350,6 +374,7 @@ impl MemberContext {
         let (released, wait) = std_mpsc::sync_channel(1);
         let partitions = partitions(list);
         let lost = consumer.assignment_lost();
+        self.has_joined.store(!lost, Ordering::Relaxed);
         if !partitions.is_empty() {
             let _ = self.events.send(Membership::Revoked {
                 partitions,

@@ -108,6 +108,24 @@ fn build_clients(config: &Config) -> Clients {
     }
 }
 
+/// For a topic without transactions and heartbeats. Fails temporarily if retention has removed
+/// them, because only the producer's next record shows whether a reader has missed any.
+#[doc(hidden)]
+pub async fn refuse_expired_topic(config: &Config) -> Result<(), Failure> {
+    let topic = &config.kafka.topic;
+    let partition = PartitionReader::open(&build_clients(config), topic, 0).await?;
+    if partition.offsets.start == 0 {
+        return Ok(());
+    }
+    let message =
+        format!("the records of topic \"{topic}\" have expired; waiting for the producer");
+    Err(Failure::Transient(Transient {
+        cause: Cause::Kafka,
+        stop: Stop::new(StopKind::PipelineStopped, message)
+            .hint("Start the producer. After a teardown, run \"walbraid setup\" first."),
+    }))
+}
+
 impl TransactionReader {
     /// Starts reading without a position. With `follows`, the reader waits for new transactions.
     /// Returns `None` if the topic has no records of walbraid.
@@ -143,6 +161,9 @@ impl TransactionReader {
     ) -> Result<Self, Failure> {
         let start = Start::After(position.end_lsn);
         let connected = Self::connect(config, options, start, follows).await?;
+        if connected.is_none() {
+            refuse_expired_topic(config).await?;
+        }
         let emptied = || Failure::Definite(topic::emptied(&config.kafka.topic));
         let (mut reader, _) = connected.ok_or_else(emptied)?;
         position.require_incarnation(reader.incarnation)?;
@@ -336,7 +357,10 @@ impl TransactionReader {
         };
         let numbers = (0..layout.lanes).skip(self.lanes.len());
         let opened = numbers.map(|number| self.open_lane(number, unread(number)));
-        let added = try_join_all(opened).await?;
+        let mut added = try_join_all(opened).await?;
+        if layout.follows_a_change() {
+            added.iter_mut().for_each(LaneReader::forget_expired_start);
+        }
         self.lanes.extend(added);
         self.place_empty_lanes();
         Ok(())

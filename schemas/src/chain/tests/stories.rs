@@ -237,7 +237,11 @@ fn truncated_head() {
         "5 beat 1 a 100 110     => quiet
          6 beat 3 a 100 200     => quiet
          7 link 6 a 100 300     => stop chain-break",
-        "5 link 3 b 100 200     => stop log-truncated",
+        // The lane has been idle since the options changed.
+        "5 link 3 b 100 200     => link",
+        "5 beat 3 b 50 200      => quiet
+         6 link 3 b 50 300      => link",
+        "5 beat 3 b 150 200     => stop log-truncated",
         "5 link 3 a 150 200     => stop log-truncated",
         "5 link 3 a 50 200      => stop log-truncated",
         "5 beat 3 a 150 200     => stop log-truncated",

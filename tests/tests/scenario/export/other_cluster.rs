@@ -4,8 +4,8 @@ mod long {
     use std::ops::RangeInclusive;
     use std::time::Duration;
 
-    use rdkafka::ClientConfig;
-    use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
+    use rdkafka::producer::{FutureProducer, FutureRecord};
+    use rdkafka::{ClientConfig, Message};
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::committed::CommittedReader;
     use walbraid_tests::config::Config;
@@ -89,20 +89,6 @@ mod long {
         CommittedReader::open(topic).read(0, count).await
     }
 
-    /// Leaves what a killed exporter does.
-    async fn write_aborted_record(topic: &Topic) {
-        let producer: FutureProducer = ClientConfig::new()
-            .set("bootstrap.servers", &topic.kafka)
-            .set("transactional.id", &topic.name)
-            .create()
-            .unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
-        producer.begin_transaction().unwrap();
-        let record = FutureRecord::to(&topic.name).key("k").payload("0");
-        producer.send(record, PATIENCE).await.unwrap();
-        producer.abort_transaction(PATIENCE).unwrap();
-    }
-
     /// Runs MirrorMaker with the guide's settings until it has caught up. If it is to copy
     /// `aborted` records of the outbox, it reads uncommitted ones.
     async fn mirror_topics(bed: &Bed, target: &str, aborted: usize) {
@@ -161,7 +147,9 @@ mod long {
         let mut config = with_outbox(with_subscriber(&bed), &bed);
         let mut pipeline = run_and_drain(&bed, &config, true).await;
         let outbox = format!("{}.outbox.a", bed.name);
-        write_aborted_record(&name_topic(&bed.topic.kafka, &outbox)).await;
+        name_topic(&bed.topic.kafka, &outbox)
+            .write_aborted_record()
+            .await;
         mirror_topics(&bed, target.service.address("plain"), 0).await;
         let former = change_cluster(&mut bed, &mut config, target.service.address("plain"));
         topic(&bed, "cut").delete_before(1).await;
@@ -265,16 +253,36 @@ mod long {
         assert!(mark.contains("before this export began"), "{mark}");
     }
 
+    /// Leaves what a mirror does that is killed before it has stored its position.
+    async fn copy_first_record(source: &Topic, target: &str) {
+        name_topic(target, &source.name).create(1).await;
+        let keep = |first: &mut Option<_>, record| first.replace(record).is_some();
+        let first = CommittedReader::open(source)
+            .read(None, keep)
+            .await
+            .unwrap();
+        let producer: FutureProducer = ClientConfig::new()
+            .set("bootstrap.servers", target)
+            .create()
+            .unwrap();
+        let record = FutureRecord::to(&source.name)
+            .key(first.key().unwrap())
+            .payload(first.payload().unwrap())
+            .timestamp(first.timestamp().to_millis().unwrap());
+        producer.send(record, PATIENCE).await.unwrap();
+    }
+
     #[tokio::test]
     async fn a_mirrored_aborted_event_is_found_before_the_last_hundred() {
         let target = SecuredKafka::start(1).await;
         let address = target.service.address("plain");
         let mut bed = Bed::new().await;
-        bed.both("CREATE TABLE cut (id int PRIMARY KEY); INSERT INTO cut VALUES (1)")
+        bed.both("CREATE TABLE cut (id int PRIMARY KEY)").await;
+        bed.both("INSERT INTO cut SELECT generate_series(1, 100)")
             .await;
         let outbox = name_topic(&bed.topic.kafka, &format!("{}.outbox.a", bed.name));
         outbox.create(1).await;
-        write_aborted_record(&outbox).await;
+        outbox.write_aborted_record().await;
         let producer: FutureProducer = ClientConfig::new()
             .set("bootstrap.servers", &outbox.kafka)
             .create()
@@ -286,11 +294,14 @@ mod long {
         }
         let mut config = with_outbox(with_subscriber(&bed), &bed);
         let mut pipeline = run_and_drain(&bed, &config, true).await;
+        copy_first_record(&topic(&bed, "cut"), address).await;
         mirror_topics(&bed, address, 1).await;
         let former = change_cluster(&mut bed, &mut config, address);
         pipeline.start_consumer();
         let mark = read_outbox_mark(&mut pipeline).await;
         assert!(mark.contains("has an event twice"), "{mark}");
+        let marks = read_marks(&pipeline).await;
+        assert_eq!((marks.get("cut"), marks.get("t")), (Some(&mark), None));
         bed.topic.kafka = former;
     }
 

@@ -339,15 +339,25 @@ mod long {
         state.configure("cleanup.policy", "compact").await;
 
         let exporter = Process::start(&alice, &["export"]);
-        // Until the new exporter has taken over, `wait` reports the error of the previous one.
-        exporter.wait_for_log(event("export_started")).await;
         run(&alice, &["wait", "--timeout", "55"]).await.expect(0);
         run(&alice, &["export", "--again", "t"]).await.expect(0);
         bed.publisher().await.run("UPDATE t SET v = 'b'").await;
         run(&alice, &["wait", "--timeout", "55"]).await.expect(0);
         run(&alice, &["status", "--check"]).await.expect(0);
         exporter.terminate().await;
+        assert!(super::super::read_marks(&pipeline).await.is_empty());
         run(&alice, &["teardown", "--export-only"]).await.expect(0);
+
+        // Without setup and the list of subscribers, nothing shows that the stream has not moved.
+        state.create(1).await;
+        state.configure("cleanup.policy", "compact").await;
+        let mut exporter = Process::start(&alice, &["export"]);
+        let mark = event("export_incomplete").with("may not read the list of subscribers");
+        exporter
+            .expect_in_log(mark.clone())
+            .wait_for_log(mark)
+            .await;
+        exporter.terminate().await;
         pipeline.terminate().await;
     }
 

@@ -182,7 +182,6 @@ impl ReaderSurvey<'_> {
 
     async fn locate_reader(&self, reader: &ReaderIdentity) -> Option<LanePositions> {
         let stream = self.stream;
-        let lane_count = self.ends.len() as u32;
         let is_configured = self.is_configured(reader);
         match reader {
             ReaderIdentity::Subscriber { .. } if is_configured && stream.ending().is_some() => {
@@ -196,16 +195,7 @@ impl ReaderSurvey<'_> {
                 });
                 Some(behind.collect())
             }
-            ReaderIdentity::Subscriber { group } => {
-                let kafka = &stream.config.producer.kafka;
-                let offsets = read_group_offsets(kafka, group, lane_count).await;
-                let offsets = offsets.filter(|all| !all.is_empty())?.into_iter();
-                Some(
-                    offsets
-                        .map(|(lane, offset)| (lane, ReaderPosition::Offset(offset)))
-                        .collect(),
-                )
-            }
+            ReaderIdentity::Subscriber { group } => self.locate_group(group).await,
             ReaderIdentity::Export { .. } if is_configured => {
                 self.locate_export(stream.export.as_ref()?.status())
             }
@@ -217,12 +207,32 @@ impl ReaderSurvey<'_> {
                 self.locate_export(&watch.read_status().ok()?)
             }
             // The clone may have been taken at any time since the stream began.
-            ReaderIdentity::AwaitedClone => Some(
-                (0..lane_count)
-                    .map(|lane| (lane, ReaderPosition::Start))
-                    .collect(),
-            ),
+            ReaderIdentity::AwaitedClone => Some(self.locate_start()),
         }
+    }
+
+    fn locate_start(&self) -> LanePositions {
+        let lanes = 0..self.ends.len() as u32;
+        lanes.map(|lane| (lane, ReaderPosition::Start)).collect()
+    }
+
+    /// The offsets of a stopped group expire, so one without any may need every record. That does
+    /// not follow for a group whose name was only guessed.
+    async fn locate_group(&self, group: &str) -> Option<LanePositions> {
+        let config = self.stream.config;
+        let offsets =
+            read_group_offsets(&config.producer.kafka, group, self.ends.len() as u32).await?;
+        if offsets.is_empty() {
+            let mut roster = self.limits.roster.iter().flatten();
+            let is_listed = roster.any(|one| one.group.as_deref() == Some(group));
+            let is_stopped =
+                is_listed && !fan_out::roster(config).has_consumer(group).await.ok()?;
+            return is_stopped.then(|| self.locate_start());
+        }
+        let positions = offsets
+            .into_iter()
+            .map(|(lane, offset)| (lane, ReaderPosition::Offset(offset)));
+        Some(positions.collect())
     }
 
     fn locate_export(&self, status: &ExportStatus) -> Option<LanePositions> {

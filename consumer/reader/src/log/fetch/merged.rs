@@ -17,7 +17,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client;
 use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::lanes::{LaneInfo, Layout};
 use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::schema_copy::PartPosition;
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
@@ -60,6 +60,15 @@ pub struct LaneStart {
     quiet_until: Lsn,
     /// The partition's end when the start was found.
     end_offset: i64,
+}
+
+impl LaneStart {
+    /// Whether the record at `offset` follows expired ones that may have had an unread layout. The
+    /// lanes that this added would be older than `layout` says, and may have lost links.
+    fn may_have_missed_layout(&self, offset: i64, layout: Layout) -> bool {
+        let follows_expired = self.start.is_beginning && offset == self.start.offset && offset > 0;
+        follows_expired && layout.follows_a_change() && layout.since_lsn > self.quiet_until
+    }
 }
 
 impl Reader {
@@ -465,6 +474,10 @@ impl MergeSource {
             return Err(Refused::SeekBack);
         }
         let before = self.merge.read_until(number);
+        let wider = layout.filter(|one| one.lanes > self.lane_count);
+        if wider.is_some_and(|one| start.may_have_missed_layout(offset, one)) {
+            return Err(Refused::Stop(topic::truncated(start.position.end_lsn)));
+        }
         let kept = &mut self.inputs[number].schema_headers;
         let is_part = matches!(envelope.body, Body::Part(_));
         if kept.len() > SCHEMA_HEADERS_MAX && !is_part && !record.schema_headers.is_empty() {
@@ -488,8 +501,7 @@ impl MergeSource {
         let is_accepted = !self.merge.wants(number) || self.merge.read_until(number) != before;
         if let Some(lsn) = commit_lsn.filter(|lsn| *lsn < before && !self.merge.wants(number)) {
             self.fail(number, restored(lsn));
-        } else if let Some(layout) = layout.filter(|one| is_accepted && one.lanes > self.lane_count)
-        {
+        } else if let Some(layout) = wider.filter(|_| is_accepted) {
             self.end = Some(FetchedBatch::Remerge(Some(layout)));
         }
         Ok(())

@@ -67,6 +67,15 @@ impl LaneReader {
         }
     }
 
+    /// For a new lane that may be older than its layout. Its expired records can have had links.
+    pub(super) fn forget_expired_start(&mut self) {
+        if self.partition.offsets.start > 0 {
+            self.position = LanePosition::Unread {
+                empty_until: Lsn::INVALID,
+            };
+        }
+    }
+
     /// The whole inventory after `update`, if it is known.
     fn complete_inventory(&mut self, update: InventoryUpdate) -> Option<Inventory> {
         let taken = self.base.as_ref().map(|base| base.taken);

@@ -9,12 +9,12 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::BorrowedMessage;
 use walbraid_kafka::client;
-use walbraid_kafka::topic::{RangeReader, watermarks};
+use walbraid_kafka::topic::{RangeReader, ReadError, ends_fetching, watermarks};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
 
-use crate::error::{Failure, Retry};
+use crate::error::{Cause, Failure, Retry};
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::record::FetchedRecord;
 
@@ -78,6 +78,9 @@ impl PartitionReader {
         let mut refusal = None;
         let error = loop {
             let tolerates = |error: &KafkaError| {
+                if ends_fetching(error) {
+                    return false;
+                }
                 match client.context().failure(error.clone()) {
                     Failure::Transient(transient) => _ = self.retry.failed(&transient),
                     definite => refusal = Some(definite),
@@ -95,13 +98,22 @@ impl PartitionReader {
                 Err(error) => break error,
             }
         };
+        Err(refusal.unwrap_or_else(|| self.describe_failure(&error)))
+    }
+
+    /// After a temporary failure, a resumed reader finds out whether a transaction is missing.
+    fn describe_failure(&self, error: &ReadError) -> Failure {
         let topic = self.reader.topic();
-        let stop = error.describe_batch(topic).unwrap_or_else(|| {
-            let next = self.reader.position(self.number).unwrap_or_default();
-            let message = format!("Kafka did not send record {next} of topic \"{topic}\"");
-            Stop::new(StopKind::KafkaUnreachable, message)
-        });
-        Err(refusal.unwrap_or(Failure::Definite(stop)))
+        if let Some(stop) = error.describe_batch(topic) {
+            return Failure::Definite(stop);
+        }
+        let next = self.reader.position(self.number).unwrap_or_default();
+        let problem = match error {
+            ReadError::Failed(_) => "no longer has",
+            _ => "did not send",
+        };
+        let message = format!("Kafka {problem} record {next} of topic \"{topic}\"");
+        Failure::transient(Cause::Kafka, StopKind::KafkaUnreachable, message)
     }
 
     /// The last heartbeat or part of the newest writer among the last records.

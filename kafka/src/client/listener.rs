@@ -1,11 +1,13 @@
-//! Passes the throttle time of the brokers' responses to a client's context.
+//! Tells a producer's context of throttling and of closed connections.
 //!
-//! rdkafka offers it only in the statistics, which keep two histograms for each topic. An export
-//! can have thousands of topics.
+//! rdkafka offers the throttle time only in the statistics, which keep two histograms for each
+//! topic. An export can have thousands of topics. A closed connection gives at most a log line,
+//! which arrives later, and is left out if it repeats an earlier one.
 
 #![allow(unsafe_code)]
 
 use std::ffi::{CString, c_char, c_int, c_void};
+use std::os::fd::{FromRawFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,41 +20,45 @@ use super::create;
 /// librdkafka's default if a bootstrap server's name contains "azure".
 const AZURE_IDLE_MS: &str = "230000";
 
-/// A context that learns when its client exceeds a quota.
+/// A context that learns what happens to its client's connections.
 #[doc(hidden)]
-pub trait ThrottleListener: ClientContext {
+pub trait BrokerListener: ClientContext {
     /// A broker ignores the client's requests for `delay`. The thread that polls calls this.
     fn note_throttle(&self, delay: Duration);
+
+    /// The client is closing a socket. That socket's thread calls this before it connects again.
+    fn note_disconnection(&self);
 }
 
-/// Creates a producer that reports throttling to its context.
+/// Creates a producer that reports to its context.
 ///
-/// rdkafka cannot set the callback before the client exists, so the client gets its brokers last.
+/// rdkafka cannot set the callbacks before the client exists, so the client gets its brokers last.
 #[doc(hidden)]
-pub fn create_listening_producer<C: ProducerContext + ThrottleListener + 'static>(
+pub fn create_listening_producer<C: ProducerContext + BrokerListener + 'static>(
     config: &ClientConfig,
     context: C,
 ) -> KafkaResult<Arc<ThreadedProducer<C>>> {
     let mut config = config.clone();
     let brokers = take_brokers(&mut config);
     let producer = create::<C, ThreadedProducer<C>>(&config, context)?;
-    let Some(brokers) = brokers else {
-        return Ok(producer);
-    };
     let client = producer.client();
     let handle = client.native_ptr();
-    // SAFETY: the client outlives the calls, and its configuration is a mutable part of it. Other
-    // threads read what the setter writes only for a broker's requests and responses, and the
-    // brokers' threads start afterwards. The callback is set only if it will get the context.
+    // SAFETY: the client outlives the calls, and its configuration is a mutable part of it. Only
+    // the brokers' threads read what the setters write. Those start afterwards, except with
+    // canonical names, where they find either no callback or this one. The callbacks are set only
+    // if they will get the context.
     let added = unsafe {
         let opaque = bindings::rd_kafka_opaque(handle).cast::<C>();
-        if std::ptr::eq(opaque, Arc::as_ptr(client.context())) {
-            let native = bindings::rd_kafka_conf(handle).cast_mut();
-            bindings::rd_kafka_conf_set_throttle_cb(native, Some(report_throttle::<C>));
+        if !std::ptr::eq(opaque, Arc::as_ptr(client.context())) {
+            let message = "this build of rdkafka does not report closed connections";
+            return Err(KafkaError::ClientCreation(message.to_owned()));
         }
-        bindings::rd_kafka_brokers_add(handle, brokers.as_ptr())
+        let native = bindings::rd_kafka_conf(handle).cast_mut();
+        bindings::rd_kafka_conf_set_throttle_cb(native, Some(report_throttle::<C>));
+        bindings::rd_kafka_conf_set_closesocket_cb(native, Some(close_socket::<C>));
+        brokers.map(|list| bindings::rd_kafka_brokers_add(handle, list.as_ptr()))
     };
-    if added == 0 {
+    if added == Some(0) {
         let message = "\"bootstrap.servers\" has no valid address";
         return Err(KafkaError::ClientCreation(message.to_owned()));
     }
@@ -60,7 +66,7 @@ pub fn create_listening_producer<C: ProducerContext + ThrottleListener + 'static
 }
 
 /// Removes the bootstrap servers, unless they need canonical names. librdkafka resolves those only
-/// for the configured servers, so such a client does not report throttling.
+/// for the configured servers, so such a client connects at once.
 fn take_brokers(config: &mut ClientConfig) -> Option<CString> {
     let lookup = config.get("client.dns.lookup");
     if lookup.is_some_and(|mode| !mode.eq_ignore_ascii_case("use_all_dns_ips")) {
@@ -79,7 +85,7 @@ fn take_brokers(config: &mut ClientConfig) -> Option<CString> {
 /// # Safety
 ///
 /// `context` must point to a live `C`.
-unsafe extern "C" fn report_throttle<C: ThrottleListener>(
+unsafe extern "C" fn report_throttle<C: BrokerListener>(
     _client: *mut bindings::rd_kafka_t,
     _broker_name: *const c_char,
     _broker_id: i32,
@@ -91,6 +97,19 @@ unsafe extern "C" fn report_throttle<C: ThrottleListener>(
         let context = unsafe { &*context.cast::<C>() };
         context.note_throttle(Duration::from_millis(delay_ms));
     }
+}
+
+/// # Safety
+///
+/// `context` must point to a live `C`, and the caller must give up the open `socket`.
+unsafe extern "C" fn close_socket<C: BrokerListener>(socket: c_int, context: *mut c_void) -> c_int {
+    // SAFETY: a client ends its threads before it drops its context. librdkafka calls this once
+    // for each socket, instead of closing it.
+    unsafe {
+        (*context.cast::<C>()).note_disconnection();
+        drop(OwnedFd::from_raw_fd(socket));
+    }
+    0
 }
 
 #[cfg(test)]

@@ -1,0 +1,252 @@
+//! The network delivers Kafka requests after their clients have given up.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::process::Process;
+use walbraid_tests::proxy::{ClientFate, KafkaRequest, Proxy, RequestFilter};
+use walbraid_tests::trouble::ALL;
+use walbraid_tests::wait::{PATIENCE, moment};
+
+use super::outbox::{OUTBOX, read_outbox, with_outbox};
+use super::{TABLE, alone, events, read_marks, wait};
+
+const PRODUCE: i16 = 0;
+const JOIN_GROUP: i16 = 11;
+const SYNC_GROUP: i16 = 14;
+const INIT_PRODUCER_ID: i16 = 22;
+const ADD_PARTITIONS: i16 = 24;
+const END_TRANSACTION: i16 = 26;
+
+fn name_request(client: &str, api_key: i16) -> KafkaRequest {
+    KafkaRequest {
+        api_key,
+        client: format!("walbraid-{client}"),
+    }
+}
+
+fn start_behind(proxy: &Proxy, pipeline: &Pipeline, command: &str) -> Process {
+    let brokers = format!("--set=kafka.bootstrap.servers={}", proxy.address());
+    let mut process = Process::start(&pipeline.config, &[command, &brokers]);
+    process.expect(&ALL);
+    process
+}
+
+/// Commits a row and an outbox event at a time until `faults` ends. Returns their number.
+async fn write_during(bed: &Bed, faults: impl Future<Output = ()>) -> u64 {
+    let is_over = Cell::new(false);
+    let writing = async {
+        let publisher = bed.publisher().await;
+        let mut count = 0;
+        while !is_over.get() {
+            let sql = format!(
+                "INSERT INTO t VALUES ({count}, 'a');
+                 INSERT INTO outbox VALUES ({count}, 'a', 'k', '{count}')"
+            );
+            publisher.run(&sql).await;
+            count += 1;
+            moment(Duration::from_millis(40)).await;
+        }
+        count
+    };
+    let failing = async {
+        let ended = tokio::time::timeout(4 * PATIENCE, faults).await;
+        ended.expect("a request was never sent or given up");
+        is_over.set(true);
+    };
+    tokio::join!(writing, failing).0
+}
+
+async fn assert_exported_once(bed: &Bed, pipeline: &Pipeline, count: u64) {
+    pipeline.catch_up().await;
+    // This commit waits for the markers of the one before.
+    bed.publisher()
+        .await
+        .run("CREATE TEMP TABLE unpublished ()")
+        .await;
+    pipeline.catch_up().await;
+    let exported = events(bed, "t").await;
+    let ids = exported
+        .iter()
+        .map(|one| one.split(' ').nth(1).unwrap().parse::<u64>().unwrap());
+    assert_eq!(Vec::from_iter(ids), Vec::from_iter(0..count));
+    assert_eq!(read_outbox(bed).await["a k"], Vec::from_iter(0..count));
+    assert_eq!(read_marks(pipeline).await, [].into());
+}
+
+#[tokio::test]
+async fn a_late_commit_does_not_end_the_next_transaction() {
+    let bed = Bed::new().await;
+    bed.publisher()
+        .await
+        .run(&format!("{TABLE}; {OUTBOX}"))
+        .await;
+    let mut config = with_outbox(alone(&bed), &bed);
+    let mut pipeline = bed
+        .set_up(config.set("export", "commit_interval_ms", 2_000))
+        .await;
+    pipeline.start_producer();
+    let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
+    let exporter = start_behind(&proxy, &pipeline, "export");
+    wait(&pipeline).await;
+    let faults = async {
+        let commit = RequestFilter::Kafka(name_request("export", END_TRANSACTION));
+        let held = proxy.hold_request(commit, ClientFate::Reset).await.unwrap();
+        moment(Duration::from_millis(1_200)).await;
+        held.deliver().await;
+        moment(Duration::from_millis(500)).await;
+    };
+    let count = write_during(&bed, faults).await;
+    assert_exported_once(&bed, &pipeline, count).await;
+    exporter.terminate().await;
+    pipeline.terminate().await;
+}
+
+mod long {
+    use std::cell::RefCell;
+    use std::collections::BTreeSet;
+
+    use futures_util::future::join_all;
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use serde_json::json;
+    use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::soak;
+    use walbraid_tests::wait::until;
+
+    use super::*;
+    use crate::export::with_subscriber;
+
+    const CLIENTS: [&str; 5] = ["check", "consumer", "export", "producer", "snapshot"];
+    const API_KEYS: std::ops::Range<i16> = 0..100;
+
+    /// Delays the next request of one kind.
+    async fn delay_request(proxy: &Proxy, request: &KafkaRequest, random: &mut StdRng) {
+        // A client waits minutes for the response to a rebalance.
+        let may_time_out = ![JOIN_GROUP, SYNC_GROUP].contains(&request.api_key);
+        let fate = if may_time_out && random.random_bool(0.05) {
+            ClientFate::Timeout
+        } else {
+            ClientFate::Reset
+        };
+        let held = proxy
+            .hold_request(RequestFilter::Kafka(request.clone()), fate)
+            .await
+            .unwrap();
+        moment(Duration::from_millis(random.random_range(50..2_000))).await;
+        held.deliver().await;
+        eprintln!("delivered after a {fate:?}: {request:?}");
+    }
+
+    /// Delays the first request of every kind. Once the stream runs, it delays further writes while
+    /// one broker restarts.
+    async fn disturb(
+        kafka: &SecuredKafka,
+        proxy: &Proxy,
+        seed: u64,
+        start: impl Future<Output = ()>,
+    ) {
+        let mut seeds = StdRng::seed_from_u64(seed);
+        let delayed = &RefCell::new(BTreeSet::new());
+        let kinds = API_KEYS.flat_map(|key| CLIENTS.map(|client| name_request(client, key)));
+        let firsts = join_all(kinds.map(|request| {
+            let mut random = StdRng::from_rng(&mut seeds);
+            async move {
+                delay_request(proxy, &request, &mut random).await;
+                delayed.borrow_mut().insert(request);
+            }
+        }));
+        let writes = [
+            ("producer", PRODUCE),
+            ("export", PRODUCE),
+            ("export", ADD_PARTITIONS),
+            ("export", END_TRANSACTION),
+        ];
+        let writes = join_all(writes.map(|(client, key)| {
+            let mut random = StdRng::from_rng(&mut seeds);
+            async move {
+                for _ in 0..3 {
+                    moment(Duration::from_millis(random.random_range(0..3_000))).await;
+                    delay_request(proxy, &name_request(client, key), &mut random).await;
+                }
+            }
+        }));
+        let restart = async {
+            for command in ["stop_broker", "start_broker"] {
+                kafka.service.call(json!([command, seed % 3])).await;
+            }
+        };
+        let history = async {
+            start.await;
+            tokio::join!(writes, restart);
+            until("every kind of request was late", PATIENCE, async || {
+                (proxy.list_requests() == *delayed.borrow()).then_some(())
+            })
+            .await;
+        };
+        tokio::select! {
+            biased;
+            _ = firsts => unreachable!("walbraid sends only some kinds"),
+            () = history => {}
+        }
+    }
+
+    async fn play(kafka: &SecuredKafka, seed: u64) {
+        eprintln!("seed {seed}");
+        let mut bed = Bed::new().await;
+        bed.topic.kafka = kafka.service.address("plain").to_owned();
+        bed.both(&format!("{TABLE}; {OUTBOX}")).await;
+        let mut config = with_outbox(with_subscriber(&bed), &bed);
+        config
+            .set("kafka", "partitions", 1 + seed % 2)
+            .set("kafka", "socket.timeout.ms", 5_000)
+            .text("lanes", "key", "id")
+            .text("snapshot", "mode", "initial")
+            .set("export", "commit_interval_ms", 300)
+            .remove_section("registry");
+        let pipeline = bed.set_up(&config).await;
+        let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
+        let mut processes = Vec::new();
+        let start = async {
+            // The traps are set meanwhile.
+            moment(Duration::from_millis(50)).await;
+            let commands = ["produce", "consume", "export"];
+            processes.extend(commands.map(|command| start_behind(&proxy, &pipeline, command)));
+            pipeline.catch_up().await;
+        };
+        let count = write_during(&bed, Box::pin(disturb(kafka, &proxy, seed, start))).await;
+        assert_exported_once(&bed, &pipeline, count).await;
+        bed.assert_equal().await;
+        join_all(processes.into_iter().map(Process::terminate)).await;
+    }
+
+    #[tokio::test]
+    async fn every_kind_of_late_request_leaves_each_event_once_on_three_brokers() {
+        let kafka = SecuredKafka::start(3).await;
+        for seed in soak::seeds(20) {
+            Box::pin(play(&kafka, seed)).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn wait_ignores_the_previous_exporters_error_during_a_slow_start() {
+        let bed = Bed::new().await;
+        bed.publisher().await.run(TABLE).await;
+        let mut config = alone(&bed);
+        let mut pipeline = bed.set_up(config.text("export", "snapshot", "never")).await;
+        pipeline.start_producer();
+        pipeline
+            .run(&["export", "--set=export.start_lsn=0/1"])
+            .await
+            .stops(2);
+        let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
+        let opening = RequestFilter::Kafka(name_request("export", INIT_PRODUCER_ID));
+        let _traps =
+            [opening.clone(), opening].map(|one| proxy.hold_request(one, ClientFate::Timeout));
+        let exporter = start_behind(&proxy, &pipeline, "export");
+        wait(&pipeline).await;
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+}
