@@ -95,6 +95,31 @@ async fn init_turns_streaming_on_unless_the_stream_has_an_export() {
 }
 
 #[tokio::test]
+async fn init_warns_if_only_the_export_would_omit_a_published_table() {
+    for (options, has_warning) in [
+        ("--goal=export", false),
+        ("--goal=export --set=export.exclude_tables=public.log", true),
+        ("--goal=export --set=export.include_tables=public.t", true),
+        (
+            "--goal=replica,export --no-ddl --set=export.include_tables=public.t",
+            false,
+        ),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let init = Vec::from_iter(["init"].into_iter().chain(options.split_whitespace()));
+        let log = run(&directory.path().join("shop.toml"), &init)
+            .await
+            .expect(0)
+            .stderr;
+        assert_eq!(
+            log.contains("still reach topic"),
+            has_warning,
+            "{options}: {log}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn init_writes_a_registry_only_on_request_or_for_an_avro_export() {
     let default = Some("http://registry.example:8081");
     let given = Some("http://r.example");

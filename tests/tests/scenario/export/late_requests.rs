@@ -139,14 +139,8 @@ mod long {
         eprintln!("delivered after a {fate:?}: {request:?}");
     }
 
-    /// Delays the first request of every kind. Once the stream runs, it delays further writes while
-    /// one broker restarts.
-    async fn disturb(
-        kafka: &SecuredKafka,
-        proxy: &Proxy,
-        seed: u64,
-        start: impl Future<Output = ()>,
-    ) {
+    /// Delays the first request of every kind that is sent during `history`.
+    async fn delay_first_requests(proxy: &Proxy, seed: u64, history: impl Future<Output = ()>) {
         let mut seeds = StdRng::seed_from_u64(seed);
         let delayed = &RefCell::new(BTreeSet::new());
         let kinds = API_KEYS.flat_map(|key| CLIENTS.map(|client| name_request(client, key)));
@@ -157,6 +151,25 @@ mod long {
                 delayed.borrow_mut().insert(request);
             }
         }));
+        let history = async {
+            // The traps are set meanwhile.
+            moment(Duration::from_millis(50)).await;
+            history.await;
+            until("every kind of request was late", PATIENCE, async || {
+                (proxy.list_requests() == *delayed.borrow()).then_some(())
+            })
+            .await;
+        };
+        tokio::select! {
+            biased;
+            _ = firsts => unreachable!("walbraid sends only some kinds"),
+            () = history => {}
+        }
+    }
+
+    /// Delays further writes while one broker restarts.
+    async fn disturb_writes(kafka: &SecuredKafka, proxy: &Proxy, seed: u64) {
+        let mut seeds = StdRng::seed_from_u64(!seed);
         let writes = [
             ("producer", PRODUCE),
             ("export", PRODUCE),
@@ -177,19 +190,7 @@ mod long {
                 kafka.service.call(json!([command, seed % 3])).await;
             }
         };
-        let history = async {
-            start.await;
-            tokio::join!(writes, restart);
-            until("every kind of request was late", PATIENCE, async || {
-                (proxy.list_requests() == *delayed.borrow()).then_some(())
-            })
-            .await;
-        };
-        tokio::select! {
-            biased;
-            _ = firsts => unreachable!("walbraid sends only some kinds"),
-            () = history => {}
-        }
+        tokio::join!(writes, restart);
     }
 
     async fn play(kafka: &SecuredKafka, seed: u64) {
@@ -208,14 +209,14 @@ mod long {
         let pipeline = bed.set_up(&config).await;
         let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
         let mut processes = Vec::new();
-        let start = async {
-            // The traps are set meanwhile.
-            moment(Duration::from_millis(50)).await;
+        let history = async {
             let commands = ["produce", "consume", "export"];
             processes.extend(commands.map(|command| start_behind(&proxy, &pipeline, command)));
             pipeline.catch_up().await;
+            disturb_writes(kafka, &proxy, seed).await;
         };
-        let count = write_during(&bed, Box::pin(disturb(kafka, &proxy, seed, start))).await;
+        let faults = Box::pin(delay_first_requests(&proxy, seed, history));
+        let count = write_during(&bed, faults).await;
         assert_exported_once(&bed, &pipeline, count).await;
         bed.assert_equal().await;
         join_all(processes.into_iter().map(Process::terminate)).await;
@@ -227,6 +228,41 @@ mod long {
         for seed in soak::seeds(20) {
             Box::pin(play(&kafka, seed)).await;
         }
+    }
+
+    /// Repeats a command that fails, as its user would.
+    async fn run_with_late_requests(bed: &Bed, pipeline: &Pipeline, command: &[&str]) {
+        let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
+        let brokers = format!("--set=kafka.bootstrap.servers={}", proxy.address());
+        let arguments = [command, &[&brokers]].concat();
+        let attempts = until("the command succeeds", 2 * PATIENCE, async || {
+            let outcome = pipeline.run(&arguments).await;
+            eprintln!("{command:?}: {} {}", outcome.code, outcome.stderr);
+            (outcome.code == 0).then_some(())
+        });
+        Box::pin(delay_first_requests(&proxy, 1, attempts)).await;
+    }
+
+    #[tokio::test]
+    async fn the_late_requests_of_commands_take_effect_once() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
+            .await;
+        let mut config = alone(&bed);
+        let pipeline = bed.not_set_up(config.set("kafka", "socket.timeout.ms", 5_000));
+        run_with_late_requests(&bed, &pipeline, &["setup"]).await;
+        let process = Process::start(&pipeline.config, &["run"]);
+        wait(&pipeline).await;
+        run_with_late_requests(&bed, &pipeline, &["export", "--again", "public.t"]).await;
+        wait(&pipeline).await;
+        run_with_late_requests(&bed, &pipeline, &["check"]).await;
+        assert_eq!(events(&bed, "t").await, ["r 1 a", "r 1 a"]);
+        process.terminate().await;
+        publisher.until_free(&bed.name).await;
+        run_with_late_requests(&bed, &pipeline, &["teardown"]).await;
+        assert!(!bed.topic.exists().await);
     }
 
     #[tokio::test]
