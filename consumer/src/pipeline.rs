@@ -317,7 +317,7 @@ impl MemberLanes<'_> {
             && (self.lost
                 || trouble.reason().is_some()
                 || is_fresh
-                || self.group.may_have_stray_join())
+                || self.group.may_have_stray_request())
     }
 
     /// Whether the member was told that there is no such topic, and it is there: a broker that has

@@ -41,8 +41,9 @@ use crate::state::{CopyState, ExportRequest, ExportState, MarkKind, TableListing
 
 /// The hint for a marked table.
 pub const MARK_HINT: &str = "Empty the table in the systems that read its topic, then run \
-    \"walbraid export --again TABLE\". If they need no repair, and for an outbox or messages, \
-    run only \"walbraid export --clear-mark TABLE\".";
+    \"walbraid export --again TABLE\". If they need no repair, run only \"walbraid export \
+    --clear-mark TABLE\". For an outbox or messages, run that once the application has sent the \
+    missing events again.";
 
 const LATE_ROWS: &str = "it has no key, and its existing rows follow some of its changes";
 const LEFT_ROWS: &str = "it has gone, and a shared topic still has its rows";

@@ -162,7 +162,7 @@ async fn run_member(context: &SessionContext, stops: &mut StopTracker<'_>) -> Re
     };
     let ended = match ended.await {
         Err(Failure::Definite(stop))
-            if stop.kind == StopKind::LaneOwnedElsewhere && group.may_have_stray_join() =>
+            if stop.kind == StopKind::LaneOwnedElsewhere && group.may_have_stray_request() =>
         {
             Err(Failure::Fenced)
         }

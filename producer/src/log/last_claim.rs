@@ -145,7 +145,8 @@ fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
                     "Start the producer once with \"subscriber.url\" set: it continues if the \
                      subscriber has read every record. Otherwise: {BEGIN_ANEW} If the stream has \
                      only exports, run \"walbraid setup\" instead, and start the processes. That \
-                     keeps the slot's changes, and the exports start again and mark their tables."
+                     keeps the slot's outbox events and messages. The exports start again, and \
+                     mark their tables."
                 ));
         }
         _ => (

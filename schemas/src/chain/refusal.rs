@@ -115,7 +115,7 @@ pub(super) fn truncated(offset: i64, record: &Envelope, position: &Position) -> 
         Stop::new(
             StopKind::LogTruncated,
             format!(
-                "the topic starts at offset {offset}, after the subscriber's position {}",
+                "the topic starts at offset {offset}, after the reader's position {}",
                 position.end_lsn
             ),
         )

@@ -116,7 +116,7 @@ impl Group {
             in_trouble: AtomicBool::new(false),
             leaves: AtomicBool::new(false),
             has_joined: AtomicBool::new(false),
-            may_have_stray_join: AtomicBool::new(false),
+            may_have_stray_request: AtomicBool::new(false),
         };
         let mut config = clients.member(instance.as_deref());
         // librdkafka reports a closed connection only at this level.
@@ -200,13 +200,13 @@ impl Group {
         self.consumer.context().in_trouble.load(Ordering::Relaxed)
     }
 
-    /// Whether a connection was lost while the member joined. Its request can still arrive, and the
-    /// group then takes that for a new process with the same instance id.
+    /// Whether a connection was lost while the member joined, or its session timed out. A request
+    /// can then still arrive, which the group takes for another process with the same instance id.
     #[doc(hidden)]
-    pub fn may_have_stray_join(&self) -> bool {
+    pub fn may_have_stray_request(&self) -> bool {
         self.consumer
             .context()
-            .may_have_stray_join
+            .may_have_stray_request
             .load(Ordering::Relaxed)
     }
 
@@ -301,14 +301,15 @@ pub struct MemberContext {
     leaves: AtomicBool,
     /// Whether the group has accepted the member, and has not given it up since.
     has_joined: AtomicBool,
-    may_have_stray_join: AtomicBool,
+    may_have_stray_request: AtomicBool,
 }
 
 impl ClientContext for MemberContext {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         let has_lost_coordinator = facility == "FAIL" && message.contains("GroupCoordinator");
-        if has_lost_coordinator && !self.has_joined.load(Ordering::Relaxed) {
-            self.may_have_stray_join.store(true, Ordering::Relaxed);
+        let is_joining = !self.has_joined.load(Ordering::Relaxed);
+        if has_lost_coordinator && is_joining || facility == "SESSTMOUT" {
+            self.may_have_stray_request.store(true, Ordering::Relaxed);
         }
         if !matches!(level, RDKafkaLogLevel::Notice | RDKafkaLogLevel::Info) {
             client::log_line(Verbosity::Warnings, level, facility, message);

@@ -111,12 +111,14 @@ mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use serde_json::json;
+    use walbraid_tests::process::signal_process;
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::soak;
+    use walbraid_tests::stack::{Server, Stack};
     use walbraid_tests::wait::until;
 
     use super::*;
-    use crate::export::with_subscriber;
+    use crate::export::{has_slot, with_subscriber};
 
     const CLIENTS: [&str; 5] = ["check", "consumer", "export", "producer", "snapshot"];
     const API_KEYS: std::ops::Range<i16> = 0..100;
@@ -230,17 +232,45 @@ mod long {
         }
     }
 
-    /// Repeats a command that fails, as its user would.
-    async fn run_with_late_requests(bed: &Bed, pipeline: &Pipeline, command: &[&str]) {
+    #[tokio::test]
+    async fn exporters_outlast_a_broker_that_freezes_for_longer_than_their_sessions() {
+        let bed = Bed::on(Stack::exclusive().await).await;
+        bed.publisher()
+            .await
+            .run(&format!("{TABLE}; {OUTBOX}"))
+            .await;
+        let pipeline = bed.set_up(&with_outbox(alone(&bed), &bed)).await;
+        let processes = ["produce", "export", "export"].map(|command| {
+            let mut process = Process::start(&pipeline.config, &[command]);
+            process.expect(&ALL);
+            process
+        });
+        wait(&pipeline).await;
+        let freeze = async {
+            let broker = bed.stack.pid(Server::Kafka);
+            signal_process(broker, "STOP");
+            moment(Duration::from_secs(15)).await;
+            signal_process(broker, "CONT");
+        };
+        let count = write_during(&bed, freeze).await;
+        assert_exported_once(&bed, &pipeline, count).await;
+        join_all(processes.map(Process::terminate)).await;
+    }
+
+    /// Repeats a command that fails, as its user would. Returns its last output.
+    async fn run_with_late_requests(bed: &Bed, pipeline: &Pipeline, command: &[&str]) -> String {
         let proxy = Proxy::to_kafka(&bed.topic.kafka).await;
         let brokers = format!("--set=kafka.bootstrap.servers={}", proxy.address());
         let arguments = [command, &[&brokers]].concat();
+        let mut output = String::new();
         let attempts = until("the command succeeds", 2 * PATIENCE, async || {
             let outcome = pipeline.run(&arguments).await;
             eprintln!("{command:?}: {} {}", outcome.code, outcome.stderr);
+            output = outcome.stdout;
             (outcome.code == 0).then_some(())
         });
         Box::pin(delay_first_requests(&proxy, 1, attempts)).await;
+        output
     }
 
     #[tokio::test]
@@ -261,8 +291,11 @@ mod long {
         assert_eq!(events(&bed, "t").await, ["r 1 a", "r 1 a"]);
         process.terminate().await;
         publisher.until_free(&bed.name).await;
-        run_with_late_requests(&bed, &pipeline, &["teardown"]).await;
-        assert!(!bed.topic.exists().await);
+        let report = run_with_late_requests(&bed, &pipeline, &["teardown"]).await;
+        assert!(!has_slot(&bed).await);
+        // Setup cannot know that a late request of an earlier attempt has created the topic.
+        let is_kept = report.contains("setup did not create it");
+        assert_eq!(bed.topic.exists().await, is_kept, "{report}");
     }
 
     #[tokio::test]
