@@ -26,14 +26,14 @@ pub(super) const LOST_EVENTS: &str = "Kafka has lost events that it had acknowle
 /// The topics of one comparison. librdkafka's work grows with the square of this number.
 const COMPARED_TOPICS_MAX: usize = 500;
 
-/// What one session knows of its events' offsets, besides the state.
+/// The progress of one session's checks for lost events. It is not stored.
 #[derive(Default)]
 pub(super) struct LossWatch {
     /// The partitions to which this session has written, by topic.
     written: HashMap<String, BTreeSet<i32>>,
     /// The topics of the last commit, whose markers may be on their way.
     recent: BTreeSet<String>,
-    /// The topics that are left of the current round of comparisons.
+    /// The topics that the current round has not compared yet.
     uncompared: Vec<String>,
     /// Unlike a reader of committed records, it sees the offsets behind an open transaction.
     client: Option<Client<Probe>>,

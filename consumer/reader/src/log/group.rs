@@ -306,6 +306,7 @@ pub struct MemberContext {
 
 impl ClientContext for MemberContext {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        // librdkafka names the failed connection only in the text of its log line.
         let has_lost_coordinator = facility == "FAIL" && message.contains("GroupCoordinator");
         let is_joining = !self.has_joined.load(Ordering::Relaxed);
         if has_lost_coordinator && is_joining || facility == "SESSTMOUT" {
