@@ -573,7 +573,8 @@ impl Producer {
             encoder: match routing {
                 Some(_) => Encoder::for_lanes(preflight.topic.record_bytes_max(limits)),
                 None => Encoder::new(preflight.topic.record_bytes_max(limits)),
-            },
+            }
+            .with_change_lsns(self.options.serves_export),
             routing,
             ddl,
             spools: SpoolSet::new(limits),

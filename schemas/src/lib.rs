@@ -9,6 +9,8 @@
 
 pub mod backoff;
 pub mod chain;
+#[doc(hidden)]
+pub mod change_lsns;
 mod datum;
 pub mod ddl;
 pub mod envelope;

@@ -51,6 +51,7 @@ pub struct Encoder {
     tables: RegisteredTables,
     rows: RowEncoder,
     run: Option<LinkRun>,
+    has_change_lsns: bool,
 }
 
 impl Encoder {
@@ -70,6 +71,7 @@ impl Encoder {
             tables: RegisteredTables::default(),
             rows: RowEncoder::default(),
             run: None,
+            has_change_lsns: false,
         }
     }
 
@@ -78,6 +80,14 @@ impl Encoder {
         let mut encoder = Self::new(record_bytes_max);
         encoder.record_bytes_max -= walbraid_schemas::lanes::INFO_BYTES_MAX;
         encoder
+    }
+
+    /// Chooses whether the parts carry the LSN of each change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_change_lsns(mut self, has_change_lsns: bool) -> Self {
+        self.has_change_lsns = has_change_lsns;
+        self
     }
 
     /// Says under which schema the rows of a shape travel.
@@ -110,7 +120,11 @@ impl Encoder {
         match event {
             Event::Begin(begin) => {
                 let head = transaction_head(begin);
-                self.run = Some(LinkRun::new(head, self.record_bytes_max, &mut self.tables));
+                let mut run = LinkRun::new(head, self.record_bytes_max, &mut self.tables);
+                if self.has_change_lsns {
+                    run.carry_change_lsns();
+                }
+                self.run = Some(run);
                 Ok(())
             }
             Event::Change(change) => {

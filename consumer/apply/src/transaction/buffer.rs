@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
+use walbraid_schemas::change_lsns::is_lsn_message;
 use walbraid_schemas::envelope::{Body, Change, LinkKind, Part, decode_change};
 use walbraid_schemas::fragments::FragmentList;
 use walbraid_schemas::lsn::Lsn;
@@ -583,7 +584,8 @@ pub(crate) fn size_as_piece(record: &Record) -> usize {
     record.size_bytes + changes * CHANGE_OVERHEAD_BYTES
 }
 
-fn to_piece(changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Option<Piece> {
+fn to_piece(mut changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Option<Piece> {
+    changes.pop_if(|last| is_lsn_message(last));
     if changes.is_empty() {
         return None;
     }

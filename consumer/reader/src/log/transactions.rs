@@ -20,6 +20,7 @@ use bytes::BytesMut;
 use futures_util::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::topic::SchemaScan;
+use walbraid_schemas::change_lsns::take_lsns;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::Merge;
@@ -75,6 +76,9 @@ pub struct Piece {
     /// The facts of those tables for which the topic has them instead of a registry.
     #[doc(hidden)]
     pub facts: Vec<(TableRef, Arc<TableFacts>)>,
+    /// The LSNs of the transaction's next row changes, if the producer serves an export.
+    #[doc(hidden)]
+    pub change_lsns: Vec<Lsn>,
 }
 
 /// A reader of the transactions of the newest incarnation in a topic.
@@ -429,6 +433,7 @@ impl TransactionReader {
         Ok(Piece {
             lane,
             end_lsn,
+            change_lsns: take_lsns(&mut part),
             part,
             tables,
             facts,

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use walbraid_schemas::change_lsns::{LSN_BYTES_MAX, MESSAGE_BYTES_MAX, append_lsns};
 use walbraid_schemas::envelope::{ChangeDatum, EncodeError, LargeChange};
 use walbraid_schemas::{Change, Fragment, LinkKind, Lsn, Origin, Part, TableRef};
 
@@ -80,13 +81,14 @@ impl RegisteredTables {
 struct OpenPart {
     tables: Vec<TableRef>,
     changes: Vec<Change>,
+    lsns: Vec<Lsn>,
     fragment: Option<Fragment>,
     size_bytes: usize,
 }
 
 impl OpenPart {
     fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.fragment.is_none()
+        self.changes.is_empty() && self.lsns.is_empty() && self.fragment.is_none()
     }
 }
 
@@ -99,6 +101,7 @@ pub(crate) struct LinkRun {
     /// Bytes of a record that tables and changes, or a fragment, may take.
     room_bytes: usize,
     record_bytes_max: usize,
+    has_change_lsns: bool,
 }
 
 /// Upper bound of an encoded envelope and part around their tables and changes.
@@ -131,7 +134,17 @@ impl LinkRun {
             filling: OpenPart::default(),
             room_bytes,
             record_bytes_max,
+            has_change_lsns: false,
         }
+    }
+
+    /// Adds each change's LSN to the parts. Call it before the first change.
+    pub(crate) fn carry_change_lsns(&mut self) {
+        self.has_change_lsns = true;
+        // A full part can get one more LSN, for a fragmented change that follows it.
+        self.room_bytes = self
+            .room_bytes
+            .saturating_sub(MESSAGE_BYTES_MAX + LSN_BYTES_MAX);
     }
 
     /// Adds a change that names `relations` and takes at most `size_bytes`. `make` is given the
@@ -145,6 +158,9 @@ impl LinkRun {
         make: impl FnOnce(&[u32]) -> Change,
         out: &mut Vec<LinkPart>,
     ) -> Result<(), Undecodable> {
+        let has_lsn = self.has_change_lsns && !relations.is_empty();
+        let size_bytes = size_bytes + if has_lsn { LSN_BYTES_MAX } else { 0 };
+        let alone_bytes = relations.len() * TABLE_BYTES + size_bytes;
         let mut new = 0;
         for relation in relations {
             let part = tables.part;
@@ -156,15 +172,17 @@ impl LinkRun {
                 })?;
             new += usize::from(registered.part != part);
         }
+        if alone_bytes > self.room_bytes {
+            let datum = |index: &[u32]| ChangeDatum::of(&make(index));
+            return self.add_fragments(lsn, relations, tables, datum, out);
+        }
         let open_bytes = self.filling.size_bytes;
         let fits = open_bytes + new * TABLE_BYTES + size_bytes <= self.room_bytes;
         if self.filling.fragment.is_some() || (!fits && !self.filling.is_empty()) {
             self.close_part(tables, out);
         }
-        let alone_bytes = relations.len() * TABLE_BYTES + size_bytes;
-        if alone_bytes > self.room_bytes {
-            let datum = |index: &[u32]| ChangeDatum::of(&make(index));
-            return self.add_fragments(lsn, relations, tables, datum, out);
+        if has_lsn {
+            self.filling.lsns.push(lsn);
         }
         let change = self.index(relations, tables, make);
         self.filling.size_bytes += size_bytes;
@@ -185,9 +203,6 @@ impl LinkRun {
             let relation = relation.qualified_name();
             return Err(Undecodable::NotRegistered { lsn, relation });
         }
-        if !self.filling.is_empty() {
-            self.close_part(tables, out);
-        }
         let datum = |index: &[u32]| Ok(change.into_datum(first(index)));
         self.add_fragments(lsn, &[relation], tables, datum, out)
     }
@@ -206,6 +221,15 @@ impl LinkRun {
         make: impl FnOnce(&[u32]) -> Result<ChangeDatum, EncodeError>,
         out: &mut Vec<LinkPart>,
     ) -> Result<(), Undecodable> {
+        if self.filling.fragment.is_some() {
+            self.close_part(tables, out);
+        }
+        if self.has_change_lsns && !relations.is_empty() {
+            self.filling.lsns.push(lsn);
+        }
+        if !self.filling.is_empty() {
+            self.close_part(tables, out);
+        }
         let table_bytes = relations.len() * TABLE_BYTES;
         let fragment_bytes = self.room_bytes.saturating_sub(table_bytes);
         if fragment_bytes == 0 {
@@ -278,7 +302,7 @@ impl LinkRun {
     fn take_part(&mut self, last: bool) -> Part {
         let filling = std::mem::take(&mut self.filling);
         let head = &self.head;
-        Part {
+        let mut part = Part {
             kind: head.kind,
             xid: head.xid,
             commit_lsn: head.commit_lsn,
@@ -291,6 +315,10 @@ impl LinkRun {
             tables: filling.tables,
             changes: filling.changes,
             fragment: filling.fragment,
+        };
+        if !filling.lsns.is_empty() {
+            append_lsns(&mut part, &filling.lsns);
         }
+        part
     }
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use walbraid_schemas::change_lsns::is_lsn_message;
 use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::{Body, Incarnation, LinkKind, Lsn, Part};
 
@@ -208,7 +209,8 @@ impl<'a> TopicSurvey<'a> {
                     _ if envelope.end_lsn > end_lsn => break,
                     Body::Part(part) if part.commit_lsn >= end_lsn => break,
                     Body::Part(part) if part.commit_lsn >= start_lsn => {
-                        count += part.changes.len() as u64;
+                        let changes = part.changes.iter().filter(|one| !is_lsn_message(one));
+                        count += changes.count() as u64;
                     }
                     _ => {}
                 }
