@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use walbraid_debezium::topic_name;
 use walbraid_kafka::snapshot::{Control, TopicRemoval};
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
@@ -12,7 +13,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use crate::clock::read_clock_us;
 use crate::config::ExportConfig;
 use crate::handover::{remove_predecessor, remove_state_topic};
-use crate::listing::has_followed;
+use crate::listing::{describe_rewind, has_followed};
 use crate::producer::TransactionalProducer;
 use crate::state::{
     ExportEnd, ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, SETUP_KEY, TableListing,
@@ -47,6 +48,9 @@ pub struct ExportStatus {
     /// The last delay, if a broker's quota has recently slowed the exporter.
     #[doc(hidden)]
     pub throttle_ms: Option<u64>,
+    /// The oldest change that waits for its table's copy ends above this LSN.
+    #[doc(hidden)]
+    pub held_lsn: Option<Lsn>,
 }
 
 /// A table that is no longer exported.
@@ -70,6 +74,24 @@ pub struct ExportedTable {
     pub copied_rows: Option<u64>,
     /// Why its events may be incomplete.
     pub mark: Option<String>,
+    /// Whether the mark's repair is under way.
+    #[doc(hidden)]
+    pub is_in_repair: bool,
+    /// Set if a person must finish the mark's repair.
+    #[doc(hidden)]
+    pub rewind: Option<TableRewind>,
+}
+
+/// The place at which a table's readers must restart, after they have been emptied.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TableRewind {
+    /// The table's topic.
+    pub topic: String,
+    /// The offset in each of its partitions.
+    pub offsets: Vec<i64>,
+    /// The cause and the steps.
+    pub hint: String,
 }
 
 /// Follows the state of an export.
@@ -115,6 +137,16 @@ impl ExportWatch {
                 .is_pending()
                 .then(|| table.copy.as_ref().map_or(0, |copy| copy.rows)),
             mark: table.mark.as_ref().map(|mark| mark.reason.clone()),
+            is_in_repair: table.copy.is_some() && table.mark.iter().any(|mark| mark.is_in_repair),
+            rewind: table
+                .mark
+                .as_ref()
+                .and_then(|mark| mark.rewind.as_ref())
+                .map(|rewind| TableRewind {
+                    topic: topic_name(&self.config.events, &name.schema, &name.name),
+                    offsets: rewind.start.offsets.clone(),
+                    hint: describe_rewind(rewind),
+                }),
         });
         let renamed = state
             .tables()
@@ -131,6 +163,7 @@ impl ExportWatch {
             stop: state.stop.clone().filter(|_| state.end.is_none()),
             end: state.end.clone(),
             throttle_ms: state.find_throttle_ms(),
+            held_lsn: state.find_held_change().map(|one| one.lsn),
             open_requests: state.requests.len() + renamed.count(),
             tables: tables.collect(),
             former_tables: former.collect(),

@@ -3,24 +3,24 @@
 //! A table's first rows are due at once, and replace its earlier changes. Rows that are exported
 //! again are due at their snapshot's LSN.
 
+mod due;
 mod rows;
+mod sweep;
 
-use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use walbraid_kafka::snapshot::{ChunkReader, Control};
+use walbraid_kafka::snapshot::Control;
 use walbraid_reader::error::{Cause, Failure, Transient};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{Entry, FailureKind, Id, Manifest, Message, TableCopy};
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
-use self::rows::DueCopy;
-pub(crate) use self::rows::RowExporter;
+use self::due::{DueCopies, DueCopy};
+use self::rows::RowExporter;
 use crate::config::ExportConfig;
 use crate::encoders::missing_facts;
-use crate::links::NO_LIMIT;
-use crate::listing::mark_after_events;
+use crate::listing::{DueLsns, LATE_ROWS, finish_copy, mark_table};
 use crate::state::{CopyState, ExportState};
 use crate::writer::ExportWriter;
 
@@ -29,23 +29,44 @@ const NOTICE_DELAY: Duration = Duration::from_secs(10);
 
 const REPEATED_ROWS: &str = "it has no key, and the export of its existing rows had to start again";
 
+/// A copy with more rows is written beside the smaller ones, so that they do not wait for it.
+const SMALL_COPY_ROWS: u64 = 100_000;
+
 /// The state of the requested copies.
-pub(crate) enum CopyProgress {
-    Incomplete,
-    /// The producer cannot make one of them, or it keeps expiring.
-    Failed {
-        failure: Transient,
-        /// The copy is not attempted again before a restart.
-        is_stopped: bool,
-    },
-    /// All are complete, and the next rows are due at this LSN. It is 0 for a table's first rows.
-    DueAt(Lsn),
+#[derive(Default)]
+pub(crate) struct CopyProgress {
+    pub(crate) due: DueLsns,
+    /// Whether a copy is neither complete nor has failed.
+    pub(crate) is_producer_busy: bool,
+    pub(crate) failed: Option<FailedCopy>,
+}
+
+/// A copy that the producer cannot make, or that keeps expiring.
+pub(crate) struct FailedCopy {
+    pub(crate) failure: Transient,
+    /// The copy is not attempted again before a restart.
+    pub(crate) is_stopped: bool,
+}
+
+impl CopyProgress {
+    fn add_failure(&mut self, stop: Stop, is_stopped: bool) {
+        let failure = Transient {
+            cause: Cause::Connection,
+            stop,
+        };
+        self.failed.get_or_insert(FailedCopy {
+            failure,
+            is_stopped,
+        });
+    }
 }
 
 /// The export's side of the control topic and the snapshot topic.
 pub(crate) struct CopyExporter<'a> {
     config: &'a ExportConfig,
     control: Control,
+    /// The exporters of the small and of the large copies.
+    rows: [Option<RowExporter>; 2],
     /// When the current wait began, unless it has been logged.
     waiting_since: Option<Instant>,
 }
@@ -60,6 +81,7 @@ impl<'a> CopyExporter<'a> {
         Ok(Self {
             config,
             control: Control::open(&topics, incarnation).await?,
+            rows: [None, None],
             waiting_since: None,
         })
     }
@@ -90,25 +112,22 @@ impl<'a> CopyExporter<'a> {
     }
 
     /// Looks at the requested copies without waiting for them. The state must be committed.
-    /// With `may_postpone`, failed copies do not keep the others waiting.
     pub(crate) async fn poll_copies(
         &mut self,
         state: &mut ExportState,
-        may_postpone: bool,
     ) -> Result<CopyProgress, Failure> {
         tokio::task::unconstrained(self.control.changed())
             .now_or_never()
             .transpose()?;
         self.send_requests(state).await?;
-        let (mut due, mut is_complete) = (NO_LIMIT, true);
-        let mut failed = Vec::new();
+        let mut progress = CopyProgress::default();
         for (table, request) in Vec::from_iter(list_requests(state).map(to_owned)) {
             let entry = self.control.ledger().get(request, &table);
             let failure = entry.and_then(|entry| entry.failure.as_ref());
             if keeps_expiring(state, &table) {
                 let mut stop = self.config.side_topics().describe_expiry("exporter");
                 stop.message = format!("cannot copy table {table}: {}", stop.message);
-                failed.push((table, stop, true));
+                progress.add_failure(stop, true);
             } else if let Some(failure) =
                 failure.filter(|one| one.kind != FailureKind::NotPublished)
             {
@@ -120,120 +139,134 @@ impl<'a> CopyExporter<'a> {
                 };
                 let mut stop = Stop::new(kind, message);
                 stop.hint.clone_from(&failure.hint);
-                failed.push((table, stop, failure.is_stopped()));
+                progress.add_failure(stop, failure.is_stopped());
             } else if failure.is_some() {
-                // The next call releases the request.
-                (state.change_table(&table).copy, is_complete) = (None, false);
+                state.change_table(&table).copy = None;
+                let release = Message::Release { request, table };
+                self.control.send(&[release]).await?;
             } else if let Some((copy, _)) = entry.and_then(find_complete_copy) {
-                due = due.min(find_due_lsn(state, &table, copy));
+                let due_lsn = find_due_lsn(state, &table, copy);
+                progress.due.insert(table, due_lsn);
             } else {
-                is_complete = false;
+                progress.is_producer_busy = true;
             }
         }
-        if let Some((_, stop, is_stopped)) = failed.first() {
-            let held = state.tables().values().filter(|one| one.hold.is_some());
-            if may_postpone && held.count() > failed.len() && is_complete {
-                for (table, ..) in &failed {
-                    request_again(state, table).is_postponed = true;
-                }
-            }
-            let (cause, stop) = (Cause::Connection, stop.clone());
-            return Ok(CopyProgress::Failed {
-                failure: Transient { cause, stop },
-                is_stopped: *is_stopped,
-            });
-        }
-        if is_complete {
-            return Ok(CopyProgress::DueAt(due));
-        }
-        if self
-            .waiting_since
-            .take_if(|since| since.elapsed() > NOTICE_DELAY)
-            .is_some()
-        {
+        let is_long = |since: &mut Instant| since.elapsed() > NOTICE_DELAY;
+        if progress.is_producer_busy && self.waiting_since.take_if(is_long).is_some() {
             tracing::info!(
                 event = "export_awaits_copies",
                 "the export is waiting for table copies, which need a running producer and the \
                  end of the publisher's open transactions"
             );
         }
-        Ok(CopyProgress::Incomplete)
+        Ok(progress)
     }
 
-    /// An exporter for the rows that are due at `reached`, if there are any.
-    pub(crate) async fn open_rows(
-        &mut self,
-        writer: &mut ExportWriter<'_>,
-        reached: Lsn,
-    ) -> Result<Option<RowExporter>, Failure> {
-        let due = self.take_due_copies(writer, reached).await?;
-        writer.reload_tables();
-        if due.is_empty() {
-            return Ok(None);
-        }
-        let topics = self.config.side_topics();
-        let held = self.control.snapshot_offsets(&topics).await?;
-        let spans = || due.values().flat_map(|one| &one.manifest.spans);
-        let first_offset = |(partition, end): (i32, i64)| {
-            let own = spans().filter(|span| span.partition == partition);
-            own.map(|span| span.first).min().unwrap_or(end)
-        };
-        let ends = (0..).zip(held.iter().map(|range| range.end));
-        let offsets = Vec::from_iter(ends.map(first_offset));
-        let properties = &self.config.source.kafka.properties;
-        let reader = ChunkReader::open_with(&topics, &offsets, properties).await?;
-        Ok(Some(RowExporter::new(reader, due)))
+    pub(crate) fn is_writing(&self) -> bool {
+        self.rows.iter().any(Option::is_some)
     }
 
-    /// The copies with rows, by id. Empty ones are finished here.
-    async fn take_due_copies(
+    /// Writes the rows of the tables that are parked at their snapshot, until the deadline. Returns
+    /// whether there were any. `is_one_group` keeps small copies together with large ones.
+    pub(crate) async fn write_rows(
         &mut self,
         writer: &mut ExportWriter<'_>,
-        reached: Lsn,
-    ) -> Result<HashMap<Id, DueCopy>, Failure> {
-        let mut due = HashMap::new();
+        is_one_group: bool,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let mut has_work = false;
+        let mut groups = [DueCopies::new(), DueCopies::new()];
         for (table, request) in Vec::from_iter(list_requests(&writer.state).map(to_owned)) {
             let entry = self.control.ledger().get(request, &table);
             let Some((copy, manifest)) = entry.and_then(find_complete_copy) else {
                 continue;
             };
-            let due_lsn = find_due_lsn(&writer.state, &table, copy);
-            if due_lsn > reached {
+            let group = usize::from(is_one_group || manifest.rows > SMALL_COPY_ROWS);
+            let is_taken = self.rows.iter().flatten().any(|one| one.has_copy(copy.id));
+            if is_taken
+                || self.rows[group].is_some()
+                || !is_at_snapshot(&writer.state, &table, copy)
+            {
                 continue;
             }
-            if copy.facts.is_none() {
-                // The next start needs a copy from a producer that serves an export.
-                request_again(&mut writer.state, &table);
-                writer.commit().await?;
-                return Err(Failure::Definite(missing_facts(&copy.definition)));
+            has_work = true;
+            let due = DueCopy {
+                table,
+                request,
+                copy: copy.clone(),
+                manifest: manifest.clone(),
+                output: None,
+            };
+            if begin_copy(writer, &due).await? {
+                groups[group].insert(copy.id, due);
             }
-            if find_copy(&writer.state, &table).is_some_and(|one| one.copy != copy.id.to_string()) {
-                mark_repeated_rows(&mut writer.state, &table);
-            }
-            if due_lsn.is_invalid() {
-                writer.state.change_table(&table).copied_lsn = copy.lsn;
-            }
-            let state = &mut writer.state.change_table(&table).copy;
-            state.take_if(|_| manifest.chunks == 0);
-            let Some(state) = state else { continue };
-            if state.copy != copy.id.to_string() {
-                (state.copy, state.chunks, state.rows) = (copy.id.to_string(), Vec::new(), 0);
-                state.split_chunks.clear();
-            }
-            let (copy, manifest, output) = (copy.clone(), manifest.clone(), None);
-            due.insert(
-                copy.id,
-                DueCopy {
-                    table,
-                    request,
-                    copy,
-                    manifest,
-                    output,
-                },
-            );
         }
-        Ok(due)
+        writer.reload_tables();
+        for (slot, due) in self.rows.iter_mut().zip(groups) {
+            if !due.is_empty() {
+                let held = self
+                    .control
+                    .snapshot_offsets(&self.config.side_topics())
+                    .await?;
+                let ends = held.iter().map(|range| range.end).collect();
+                *slot = Some(RowExporter::new(due, ends));
+            }
+        }
+        let count = self.rows.iter().flatten().count().max(1);
+        let share = deadline.saturating_duration_since(Instant::now()) / count as u32;
+        for slot in &mut self.rows {
+            let Some(rows) = slot else { continue };
+            has_work = true;
+            if rows.write_until(writer, Instant::now() + share).await? {
+                *slot = None;
+            }
+        }
+        Ok(has_work)
     }
+}
+
+fn is_at_snapshot(state: &ExportState, table: &TableName, copy: &TableCopy) -> bool {
+    let hold = state.tables().get(table).and_then(|one| one.hold.as_ref());
+    hold.is_some_and(|hold| hold.is_parked && hold.lsn >= find_due_lsn(state, table, copy))
+}
+
+/// Records the copy whose rows come next. Returns false if it has nothing to write.
+async fn begin_copy(writer: &mut ExportWriter<'_>, due: &DueCopy) -> Result<bool, Failure> {
+    let table = &due.table;
+    let state = &mut writer.state;
+    if due.copy.facts.is_none() {
+        // The next start needs a copy from a producer that serves an export.
+        request_again(state, table);
+        writer.commit().await?;
+        return Err(Failure::Definite(missing_facts(&due.copy.definition)));
+    }
+    let id = due.copy.id.to_string();
+    let is_new = find_copy(state, table).is_some_and(|one| one.copy != id);
+    if is_new {
+        mark_repeated_rows(state, table);
+    }
+    let is_first = find_due_lsn(state, table, &due.copy).is_invalid();
+    let entry = state.change_table(table);
+    entry.rows_lsn = Some(due.copy.lsn);
+    if is_first {
+        entry.copied_lsn = due.copy.lsn;
+    }
+    if let Some(copy) = entry.copy.as_mut().filter(|_| is_new) {
+        copy.copy = id;
+        copy.rows = 0;
+        copy.chunks.clear();
+        copy.split_chunks.clear();
+        copy.sweep = None;
+        let repeats_inserts = !is_first && !copy.is_repair && due.manifest.rows > 0;
+        if repeats_inserts && entry.has_events && entry.find_key() == Some(&[]) {
+            mark_table(state, table, LATE_ROWS);
+        }
+    }
+    let has_work = due.manifest.chunks > 0 || due.needs_sweep(writer);
+    if !has_work {
+        finish_copy(&mut writer.state, table);
+    }
+    Ok(has_work)
 }
 
 fn find_copy<'s>(state: &'s ExportState, table: &TableName) -> Option<&'s CopyState> {
@@ -272,11 +305,14 @@ fn find_due_lsn(state: &ExportState, table: &TableName, copy: &TableCopy) -> Lsn
 
 /// Marks a table without a key whose copy is given up. The next copy repeats the rows that have
 /// been written. In place of a first copy, it also repeats the inserts between the two snapshots.
+/// A repair needs no mark, because its next sweep covers those rows.
 fn mark_repeated_rows(state: &mut ExportState, table: &TableName) {
-    let has_begun = |copy: &CopyState| copy.rows > 0 || copy.is_first && !copy.copy.is_empty();
+    let has_begun = |copy: &CopyState| {
+        copy.sweep.is_none() && (copy.rows > 0 || copy.is_first && !copy.copy.is_empty())
+    };
     let entry = state.change_table(table);
     if entry.has_events && !entry.has_key() && entry.copy.as_ref().is_some_and(has_begun) {
-        mark_after_events(state, table, REPEATED_ROWS);
+        mark_table(state, table, REPEATED_ROWS);
     }
 }
 
@@ -287,11 +323,8 @@ fn request_again<'s>(state: &'s mut ExportState, table: &TableName) -> &'s mut C
     if copy.is_first && !entry.has_events {
         entry.copied_lsn = Lsn::INVALID;
     }
-    let mut next = CopyState::request(copy.is_first);
+    let mut next = copy.renew(copy.is_first);
     next.expired_copies = copy.expired_copies;
-    if entry.schemas.repair_request == Some(copy.request) {
-        entry.schemas.repair_request = Some(next.request.clone());
-    }
     entry.copy.insert(next)
 }
 
@@ -328,13 +361,11 @@ mod tests {
             entry.has_events = has_events;
             entry.copied_lsn = Lsn(7);
             entry.schemas.key = Some(Vec::from_iter(has_key.then(|| "id".to_owned())));
-            entry.schemas.repair_request = Some(copy.request.clone());
             entry.copy = Some(copy);
-            let request = request_again(&mut state, &table).request.clone();
+            request_again(&mut state, &table);
             let entry = state.change_table(&table);
             assert_eq!(entry.mark.is_some(), is_marked, "{case:?}");
             assert_eq!(entry.copied_lsn == Lsn(7), has_events, "{case:?}");
-            assert_eq!(entry.schemas.repair_request, Some(request));
         }
     }
 }

@@ -25,9 +25,9 @@ use self::registration::TableRegistration;
 use self::routed_keys::follow_outbox_key;
 use self::topic_keys::TopicKeyReader;
 use crate::config::ExportConfig;
-use crate::listing::{mark_new_key, mark_table};
+use crate::listing::mark_changed_keys;
 use crate::registry_watch::RegistryWatch;
-use crate::state::{ExportState, KeyHistory, TableListing};
+use crate::state::{ExportState, KeyHistory, MarkKind, TableListing};
 use crate::table_topics::TableTopics;
 
 /// The tables whose schemas are registered at a time.
@@ -196,20 +196,17 @@ impl<'a> EncoderFactory<'a> {
             forms: registration.forms,
             has_earlier_form,
         });
-        // Readers that have emptied the table, and have had no event since, hold no earlier key.
-        let copy = entry.and_then(|one| one.copy.as_ref().filter(|_| one.awaits_all_rows()));
-        let repair = schemas.repair_request.take();
-        let are_readers_empty = copy.is_some_and(|copy| Some(&copy.request) == repair.as_ref());
         if entry.is_none_or(|one| one.schemas != schemas) {
             let entry = state.change_table(&name);
             (entry.schemas, entry.first_key) = (schemas, None);
         }
         if let Some(reason) = registration.loss {
-            match (are_readers_empty, registration.has_new_key) {
-                (true, _) => {}
-                (false, true) => mark_new_key(state, &name, &reason),
-                (false, false) => mark_table(state, &name, &reason),
-            }
+            let kind = if registration.has_new_key {
+                MarkKind::NewKey
+            } else {
+                MarkKind::Other
+            };
+            mark_changed_keys(state, &name, kind, &reason);
             self.changed_keys.push(name);
         }
         if let Some(id) = registration.value_id
@@ -283,6 +280,11 @@ impl<'a> EncoderFactory<'a> {
             .create_event_topic(self.config, topic)
             .await?;
         Ok(ids)
+    }
+
+    /// The text of a registered schema.
+    pub(crate) async fn read_schema(&self, id: i32) -> Result<Option<String>, Failure> {
+        Ok(require_registry(self.registry.as_ref())?.schema(id).await?)
     }
 
     /// The texts of a subject's versions, oldest first.

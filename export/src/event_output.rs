@@ -47,6 +47,14 @@ impl From<TableEncoder> for RowEncoder {
 }
 
 impl TableOutput {
+    /// The encoder of a table that is no outbox.
+    pub(crate) fn into_encoder(self) -> Option<TableEncoder> {
+        match self.encoder {
+            RowEncoder::Events(encoder) => Some(*encoder),
+            RowEncoder::Outbox(_) => None,
+        }
+    }
+
     pub(crate) fn list_key_columns(&self) -> Vec<String> {
         match &self.encoder {
             RowEncoder::Events(encoder) => encoder.key_columns().map(str::to_owned).collect(),
@@ -262,6 +270,16 @@ impl<'a> EventOutput<'a> {
             self.producer.send(encoder.topic(), &self.buffer).await?;
         }
         Ok(())
+    }
+
+    /// Sends events that no change of the stream has given.
+    pub(crate) async fn write_events(
+        &mut self,
+        topic: &str,
+        events: &EventBuffer,
+    ) -> Result<(), Failure> {
+        self.uncommitted_events += events.len() as u64;
+        self.producer.send(topic, events).await
     }
 
     pub(crate) async fn write_metadata(

@@ -44,18 +44,9 @@ impl ExportConfig {
         &self,
         (table, facts): (&Table, &TableFacts),
     ) -> Result<(), Stop> {
-        let name = TableName::new(&table.schema, &table.name);
         for column in &table.columns {
-            if let Some(source) = find_hidden_source(self, (table, facts), column)
-                && is_undecided(self, (table, facts), column)
-            {
-                let message = format!(
-                    "cannot export column \"{}\" of table {name}, because it is generated from \
-                     masked or excluded column \"{source}\"",
-                    column.name
-                );
-                let hint = describe_choices(self, table, column);
-                return Err(Stop::new(StopKind::SubscriberShape, message).hint(hint));
+            if let Some(source) = find_hidden_source(self, (table, facts), column) {
+                require_decision(self, table, facts, column, Some(source))?;
             }
         }
         Ok(())
@@ -80,7 +71,7 @@ fn find_hidden_source<'a>(
         .find(|source| is_hidden(config, table, source))
 }
 
-fn is_hidden(config: &ExportConfig, table: &Table, column: &str) -> bool {
+pub(crate) fn is_hidden(config: &ExportConfig, table: &Table, column: &str) -> bool {
     config.is_masked(&TableName::new(&table.schema, &table.name), column)
         || !(config.events).includes_column(&table.schema, &table.name, column)
 }
@@ -96,28 +87,32 @@ fn is_undecided(
         && !is_included_by_name(config, table, &column.name)
 }
 
-/// Fails if the table hides a column, and events would have in clear this one, whose definition is
-/// lost.
+/// Fails if events would have in clear a column that is generated from the hidden `source`, or
+/// whose origin is unknown.
 pub(crate) fn require_decision(
     config: &ExportConfig,
-    (table, facts): (&Table, &TableFacts),
+    table: &Table,
+    facts: &TableFacts,
     column: &Column,
+    source: Option<&str>,
 ) -> Result<(), Stop> {
-    let mut others = table.columns.iter().filter(|one| one.name != column.name);
-    if !others.any(|one| is_hidden(config, table, &one.name))
-        || !is_undecided(config, (table, facts), column)
-    {
+    if !is_undecided(config, (table, facts), column) {
         return Ok(());
     }
+    let cause = match source {
+        Some(source) => format!("it is generated from masked or excluded column \"{source}\""),
+        None => "it may be generated from a masked or excluded column".to_owned(),
+    };
+    let name = TableName::new(&table.schema, &table.name);
     let message = format!(
-        "cannot export column \"{}\" of table {}, because it may be generated from a masked or \
-         excluded column",
-        column.name,
-        TableName::new(&table.schema, &table.name)
+        "cannot export column \"{}\" of table {name}, because {cause}",
+        column.name
     );
-    Err(Stop::new(StopKind::SubscriberShape, message)
-        .detail("The catalog no longer had the column when the producer read its changes.")
-        .hint(describe_choices(config, table, column)))
+    let mut stop = Stop::new(StopKind::SubscriberShape, message);
+    if source.is_none() {
+        stop = stop.detail("Neither a replicated command nor the catalog shows how it was added.");
+    }
+    Err(stop.hint(describe_choices(config, table, column)))
 }
 
 /// The column's facts. One that was renamed since its change may be any between its neighbors.
@@ -132,7 +127,7 @@ fn list_possible_facts<'a>(
     facts.columns.iter().filter(is_between).collect()
 }
 
-/// Whether a column without facts can have had the number `candidate`.
+/// Whether a column can have had the number `candidate`.
 pub(crate) fn is_between_neighbors(
     (table, facts): (&Table, &TableFacts),
     column: &Column,
@@ -142,7 +137,7 @@ pub(crate) fn is_between_neighbors(
     let is_other = |one: &&Column| one.name != column.name;
     let columns = || table.columns.iter();
     let before = columns().take_while(is_other).filter_map(number).max();
-    let after = columns().skip_while(is_other).find_map(number);
+    let after = columns().skip_while(is_other).skip(1).find_map(number);
     candidate > before && (after.is_none() || candidate < after)
 }
 

@@ -34,6 +34,8 @@ mod takeover;
 mod topics;
 mod writer;
 
+#[doc(hidden)]
+pub use admin::TableRewind;
 pub use admin::{
     ExportStatus, ExportWatch, ExportedTable, FormerTable, check_transactions, create_export,
     send_requests,

@@ -11,6 +11,8 @@ mod comparison;
 mod former_names;
 mod hold;
 mod inherited_columns;
+mod marks;
+mod origins;
 mod rebase;
 mod renames;
 mod repair;
@@ -20,6 +22,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use walbraid_debezium::{RouteKeys, SCHEMA_VARIABLE, TABLE_VARIABLE};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{Inventory, TableName};
 
@@ -28,8 +31,18 @@ pub(crate) use self::changes::{find_known_key, follow_row, follow_schema_change,
 use self::comparison::{compare_columns, compare_members};
 pub(crate) use self::former_names::check_former_name;
 use self::former_names::note_former_names;
-pub(crate) use self::hold::{hold_tables, mark_after_events, release_tables};
+pub(crate) use self::hold::{
+    DueLsns, hold_tables, park_reached_tables, plan_replay, release_tables,
+};
 pub(crate) use self::inherited_columns::follow_inherited_columns;
+pub use self::marks::MARK_HINT;
+use self::marks::{begin_repair, clear_mark};
+pub(crate) use self::marks::{
+    describe_rewind, finish_copy, mark_changed_keys, mark_lost_keys, mark_messages, mark_table,
+    mark_transactions,
+};
+use self::origins::note_listed_origins;
+pub(crate) use self::origins::{check_origins, follow_column_origins};
 pub(crate) use self::rebase::rebase_state;
 use self::renames::compare_unlisted_sources;
 pub(crate) use self::renames::{note_alias, settle_renames};
@@ -37,15 +50,10 @@ use self::repair::TableRepair;
 use self::root_exclusions::note_root_exclusions;
 pub(crate) use self::root_exclusions::trace_root_exclusions;
 use crate::config::ExportConfig;
-use crate::state::{CopyState, ExportRequest, ExportState, MarkKind, TableListing, TableMark};
+use crate::state::{CopyState, ExportRequest, ExportState, TableListing};
 
-/// The hint for a marked table.
-pub const MARK_HINT: &str = "Empty the table in the systems that read its topic, then run \
-    \"walbraid export --again TABLE\". If they need no repair, run only \"walbraid export \
-    --clear-mark TABLE\". For an outbox or messages, run that once the application has sent the \
-    missing events again.";
-
-const LATE_ROWS: &str = "it has no key, and its existing rows follow some of its changes";
+pub(crate) const LATE_ROWS: &str =
+    "it has no key, and its existing rows follow some of its changes";
 const LEFT_ROWS: &str = "it has gone, and a shared topic still has its rows";
 const REPLACED: &str = "it was replaced by another table";
 
@@ -99,18 +107,19 @@ pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, n
                     && entry.find_key() == Some(&[])
                     && listing != Some(TableListing::Gone)
                 {
-                    mark_after_events(repair.state, table, LATE_ROWS);
+                    mark_table(repair.state, table, LATE_ROWS);
                 }
             }
         }
         if listing == Some(TableListing::Gone) {
             let reason = "it was dropped, unpublished or excluded for a time";
-            mark_after_events(repair.state, table, reason);
+            mark_table(repair.state, table, reason);
         }
         for divergence in divergences.into_iter().chain(deferred) {
             repair.repair_table(table, divergence);
         }
     }
+    note_listed_origins(state, config, old.as_ref(), &new);
     retire_tables(state, config, &targets);
     drop((targets, before));
     if new.is_streaming
@@ -167,60 +176,14 @@ pub(crate) fn settle_unlisted(state: &mut ExportState, config: &ExportConfig) ->
 
 /// Whether a route gives the table a topic that other tables can have too.
 pub(crate) fn is_in_shared_topic(config: &ExportConfig, table: &TableName) -> bool {
-    config
-        .events
-        .find_route(&table.schema, &table.name)
-        .is_some()
-        && !config.is_outbox(table)
-}
-
-/// Records why a table's topic may not add up to the table. An earlier reason stays.
-pub(crate) fn mark_table(state: &mut ExportState, table: &TableName, reason: &str) {
-    add_mark(state, table, MarkKind::Other, reason);
-}
-
-/// Records why logical messages may be incomplete.
-pub(crate) fn mark_messages(state: &mut ExportState, reason: &str) {
-    mark_pseudo_table(state, "messages", reason);
-}
-
-/// Records why the BEGIN and END events may be incomplete.
-pub(crate) fn mark_transactions(state: &mut ExportState, reason: &str) {
-    mark_pseudo_table(state, "transactions", reason);
-}
-
-fn mark_pseudo_table(state: &mut ExportState, name: &str, reason: &str) {
-    // No table can have this name, because PostgreSQL reserves the schema's prefix. A table that
-    // has gone is shown only while it is marked, and is never copied.
-    let table = TableName::new("pg_logical", name);
-    state.change_table(&table).listing = TableListing::Gone;
-    mark_table(state, &table, reason);
-}
-
-/// Marks a table whose key has other columns. A migration can pass through several keys, so a mark
-/// that names an earlier one is replaced.
-pub(crate) fn mark_new_key(state: &mut ExportState, table: &TableName, reason: &str) {
-    match &mut state.change_table(table).mark {
-        Some(mark) if mark.kind == MarkKind::NewKey => {
-            mark.reason = format!("after another change of key, {reason}");
-        }
-        _ => add_mark(state, table, MarkKind::NewKey, reason),
-    }
-}
-
-fn add_mark(state: &mut ExportState, table: &TableName, kind: MarkKind, reason: &str) {
-    let entry = state.change_table(table);
-    if entry.mark.is_none() {
-        entry.mark = Some(TableMark {
-            kind,
-            reason: reason.to_owned(),
-        });
-        tracing::warn!(
-            event = "export_incomplete",
-            hint = MARK_HINT,
-            "the events of table {table} may be incomplete: {reason}"
-        );
-    }
+    let events = &config.events;
+    // A route that only renames topics is refused if it gives two tables the same one.
+    let is_rename = |topic: &str| {
+        topic.contains(TABLE_VARIABLE)
+            && (topic.contains(SCHEMA_VARIABLE) || events.route_keys == RouteKeys::Unchanged)
+    };
+    let route = events.find_route(&table.schema, &table.name);
+    route.is_some_and(|topic| !is_rename(topic)) && !config.is_outbox(table)
 }
 
 /// Makes the export start again, and marks the tables that have events. Earlier marks stay.
@@ -229,7 +192,9 @@ pub(crate) fn reset_state(state: &mut ExportState) {
     state.forget_inventory();
     for table in Vec::from_iter(state.tables().keys().cloned()) {
         let entry = state.change_table(&table);
-        (entry.copy, entry.hold, entry.copied_lsn) = (None, None, Lsn::INVALID);
+        entry.copy = None;
+        entry.hold = None;
+        entry.forget_snapshots();
         entry.forget_history();
         if !entry.has_events && entry.mark.is_none() {
             state.remove_table(&table);
@@ -252,16 +217,9 @@ pub(crate) fn follow_requests(state: &mut ExportState) {
             entry.is_some_and(|entry| entry.listing != TableListing::Gone)
         };
         match &request {
-            ExportRequest::Again { table } if is_current(table) => {
-                let entry = state.change_table(table);
-                entry.request_rows();
-                // The hint of a mark has readers empty the table before this request.
-                let is_repair = entry.mark.take().is_some();
-                let repair = entry.copy.as_ref().filter(|_| is_repair);
-                entry.schemas.repair_request = repair.map(|copy| copy.request.clone());
-            }
+            ExportRequest::Again { table } if is_current(table) => begin_repair(state, table),
             ExportRequest::ClearMark { table } if state.tables().contains_key(table) => {
-                state.change_table(table).mark = None;
+                clear_mark(state, table);
             }
             ExportRequest::Again { .. } | ExportRequest::ClearMark { .. } => {}
             ExportRequest::AcceptSchema { table, subjects } => {
@@ -272,7 +230,7 @@ pub(crate) fn follow_requests(state: &mut ExportState) {
                     .clone_from(subjects);
             }
             ExportRequest::Mark { table, reason } => match table {
-                Some(table) => mark_table(state, table, reason),
+                Some(table) => mark_lost_keys(state, table, reason),
                 None => mark_messages(state, reason),
             },
             ExportRequest::Reset => reset_state(state),

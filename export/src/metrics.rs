@@ -19,6 +19,10 @@ metric_set! {
         pub(crate) events: Counter => "events", "Committed records in the table topics";
         pub(crate) transactions: Counter => "transactions", "Exported publisher transactions";
         pub(crate) existing_rows: Counter => "existing_rows", "Exported rows of table copies";
+        pub(crate) compared_keys: Counter => "compared_keys",
+            "Copied rows and earlier events whose keys repairs have read";
+        pub(crate) stale_keys: Counter => "stale_keys",
+            "Keys that repairs have deleted, because their table no longer had them";
         pub(crate) placeholders: Counter => "placeholders",
             "Unchanged TOAST values that committed events have a placeholder for";
         pub(crate) commits: Counter => "commits", "Committed Kafka transactions";
@@ -32,7 +36,7 @@ metric_set! {
             "Non-transactional messages with an exported prefix, which are left out";
         pub(crate) exported_lsn: Gauge => "exported_lsn", "The LSN up to which all is exported";
         pub(crate) lag_seconds: Gauge<f64, AtomicU64> => "lag_seconds",
-            "Age of the last exported transaction at its Kafka commit; 0 when idle";
+            "Age of the oldest held change, or else of the last exported one; 0 when idle";
         pub(crate) tables_pending: Gauge => "tables_pending", "Tables whose rows are due";
         pub(crate) tables_marked: Gauge => "tables_marked", "Tables whose events may be incomplete";
     }

@@ -140,7 +140,7 @@ impl TransactionalProducer {
     pub(crate) async fn send(&self, topic: &str, events: &EventBuffer) -> Result<(), Failure> {
         self.records
             .fetch_add(events.len() as u64, Ordering::Relaxed);
-        for event in events.iter() {
+        for (index, event) in events.iter().enumerate() {
             let mut record = BaseRecord::to(topic);
             (record.key, record.payload) = (event.key, event.value);
             record.headers = event.header.map(|header| {
@@ -149,6 +149,13 @@ impl TransactionalProducer {
                     value: Some(header.value),
                 })
             });
+            for added in events.list_added_headers(index) {
+                let header = Header {
+                    key: added.name,
+                    value: added.value,
+                };
+                record.headers = Some(record.headers.unwrap_or_default().insert(header));
+            }
             self.send_record(record).await?;
         }
         Ok(())

@@ -10,7 +10,7 @@ use walbraid_kafka::topic::RECHECK_DELAY;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::StopKind;
 
-use crate::listing::mark_table;
+use crate::listing::mark_lost_keys;
 use crate::state::{ExportState, TableListing};
 
 /// How often the registry is checked for a loss of its data.
@@ -67,7 +67,7 @@ impl RegistryWatch {
         let written = state.tables().iter().filter(|(_, one)| one.has_events);
         let listed = written.filter(|(_, one)| one.listing != TableListing::Gone);
         for table in Vec::from_iter(listed.map(|(table, _)| table.clone())) {
-            mark_table(
+            mark_lost_keys(
                 state,
                 &table,
                 "the schema registry lost the schemas of its events",

@@ -1,25 +1,25 @@
 //! Exports tables' existing rows while the other tables continue.
 //!
 //! A table whose rows are due is *held*: the main reader skips its changes. A second reader replays
-//! them from the main topic, with the rows at their snapshot's place. The tables are released when
-//! it meets the main reader.
+//! them from the main topic, with the rows at their snapshot's place. A table is released when its
+//! changes have met the main reader, whatever the other held tables wait for.
 //!
 //! Invariants:
-//! - A copy is requested only after its table's hold has been committed, and the replay stands
-//!   still until all copies are complete. It therefore never passes a snapshot.
-//! - The replay never passes the main reader, and both positions are in one record.
-//! - No table is held or released inside a split transaction.
+//! - A copy is requested only after its table's hold has been committed, and the table stays parked
+//!   until the copy is complete. Its changes therefore never pass its snapshot.
+//! - The replay never passes the main reader, and all positions are in one record.
+//! - No table is held, parked or released inside a split transaction.
 
 use std::time::{Duration, Instant};
 
-use walbraid_reader::error::{Failure, Retry, Transient};
+use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
 use walbraid_schemas::Lsn;
 
 use crate::context::SessionContext;
-use crate::copies::{CopyExporter, CopyProgress, RowExporter};
-use crate::links::{BUSY_POLL, LinkExporter, LinkStep};
-use crate::listing::{hold_tables, release_tables};
+use crate::copies::{CopyExporter, FailedCopy};
+use crate::links::{BUSY_POLL, LinkExporter, LinkStep, NO_LIMIT};
+use crate::listing::{DueLsns, hold_tables, park_reached_tables, plan_replay, release_tables};
 use crate::state::{ExportState, ExportStop};
 use crate::writer::{ExportWriter, ReaderRole};
 
@@ -43,12 +43,12 @@ enum ReplayState {
 pub(crate) struct TableReplay<'a> {
     context: &'a SessionContext,
     pub(crate) copies: CopyExporter<'a>,
-    /// Exists while rows are being written.
-    rows: Option<RowExporter>,
     /// Opened when there is a link to replay.
     links: Option<LinkExporter<'a>>,
     state: ReplayState,
     comes_first: bool,
+    /// Whether the producer is making copies for this export.
+    is_producer_busy: bool,
     /// Logs a copy that the producer cannot make.
     retry: Retry,
     retry_at: Instant,
@@ -64,10 +64,10 @@ impl<'a> TableReplay<'a> {
         Self {
             context,
             copies,
-            rows: None,
             links: None,
             state: ReplayState::New,
             comes_first: false,
+            is_producer_busy: false,
             retry: Retry::new("the export"),
             retry_at: Instant::now(),
             suspect_lsn,
@@ -84,11 +84,6 @@ impl<'a> TableReplay<'a> {
         self.comes_first && self.state != ReplayState::AwaitsStream
     }
 
-    /// Whether a copy has failed, which the stop record then says.
-    pub(crate) fn is_obstructed(&self) -> bool {
-        self.retry.reason().is_some()
-    }
-
     /// Holds the tables whose rows are due, and works on the held ones for a moment.
     pub(crate) async fn take_turn(
         &mut self,
@@ -96,10 +91,10 @@ impl<'a> TableReplay<'a> {
         main: &mut LinkExporter<'_>,
     ) -> Result<(), Failure> {
         main.store_position(writer);
-        if hold_tables(&mut writer.state, main.end_lsn()) {
+        if hold_tables(&mut writer.state, main.end_lsn(), self.is_producer_busy) {
             writer.reload_tables();
         }
-        let is_needed = writer.state.find_replay().is_some() || self.state == ReplayState::New;
+        let is_needed = writer.state.has_holds() || self.state == ReplayState::New;
         if !is_needed || writer.state.is_split() {
             return Ok(());
         }
@@ -109,7 +104,7 @@ impl<'a> TableReplay<'a> {
         self.comes_first = self.must_come_first(&writer.state);
         writer.set_role(ReaderRole::Replay);
         self.state = self
-            .advance(writer, (main.end_lsn(), main.exported_lsn))
+            .advance(writer, main.end_lsn(), main.exported_lsn)
             .await?;
         writer.set_role(ReaderRole::Main);
         Ok(())
@@ -128,60 +123,86 @@ impl<'a> TableReplay<'a> {
     async fn advance(
         &mut self,
         writer: &mut ExportWriter<'_>,
-        (end_lsn, covered_lsn): (Lsn, Lsn),
+        end_lsn: Lsn,
+        covered_lsn: Lsn,
     ) -> Result<ReplayState, Failure> {
         let time = if self.comes_first {
             SOLE_TURN_TIME
         } else {
             TURN_TIME
         };
-        let deadline = Instant::now() + time.min(self.context.config.transaction_timeout / 4);
-        if let Some(rows) = &mut self.rows {
-            if rows.write_until(writer, deadline).await? {
-                self.rows = None;
-            }
-            return Ok(ReplayState::Busy);
+        let time = time.min(self.context.config.transaction_timeout / 4);
+        let began = Instant::now();
+        let copies = self.copies.poll_copies(&mut writer.state).await?;
+        self.is_producer_busy = copies.is_producer_busy;
+        match &copies.failed {
+            Some(failed) => self.report_failure(&mut writer.state, failed),
+            None => self.retry.worked(),
         }
-        let progress = self
-            .copies
-            .poll_copies(&mut writer.state, !self.comes_first)
-            .await?;
-        if !matches!(progress, CopyProgress::Failed { .. }) {
-            self.retry.worked();
+        writer.is_obstructed = copies.failed.is_some();
+        let awaits_copies = copies.is_producer_busy || writer.is_obstructed;
+        if self.comes_first && awaits_copies {
+            return Ok(ReplayState::AwaitsCopies);
         }
-        let due_lsn = match progress {
-            CopyProgress::DueAt(lsn) => lsn,
-            CopyProgress::Incomplete => return Ok(ReplayState::AwaitsCopies),
-            CopyProgress::Failed {
-                failure,
-                is_stopped,
-            } => {
-                self.report_failure(&mut writer.state, &failure, is_stopped);
-                return Ok(ReplayState::AwaitsCopies);
-            }
+        let share = if self.copies.is_writing() {
+            time / 2
+        } else {
+            time
         };
-        let mut reached = Lsn::INVALID;
-        if due_lsn > reached {
-            reached = match self
-                .replay_links(writer, (due_lsn, end_lsn), deadline)
-                .await?
-            {
-                LinkStep::AtLimit(lsn) => lsn,
-                LinkStep::Idle => covered_lsn,
-                LinkStep::Exported => return Ok(ReplayState::Busy),
-            };
+        let has_replayed = self
+            .replay_changes(writer, &copies.due, end_lsn, covered_lsn, began + share)
+            .await?;
+        let deadline = (began + time).max(Instant::now() + time / 2);
+        let has_rows = self
+            .copies
+            .write_rows(writer, self.comes_first, deadline)
+            .await?;
+        Ok(if has_rows || has_replayed && writer.state.has_holds() {
+            ReplayState::Busy
+        } else if awaits_copies {
+            ReplayState::AwaitsCopies
+        } else {
+            ReplayState::AwaitsStream
+        })
+    }
+
+    /// Moves the tables that wait for no copy. Returns whether there were any.
+    async fn replay_changes(
+        &mut self,
+        writer: &mut ExportWriter<'_>,
+        due: &DueLsns,
+        end_lsn: Lsn,
+        covered_lsn: Lsn,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        if let Some(split) = writer.state.find_replay().and_then(|one| one.split) {
+            self.replay_links(writer, Lsn(split.commit_lsn.0 + 1), end_lsn, deadline)
+                .await?;
+            return Ok(true);
         }
-        if due_lsn <= reached {
-            self.rows = self.copies.open_rows(writer, reached).await?;
-            return Ok(ReplayState::Busy);
-        }
-        if release_tables(&mut writer.state) {
+        let replay_lsn = find_replay_lsn(&writer.state)?;
+        let due_lsn = plan_replay(&mut writer.state, due, replay_lsn, covered_lsn);
+        writer.reload_tables();
+        if writer.state.find_replay().is_none() {
             self.links = None;
-            // A postponed copy starts the next replay.
-            hold_tables(&mut writer.state, end_lsn);
-            writer.reload_tables();
+            return Ok(false);
         }
-        Ok(ReplayState::AwaitsStream)
+        let step = self
+            .replay_links(writer, due_lsn.unwrap_or(NO_LIMIT), end_lsn, deadline)
+            .await?;
+        let state = &mut writer.state;
+        let replay_lsn = find_replay_lsn(state)?;
+        match step {
+            LinkStep::Exported => {}
+            LinkStep::AtLimit(lsn) => park_reached_tables(state, due, replay_lsn, lsn),
+            LinkStep::Idle => {
+                park_reached_tables(state, due, replay_lsn, covered_lsn);
+                release_tables(state, replay_lsn);
+                self.links = None;
+            }
+        }
+        writer.reload_tables();
+        Ok(true)
     }
 
     /// Replays the links that commit below `due_lsn`. Returns `Idle` once it is at `end_lsn`, and
@@ -189,7 +210,8 @@ impl<'a> TableReplay<'a> {
     async fn replay_links(
         &mut self,
         writer: &mut ExportWriter<'_>,
-        (due_lsn, end_lsn): (Lsn, Lsn),
+        due_lsn: Lsn,
+        end_lsn: Lsn,
         deadline: Instant,
     ) -> Result<LinkStep, Failure> {
         let Some(progress) = writer.state.find_replay() else {
@@ -199,6 +221,8 @@ impl<'a> TableReplay<'a> {
         if position.end_lsn() >= end_lsn {
             return Ok(LinkStep::Idle);
         }
+        self.links
+            .take_if(|links| links.end_lsn() != position.end_lsn());
         let links = match &mut self.links {
             Some(links) => links,
             None => {
@@ -207,6 +231,7 @@ impl<'a> TableReplay<'a> {
                 let (source, options) = (&config.source, &config.source_options);
                 let reader = TransactionReader::resume(source, options, &position, true).await?;
                 let links = LinkExporter::new(self.context, reader, exported_lsn, self.suspect_lsn);
+                writer.start_reader(links.end_lsn());
                 self.links.insert(links)
             }
         };
@@ -221,17 +246,27 @@ impl<'a> TableReplay<'a> {
                 break LinkStep::Exported;
             }
         };
-        writer.state.clear_stop();
+        writer.clear_stop();
         links.commit(writer).await?;
         Ok(step)
     }
 
     /// The producer keeps trying, so the copy continues once the cause is fixed.
-    fn report_failure(&mut self, state: &mut ExportState, failure: &Transient, is_stopped: bool) {
-        if !self.is_obstructed() || Instant::now() >= self.retry_at {
+    fn report_failure(&mut self, state: &mut ExportState, failed: &FailedCopy) {
+        let failure = &failed.failure;
+        if self.retry.reason().is_none() || Instant::now() >= self.retry_at {
             self.context.metrics.retries.inc();
             self.retry_at = Instant::now() + self.retry.failed(failure);
         }
-        state.set_stop(ExportStop::new(&failure.stop, !is_stopped));
+        state.set_stop(ExportStop::new(&failure.stop, !failed.is_stopped));
     }
+}
+
+/// The end of the replay's last link, or 0 if no replay is running.
+fn find_replay_lsn(state: &ExportState) -> Result<Lsn, Failure> {
+    let Some(progress) = state.find_replay() else {
+        return Ok(Lsn::INVALID);
+    };
+    let position = ReadPosition::from_json(&progress.position).map_err(Failure::Definite)?;
+    Ok(position.end_lsn())
 }

@@ -40,7 +40,7 @@ const DELTA_WAIT_PER_TABLE: Duration = Duration::from_millis(3);
 /// Why a session ended without a failure.
 pub(crate) enum SessionEnd {
     Shutdown,
-    /// A reset was requested, a topic has gone, or the Kafka client must be replaced.
+    /// A reset was requested, a topic has gone or grown, or the Kafka client must be replaced.
     Restart,
 }
 
@@ -82,6 +82,7 @@ impl<'a> ExportSession<'a> {
     }
 
     pub(crate) async fn run(mut self) -> Result<SessionEnd, Failure> {
+        self.writer.start_reader(self.main.end_lsn());
         Box::pin(self.writer.compare_topics()).await?;
         self.commit().await?;
         let (mut upkeep_at, mut link_at) = (Instant::now(), Instant::now());
@@ -128,7 +129,7 @@ impl<'a> ExportSession<'a> {
     fn has_uncommitted(&self) -> bool {
         let state = &self.writer.state;
         self.writer.committed_lsn < self.main.exported_lsn
-            || state.stop.is_some() && !self.replay.is_obstructed()
+            || state.stop.is_some() && !self.writer.is_obstructed
             || state.has_changes()
             || self.writer.is_open()
     }
@@ -139,12 +140,10 @@ impl<'a> ExportSession<'a> {
 
     /// Commits, and records that the session works.
     async fn commit_success(&mut self) -> Result<(), Failure> {
-        if !self.replay.is_obstructed() {
-            self.writer.state.clear_stop();
-        }
+        self.writer.clear_stop();
         self.commit().await?;
         // The other tables can advance in each session, although a held one fails in each.
-        if self.writer.state.find_replay().is_none() {
+        if !self.writer.state.has_holds() {
             self.context.successes.fetch_add(1, Ordering::Relaxed);
         }
         self.writer.watch_registry().await
@@ -162,11 +161,16 @@ impl<'a> ExportSession<'a> {
         {
             return Ok(false);
         }
-        let has_news = !inventories.is_empty() || !state.requests.is_empty();
+        let has_news = !inventories.is_empty();
         for inventory in inventories {
             follow_inventory(state, &self.context.config, inventory);
             self.unsettled_since = None;
         }
+        // A repair covers only the marks that precede it.
+        if !state.requests.is_empty() && self.writer.compare_topics().await? {
+            return Ok(false);
+        }
+        let state = &mut self.writer.state;
         follow_requests(state);
         if self.renames_settled_at.elapsed() >= INVENTORY_INTERVAL {
             self.renames_settled_at = Instant::now();

@@ -7,9 +7,11 @@
 mod copy;
 mod mark;
 mod offsets;
+mod origins;
 mod progress;
 mod removal;
 mod request;
+mod rewind;
 mod route;
 mod schemas;
 mod stop;
@@ -28,11 +30,13 @@ use walbraid_schemas::inventory::{
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 pub(crate) use copy::*;
-pub(crate) use mark::{MarkKind, TableMark};
+pub(crate) use mark::{MarkDamage, MarkKind, TableMark};
 use offsets::OFFSETS_PREFIX;
 pub(crate) use offsets::{EventGap, PartitionEnd, TopicOffsets};
+pub(crate) use origins::{ColumnOrigins, PlainColumn};
 pub(crate) use progress::*;
 pub use request::*;
+pub(crate) use rewind::{CopyStart, ReaderRewind, RewindCause, SweepOutcome};
 pub(crate) use route::RouteState;
 pub(crate) use schemas::*;
 pub use stop::*;
@@ -202,7 +206,35 @@ impl ExportState {
         self.progress.as_ref().map(ExportProgress::find_oldest)
     }
 
-    /// The progress of the held tables, if there are any.
+    /// Whether any table is held.
+    pub(crate) fn has_holds(&self) -> bool {
+        self.progress
+            .as_ref()
+            .is_some_and(ExportProgress::has_holds)
+    }
+
+    /// A lower bound of the oldest change that waits for its table's copy.
+    pub(crate) fn find_held_change(&self) -> Option<HeldChange> {
+        let oldest = self.find_oldest_progress().filter(|_| self.has_holds())?;
+        let locate = |table: &TableState| {
+            let hold = table.hold.as_ref()?;
+            let first = hold.first_change?;
+            let passed = self
+                .find_replay()
+                .filter(|_| !hold.is_parked)
+                .unwrap_or(oldest);
+            Some(HeldChange {
+                lsn: first.lsn.max(hold.lsn).max(passed.exported_lsn),
+                commit_time_us: first.commit_time_us.max(passed.commit_time_us),
+            })
+        };
+        self.tables
+            .values()
+            .filter_map(locate)
+            .min_by_key(|one| one.lsn)
+    }
+
+    /// The progress of the held tables that are not parked, if there are any.
     pub(crate) fn find_replay(&self) -> Option<&ExportProgress> {
         self.progress.as_ref()?.replay.as_deref()
     }
@@ -430,16 +462,15 @@ mod tests {
     }
 
     #[test]
-    fn the_progress_has_a_later_format_only_during_a_replay() {
+    fn the_progress_has_a_later_format_only_while_tables_are_held() {
         let mut progress = ExportProgress::start("here".to_owned(), Lsn(7));
         let before = encode(&progress);
-        progress.begin_replay();
-        assert_eq!(serde_json::json!(progress)["format"], 2);
+        progress.keep_start(Lsn(7), progress.clone());
+        assert_eq!(serde_json::json!(progress)["format"], 5);
+        progress.begin_replay(Lsn(7));
+        progress.retain_starts(&[]);
         let read = replay(&[("progress".to_owned(), Some(encode(&progress)))]);
         assert_eq!(encode(read.find_replay().unwrap()), before);
-        progress.note_split_chunk();
-        assert_eq!(serde_json::json!(progress)["format"], 4);
-        assert!(progress.is_readable());
         progress.end_replay();
         assert_eq!(encode(&progress), before);
     }

@@ -22,7 +22,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio_util::sync::CancellationToken;
-use walbraid_debezium::{name_own_topic, topic_name};
+use walbraid_debezium::topic_name;
 use walbraid_kafka::Error;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_kafka::error::classify_call;
@@ -32,14 +32,14 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::{ExportConfig, fold_name};
-use crate::listing::{is_in_shared_topic, mark_table};
+use crate::listing::{is_in_shared_topic, mark_lost_keys, mark_table};
 use crate::state::{ExportState, TableListing};
 use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, with_privileges};
 
 use gaps::GapQueue;
 use losses::LossWatch;
-use names::check_routed_topics;
 pub use names::check_topic_names;
+use names::{check_routed_topics, name_claimed_topic};
 
 const DELETED_TOPIC: &str = "its topic was deleted, or its route has changed";
 
@@ -142,7 +142,7 @@ impl<'a> TableTopics<'a> {
         check_routed_topics(self.config, table, state.routes())
     }
 
-    /// Compares the topics of all current tables with their state. Returns whether one has gone.
+    /// Compares all current tables' topics with their state. Returns whether one has gone or grown.
     /// Fails if the state topic has been reconfigured to lose records.
     pub(crate) async fn compare_all(&mut self, state: &mut ExportState) -> Result<bool, Failure> {
         if self.may_read_settings {
@@ -215,7 +215,7 @@ impl<'a> TableTopics<'a> {
             let topic = topics.get(&name);
             let partitions = topic.map(|one| one.partitions);
             if before.as_ref() == topic.map(|one| &one.id) {
-                compare_partitions(state, table, partitions);
+                has_loss |= compare_partitions(state, table, partitions);
                 continue;
             }
             if before.is_some() {
@@ -226,8 +226,9 @@ impl<'a> TableTopics<'a> {
             entry.topic_id = topic.map(|one| one.id.clone());
             entry.topic_end = None;
             has_loss |= before.is_some();
-            if before.is_some() && entry.has_events && !entry.awaits_all_rows() {
-                mark_table(state, table, DELETED_TOPIC);
+            let is_refilled = entry.awaits_all_rows() && entry.mark.is_none();
+            if before.is_some() && entry.has_events && !is_refilled {
+                mark_lost_keys(state, table, DELETED_TOPIC);
             } else if before.is_none()
                 && !entry.has_events
                 && !state.has_other_writer(config)
@@ -303,7 +304,14 @@ pub(crate) fn create_reader(config: &ExportConfig) -> Result<Client<Probe>, Fail
 
 /// More partitions move most keys, and their earlier events are then never replaced or deleted. A
 /// lower number comes from a broker that lags. An earlier release stored none.
-fn compare_partitions(state: &mut ExportState, table: &TableName, partitions: Option<usize>) {
+///
+/// Returns whether keys have moved. The session must then end, because its producer can go on using
+/// the former number for minutes, even for a repair.
+fn compare_partitions(
+    state: &mut ExportState,
+    table: &TableName,
+    partitions: Option<usize>,
+) -> bool {
     let before = (state.tables().get(table)).and_then(|one| one.topic_partitions);
     if partitions > before {
         let entry = state.change_table(table);
@@ -311,8 +319,10 @@ fn compare_partitions(state: &mut ExportState, table: &TableName, partitions: Op
         if before.is_some() && entry.has_events && entry.has_key() {
             let reason = "its topic got more partitions, which moves its keys";
             mark_table(state, table, reason);
+            return true;
         }
     }
+    false
 }
 
 /// Reads the end offsets of all topics with one request to each broker.
@@ -375,5 +385,5 @@ fn name_topics(config: &ExportConfig, tables: &[TableName]) -> Vec<String> {
 }
 
 fn fold_topic(config: &ExportConfig, table: &TableName) -> String {
-    fold_name(&name_own_topic(&config.events, &table.schema, &table.name))
+    fold_name(&name_claimed_topic(config, table))
 }

@@ -4,6 +4,7 @@
 //! The exception is a transaction that would outlast Kafka's timeout. It is split, and the progress
 //! says how many of its changes to drop when it is read again.
 
+mod positions;
 mod tables;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use crate::event_output::{EventOutput, TableOutput};
 use crate::metrics::ExportMetrics;
 use crate::producer::TransactionalProducer;
 use crate::state::{ExportProgress, ExportState, SplitTransaction};
+use positions::ChangePositions;
 use tables::StreamTables;
 
 /// The reader whose links are being written.
@@ -36,6 +38,7 @@ pub(crate) enum ReaderRole {
 #[derive(Default)]
 struct OpenTransaction {
     source: EventSource,
+    positions: ChangePositions,
     /// The changes that have been taken, whether or not they gave events.
     changes: u64,
     /// The events of this many changes were committed earlier. They are encoded only to be counted.
@@ -71,9 +74,9 @@ impl OpenTransaction {
 /// The output of one exporter.
 pub(crate) struct ExportWriter<'a> {
     pub(crate) state: ExportState,
-    config: &'a ExportConfig,
+    pub(crate) config: &'a ExportConfig,
     pub(crate) metrics: &'a ExportMetrics,
-    output: EventOutput<'a>,
+    pub(crate) output: EventOutput<'a>,
     tables: StreamTables<'a>,
     role: ReaderRole,
     open: OpenTransaction,
@@ -85,6 +88,9 @@ pub(crate) struct ExportWriter<'a> {
     pub(crate) commit_duration: Duration,
     /// The main reader's LSN in the last commit. The state can hold a later one.
     pub(crate) committed_lsn: Lsn,
+    /// Whether a copy has failed, which the stop record then says.
+    pub(crate) is_obstructed: bool,
+    has_reported_missing_lsns: bool,
 }
 
 impl<'a> ExportWriter<'a> {
@@ -109,6 +115,8 @@ impl<'a> ExportWriter<'a> {
             committed_at: Instant::now(),
             commit_duration: Duration::ZERO,
             committed_lsn: Lsn::INVALID,
+            is_obstructed: false,
+            has_reported_missing_lsns: false,
         })
     }
 
@@ -117,8 +125,20 @@ impl<'a> ExportWriter<'a> {
         if std::mem::replace(&mut self.role, role) != role {
             std::mem::swap(&mut self.open, &mut self.parked);
         }
-        if role == ReaderRole::Main && self.state.find_replay().is_none() {
-            self.parked = OpenTransaction::default();
+    }
+
+    /// Notes that the current reader starts after the link that ends at `end_lsn`.
+    pub(crate) fn start_reader(&mut self, end_lsn: Lsn) {
+        self.open = OpenTransaction::default();
+        if self.config.events.has_change_positions {
+            self.open.source.end_lsn = end_lsn;
+        }
+    }
+
+    /// Removes the stop record with the next commit, unless it reports a failed copy.
+    pub(crate) fn clear_stop(&mut self) {
+        if !self.is_obstructed {
+            self.state.clear_stop();
         }
     }
 
@@ -169,6 +189,9 @@ impl<'a> ExportWriter<'a> {
     /// Writes the changes of the transaction's next piece.
     pub(crate) async fn write_piece(&mut self, piece: &Piece) -> Result<(), Failure> {
         self.open.source.now_us = read_clock_us();
+        if self.config.events.has_change_positions {
+            self.open.positions.add_lsns(&piece.change_lsns);
+        }
         if !self.open.is_early && self.role == ReaderRole::Main {
             let (state, lsn) = (&mut self.state, self.open.source.commit_lsn);
             (self.tables.follow_piece(state, &self.output, piece, lsn)).await?;
@@ -199,8 +222,10 @@ impl<'a> ExportWriter<'a> {
                     continue;
                 }
             };
+            let own_lsn = self.open.positions.take_lsn();
             for index in tables {
-                self.write_change(piece, *index as usize, change).await?;
+                self.write_change(piece, *index as usize, change, own_lsn)
+                    .await?;
             }
             self.open.changes += 1;
         }
@@ -222,6 +247,7 @@ impl<'a> ExportWriter<'a> {
         self.output.count_event(MessageEncoder::COLLECTION);
         if is_main && Some(lsn) > self.open.message_lsn {
             self.open.message_lsn = Some(lsn);
+            self.open.source.change_lsn = self.config.events.has_change_positions.then_some(lsn);
             self.output
                 .write_message(&mut self.state, message, &self.open.source)
                 .await?;
@@ -234,6 +260,7 @@ impl<'a> ExportWriter<'a> {
         piece: &Piece,
         index: usize,
         change: RowChange<'_>,
+        own_lsn: Option<Lsn>,
     ) -> Result<(), Failure> {
         let (reference, table) = (piece.part.tables.get(index).zip(piece.tables.get(index)))
             .ok_or_else(|| {
@@ -269,12 +296,31 @@ impl<'a> ExportWriter<'a> {
             self.output
                 .count_event(&format!("{}.{}", table.schema, table.name));
         }
-        if known.choose_reader(lsn) == self.role {
+        if known.choose_reader(lsn) == Some(self.role) {
+            if self.config.events.has_change_positions {
+                if own_lsn.is_none()
+                    && !std::mem::replace(&mut self.has_reported_missing_lsns, true)
+                {
+                    tracing::warn!(
+                        event = "export_positions_missing",
+                        hint = "Upgrade the producer. If readers compare positions, then run \
+                                \"walbraid export --again\" for their tables.",
+                        "the transaction at {lsn} is from a producer of an earlier release, so \
+                         its changes can share a position"
+                    );
+                }
+                let source = &mut open.source;
+                source.change_lsn = Some(open.positions.place_change(own_lsn, known.rows_lsn, lsn));
+                source.previous_end_lsn = source.previous_end_lsn.max(known.rows_lsn);
+            }
             let output = known.find_output(state, &mut self.output, table).await?;
             return self
                 .output
                 .write_row(state, output, change, &open.source, is_new)
                 .await;
+        }
+        if self.role == ReaderRole::Main {
+            known.note_held_change(state, &open.source);
         }
         // Both readers number a transaction's events alike.
         if self.config.events.has_transaction_metadata
@@ -378,7 +424,7 @@ impl<'a> ExportWriter<'a> {
         watched
     }
 
-    /// Compares the table topics with the state. If one has gone, the session must end.
+    /// Compares the table topics with the state. If one has gone or grown, the session must end.
     pub(crate) async fn compare_topics(&mut self) -> Result<bool, Failure> {
         self.output
             .factory
@@ -444,15 +490,13 @@ impl<'a> ExportWriter<'a> {
             .inc_by(std::mem::take(&mut self.uncommitted_transactions));
         if let Some(progress) = &self.state.progress {
             self.committed_lsn = progress.exported_lsn;
-            let lag_us = (read_clock_us() - progress.commit_time_us).max(0);
+            let held_time_us = self.state.find_held_change().map(|one| one.commit_time_us);
+            let time_us = held_time_us.or((transactions > 0).then_some(progress.commit_time_us));
+            let lag_us = time_us.map_or(0, |time_us| (read_clock_us() - time_us).max(0));
             metrics
                 .exported_lsn
                 .set(progress.find_oldest().exported_lsn.0.cast_signed());
-            metrics.lag_seconds.set(if transactions > 0 {
-                lag_us as f64 / 1e6
-            } else {
-                0.0
-            });
+            metrics.lag_seconds.set(lag_us as f64 / 1e6);
         }
         if has_table_changes {
             count_tables(metrics, &self.state);

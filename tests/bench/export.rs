@@ -2,6 +2,7 @@
 //! commit to its event, also beside a table that is exported again, and the exporter's memory.
 
 mod outbox;
+mod repair;
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -38,6 +39,7 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
     let parts = [
         "latency",
         "again",
+        "repair",
         "large",
         "tables",
         "throughput",
@@ -51,6 +53,7 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
         let is_within = match part {
             "latency" => measure_latency().await,
             "again" => measure_lag_beside_rows(AGAIN_ROWS * percent / 100).await,
+            "repair" => repair::measure_memory(LARGE_ROWS * percent / 100).await,
             "large" => measure_large_transaction(LARGE_ROWS * percent / 100).await,
             "tables" => measure_many_tables(TABLES * percent / 100).await,
             "outbox" => {

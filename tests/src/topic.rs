@@ -48,7 +48,22 @@ impl Topic {
 
     /// Makes it.
     pub async fn create(&self, partitions: i32) {
-        let topic = NewTopic::new(&self.name, partitions, TopicReplication::Fixed(1));
+        self.create_with(partitions, Vec::new()).await;
+    }
+
+    /// Creates a topic that Kafka compacts as soon as it can.
+    pub async fn create_compacted(&self, partitions: i32) {
+        let settings = vec![
+            ("cleanup.policy", "compact"),
+            ("segment.ms", "100"),
+            ("min.cleanable.dirty.ratio", "0"),
+        ];
+        self.create_with(partitions, settings).await;
+    }
+
+    async fn create_with(&self, partitions: i32, settings: Vec<(&str, &str)>) {
+        let mut topic = NewTopic::new(&self.name, partitions, TopicReplication::Fixed(1));
+        topic.config = settings;
         let made = self
             .admin()
             .create_topics([&topic], &AdminOptions::new())

@@ -38,6 +38,7 @@ use crate::servers::startup::{refusal, resume, same_database};
 use crate::servers::subscriber::{self, SetUp};
 use crate::servers::subscriber::{conflicts, fan_out, locale, location, out_of_sync, tables};
 use crate::servers::{extensions, session, stream_slot};
+use crate::stream::export::correct_slot_hint;
 use crate::stream::lifecycle::{PhaseInquiry, StreamCommand, StreamPhase};
 use crate::text::warnings::{unchecked, warn_of};
 
@@ -65,6 +66,7 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
             let (mut findings, set_up) = Box::pin(examine_sides(config, note, of_phase)).await;
             for finding in &mut findings {
                 if let Standing::Error(stop) = &mut finding.standing {
+                    correct_slot_hint(config, stop.kind, &mut stop.hint);
                     phase.correct_remedy(&config.stream, stop);
                 }
             }

@@ -54,6 +54,7 @@ use crate::servers::startup::refusal;
 use crate::servers::stream_slot;
 use crate::servers::subscriber::{location, progress};
 use crate::servers::write_gate::read_closure;
+use crate::stream::export::correct_slot_hint;
 use crate::stream::lifecycle::{self, PhaseInquiry, StreamCommand, StreamPhase};
 use crate::stream::pending_clone::AwaitedClone;
 use crate::stream::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
@@ -255,12 +256,20 @@ impl<'a> StreamReport<'a> {
             (None, Some(end)) => silence::of_topic(intervals, end),
             _ => self.producer_lag.and_then(|lag| lag.silent),
         };
-        let notice = end.and_then(find_notice).cloned();
-        let refusal = match (producer, &notice) {
+        let mut notice = end.and_then(find_notice).cloned();
+        let mut refusal = match (producer, &notice) {
             (StreamAnswer::Yes, _) | (_, Some(_)) => None,
             _ if first.is_some() => first.and_then(|first| first.refusal.clone()),
             _ => self.refusal(kafka_away).await,
         };
+        if let Some(stop) = &mut refusal {
+            correct_slot_hint(self.config, stop.kind, &mut stop.hint);
+        }
+        if let Some(notice) = &mut notice
+            && let Some(kind) = StopKind::from_name(&notice.kind)
+        {
+            correct_slot_hint(self.config, kind, &mut notice.hint);
+        }
         let found = state.lanes.iter().find(|row| row.lane == number);
         // An added lane has no row until the consumer reaches its start. Until then it is as far
         // as lane 0.

@@ -10,6 +10,19 @@ use crate::config::Config;
 use crate::servers::subscriber::out_of_sync;
 use crate::text::{append_sentence, printable};
 
+const REPAIR_HINT: &str = "The repair is under way. \"walbraid wait\" returns when it has ended.";
+const LOST_SLOT_HINT: &str = "Check \"publisher.url\" and \"publisher.slot\". If they are right, \
+    stop walbraid, run \"walbraid teardown\" and \"walbraid setup\", and start it again. \
+    \"walbraid status\" then names the tables to repair.";
+
+/// Replaces the hint for a lost slot in a stream without a subscriber, which cannot be resynced.
+pub(crate) fn correct_slot_hint(config: &Config, kind: StopKind, hint: &mut Option<String>) {
+    let is_lost = matches!(kind, StopKind::SlotMissing | StopKind::SlotInvalidated);
+    if is_lost && config.lone_export().is_some() {
+        *hint = Some(LOST_SLOT_HINT.to_owned());
+    }
+}
+
 /// The export of a command that cannot do without one.
 pub fn require_export(config: &Config) -> Result<&ExportConfig, Stop> {
     config.export.as_ref().ok_or_else(|| {
@@ -63,9 +76,14 @@ pub(crate) fn describe_marks(status: &ExportStatus) -> impl Iterator<Item = (&Ta
     status.tables.iter().filter_map(|table| {
         let (name, mark) = (&table.name, table.mark.as_ref()?);
         let message = format!("the events of table {name} may be incomplete: {mark}");
+        let hint = match &table.rewind {
+            Some(rewind) => &rewind.hint,
+            None if table.is_in_repair => REPAIR_HINT,
+            None => MARK_HINT,
+        };
         Some((
             name,
-            Stop::new(StopKind::PipelineStopped, message).hint(MARK_HINT),
+            Stop::new(StopKind::PipelineStopped, message).hint(hint),
         ))
     })
 }

@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use walbraid_debezium::{MessageEncoder, ROUTE_VARIABLE, topic_name};
+use walbraid_debezium::{MessageEncoder, ROUTE_VARIABLE, name_transaction_topic, topic_name};
 use walbraid_export::ExportConfig;
 use walbraid_kafka::client::AclOperation::{self, Describe, DescribeConfigs, Read, Write};
 use walbraid_kafka::topic::TopicSpec;
@@ -172,9 +172,17 @@ impl KafkaNeeds {
         let mut names = BTreeSet::from_iter(
             ordinary.map(|table| topic_name(events, &table.schema, &table.name)),
         );
-        names.extend(events.routes.iter().map(|route| route.topic.clone()));
+        for route in &events.routes {
+            match route.topic.split_once('{') {
+                None => _ = names.insert(route.topic.clone()),
+                Some(("", _)) => {}
+                Some((start, _)) => {
+                    self.add_acl(AclResource::TopicPrefix, start.to_owned(), &[Read, Write]);
+                }
+            }
+        }
         if events.has_transaction_metadata {
-            names.insert(format!("{prefix}.transaction"));
+            names.insert(name_transaction_topic(events));
         }
         let outbox = &events.outbox;
         let has_messages = !events.message_prefixes.is_empty();

@@ -6,7 +6,8 @@ use clap::Args;
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(crate) struct ExportArgs {
-    /// Has the exporter write these tables' rows again, and clear their marks; * is a wildcard
+    /// Has the exporter delete the keys that these tables no longer have, and write their rows
+    /// again, which repairs their marks; * is a wildcard
     #[arg(long, value_name = "TABLE", num_args = 1..)]
     pub(crate) again: Vec<String>,
     /// Clears the marks of tables whose readers need no repair

@@ -24,7 +24,10 @@ pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Sto
     let what = match (&again[..], &cleared[..]) {
         ([], []) => "start again".to_owned(),
         ([], tables) => format!("clear the marks of {}", list(tables)),
-        (tables, _) => format!("write the rows of {} again", list(tables)),
+        (tables, _) => format!(
+            "write the rows of {} again, and delete stale keys",
+            list(tables)
+        ),
     };
     let mut requests = Vec::from_iter(options.reset.then_some(ExportRequest::Reset));
     requests.extend(

@@ -11,6 +11,8 @@ use crate::convert::ScratchBuffers;
 pub struct EventBuffer {
     pub(crate) bytes: Vec<u8>,
     pub(crate) entries: Vec<EventEntry>,
+    /// The added headers of all events.
+    pub(crate) headers: Vec<HeaderEntry>,
     /// All encoders use these buffers, so that none keeps its own.
     pub(crate) scratch: ScratchBuffers,
     /// A copied row in the encoding of a change's row.
@@ -23,6 +25,24 @@ pub(crate) struct EventEntry {
     pub(crate) key: Option<Range<usize>>,
     pub(crate) value: Option<Range<usize>>,
     pub(crate) header: Option<(&'static str, Range<usize>)>,
+    /// Its part of [`EventBuffer::headers`].
+    pub(crate) added_headers: Range<usize>,
+}
+
+/// The places of an added header's parts in [`EventBuffer::bytes`].
+#[derive(Debug)]
+pub(crate) struct HeaderEntry {
+    name: Range<usize>,
+    value: Option<Range<usize>>,
+}
+
+/// A header that a flattened event takes from its envelope.
+#[derive(Debug)]
+pub struct AddedHeader<'a> {
+    /// The header's name.
+    pub name: &'a str,
+    /// The header's value, unless the field is null.
+    pub value: Option<&'a [u8]>,
 }
 
 /// One Kafka record.
@@ -33,7 +53,7 @@ pub struct KafkaEvent<'a> {
     pub key: Option<&'a [u8]>,
     /// The value. A tombstone has none.
     pub value: Option<&'a [u8]>,
-    /// The only header. The events of a key change have one, which holds the other key.
+    /// The events of a key change have this header, which holds the other key.
     pub header: Option<EventHeader<'a>>,
 }
 
@@ -71,6 +91,29 @@ impl EventBuffer {
             buffer.shrink_to(KEPT_CAPACITY_BYTES);
         }
         self.entries.clear();
+        self.headers.clear();
+    }
+
+    pub(crate) fn push_bytes(&mut self, bytes: &[u8]) -> Range<usize> {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(bytes);
+        start..self.bytes.len()
+    }
+
+    pub(crate) fn push_header(&mut self, name: &str, value: Option<&[u8]>) {
+        let name = self.push_bytes(name.as_bytes());
+        let value = value.map(|value| self.push_bytes(value));
+        self.headers.push(HeaderEntry { name, value });
+    }
+
+    /// The headers that follow [`KafkaEvent::header`] in the event with this index.
+    #[doc(hidden)]
+    pub fn list_added_headers(&self, event: usize) -> impl Iterator<Item = AddedHeader<'_>> {
+        let headers = &self.headers[self.entries[event].added_headers.clone()];
+        headers.iter().map(|header| AddedHeader {
+            name: str::from_utf8(&self.bytes[header.name.clone()]).unwrap_or_default(),
+            value: header.value.clone().map(|value| &self.bytes[value]),
+        })
     }
 
     /// The number of events.

@@ -54,6 +54,16 @@ pub struct EventSource {
     pub snapshot: SnapshotMark,
     /// The replication origin, if the transaction was itself replicated to the publisher.
     pub origin: Option<Origin>,
+    /// The change's own LSN, which then replaces the commit's in `source`.
+    #[doc(hidden)]
+    pub change_lsn: Option<Lsn>,
+}
+
+impl EventSource {
+    /// The value of `source.lsn`.
+    pub(crate) fn choose_lsn(&self) -> Lsn {
+        self.change_lsn.unwrap_or(self.commit_lsn)
+    }
 }
 
 /// A row's place in a copy: the value of `source.snapshot`.
@@ -72,6 +82,19 @@ pub enum SnapshotMark {
     LastInTable,
     /// The last row of the last table.
     Last,
+}
+
+impl SnapshotMark {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::No => "false",
+            Self::First => "first",
+            Self::FirstInTable => "first_in_data_collection",
+            Self::Middle => "true",
+            Self::LastInTable => "last_in_data_collection",
+            Self::Last => "last",
+        }
+    }
 }
 
 /// Why a change gave no events. Nothing was appended or counted.

@@ -1,6 +1,6 @@
 //! The schema of an event's value, and its `source` block.
 
-use crate::change::{EventSource, SnapshotMark};
+use crate::change::EventSource;
 use crate::field_type::enum_schema;
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectSchema, ConnectType};
@@ -8,7 +8,7 @@ use crate::writer::ValuePresence::{Optional, OptionalWithDefault};
 use crate::writer::{ValueWriter, push_digits};
 
 /// `source.version`: the release of Debezium whose format this is, and the actual writer.
-const VERSION: &str = "3.6.1.walbraid";
+pub(crate) const VERSION: &str = "3.6.1.walbraid";
 const SNAPSHOT_MARKS: &str =
     "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
 
@@ -40,17 +40,21 @@ pub(crate) fn envelope_schema(namespace: &str, row: ConnectSchema) -> ConnectSch
     }
 }
 
-pub(crate) fn source_schema() -> ConnectSchema {
-    let snapshot = ConnectSchema {
+/// The schema of `source.snapshot`.
+pub(crate) fn snapshot_schema() -> ConnectSchema {
+    ConnectSchema {
         default: Some(br#""false""#.into()),
         ..enum_schema(SNAPSHOT_MARKS).into_optional()
-    };
+    }
+}
+
+pub(crate) fn source_schema() -> ConnectSchema {
     ConnectType::of_fields([
         ("version", String.required()),
         ("connector", String.required()),
         ("name", String.required()),
         ("ts_ms", Int64.required()),
-        ("snapshot", snapshot),
+        ("snapshot", snapshot_schema()),
         ("db", String.required()),
         ("sequence", String.optional()),
         ("ts_us", Int64.optional()),
@@ -81,14 +85,6 @@ impl SourceEncoder {
         writer: &mut ValueWriter<'_>,
         buffer: &mut Vec<u8>,
     ) {
-        let mark: &[u8] = match source.snapshot {
-            SnapshotMark::No => b"false",
-            SnapshotMark::First => b"first",
-            SnapshotMark::FirstInTable => b"first_in_data_collection",
-            SnapshotMark::Middle => b"true",
-            SnapshotMark::LastInTable => b"last_in_data_collection",
-            SnapshotMark::Last => b"last",
-        };
         buffer.clear();
         push_sequence(source, buffer);
         writer.begin_struct();
@@ -105,7 +101,7 @@ impl SourceEncoder {
         writer
             .begin_field("snapshot")
             .mark_present(OptionalWithDefault)
-            .write_string(mark);
+            .write_string(source.snapshot.name().as_bytes());
         writer
             .begin_field("db")
             .write_string(self.database.as_bytes());
@@ -121,7 +117,7 @@ impl SourceEncoder {
             .write_optional_int((source.xid != 0).then_some(source.xid.into()));
         writer
             .begin_field("lsn")
-            .write_optional_int(Some(source.commit_lsn.0.cast_signed()));
+            .write_optional_int(Some(source.choose_lsn().0.cast_signed()));
         writer.begin_field("xmin").write_null(Optional);
         writer.begin_field("origin");
         match &source.origin {
@@ -152,7 +148,7 @@ pub(crate) fn write_fine_times(time_us: i64, writer: &mut ValueWriter<'_>) {
 }
 
 /// Appends a JSON array of two LSNs: the end of the previous transaction, and this event's.
-fn push_sequence(source: &EventSource, out: &mut Vec<u8>) {
+pub(crate) fn push_sequence(source: &EventSource, out: &mut Vec<u8>) {
     if source.previous_end_lsn.is_invalid() {
         out.extend_from_slice(b"[null");
     } else {
@@ -161,6 +157,6 @@ fn push_sequence(source: &EventSource, out: &mut Vec<u8>) {
         out.push(b'"');
     }
     out.extend_from_slice(b",\"");
-    push_digits(out, source.commit_lsn.0, 1);
+    push_digits(out, source.choose_lsn().0, 1);
     out.extend_from_slice(b"\"]");
 }

@@ -14,6 +14,7 @@ mod convert;
 mod default;
 mod envelope;
 mod field_type;
+mod flatten;
 mod float_text;
 mod key;
 mod mask;
@@ -32,6 +33,8 @@ mod tests;
 mod transaction;
 mod writer;
 
+#[doc(hidden)]
+pub use buffer::AddedHeader;
 pub use buffer::{EventBuffer, EventHeader, KafkaEvent};
 pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
 #[doc(hidden)]
@@ -42,16 +45,19 @@ pub use key::form::{KeyComparison, KeyForm, KeyLoss};
 pub use message::MessageEncoder;
 pub use names::topic_name;
 #[doc(hidden)]
-pub use names::{is_legal_topic, name_own_topic};
+pub use names::{is_legal_topic, name_own_topic, name_transaction_topic};
 #[doc(hidden)]
 pub use outbox::routed_keys::{RoutedKeyEncoder, RoutedKeyHistory, RoutedKeyLoss};
 #[doc(hidden)]
 pub use outbox::{OutboxEncoder, OutboxRecord, RecordPart, route_message};
 #[doc(hidden)]
 pub use settings::{
-    BinaryMode, ColumnMask, HashAlgorithm, MaskKind, MaskSettings, OutboxPayload, OutboxSettings,
-    ROUTE_VARIABLE, TimeMode, TopicRoute,
+    AddedField, BinaryMode, ColumnMask, FlatDeletes, FlattenSettings, HashAlgorithm, MaskKind,
+    MaskSettings, OutboxPayload, OutboxSettings, ROUTE_VARIABLE, RouteKeys, SCHEMA_VARIABLE,
+    TABLE_VARIABLE, TimeMode, TopicRoute,
 };
 pub use settings::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
 pub use table::TableEncoder;
+#[doc(hidden)]
+pub use table::removal::{KeyOwner, RemovalEncoder, RowRemoval};
 pub use transaction::TransactionEncoder;

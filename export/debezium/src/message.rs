@@ -120,7 +120,7 @@ impl MessageEncoder {
         out.entries.push(EventEntry {
             key: Some(key),
             value: Some(value),
-            header: None,
+            ..EventEntry::default()
         });
     }
 }

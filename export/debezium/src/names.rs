@@ -2,7 +2,9 @@
 
 use walbraid_schemas::Table;
 
-use crate::settings::{EventFormat, EventSettings, NameAdjustment};
+use crate::settings::{
+    EventFormat, EventSettings, NameAdjustment, SCHEMA_VARIABLE, TABLE_VARIABLE,
+};
 
 /// Kafka's limit on the name of a topic.
 pub(crate) const TOPIC_NAME_MAX_BYTES: usize = 249;
@@ -12,13 +14,28 @@ pub(crate) const TOPIC_NAME_MAX_BYTES: usize = 249;
 /// With [`NameAdjustment::AvroUnicode`], a character outside ASCII is escaped instead, so that
 /// such names do not collide. Topics of other tables stay as Debezium names them.
 pub fn topic_name(settings: &EventSettings, schema: &str, table: &str) -> String {
-    let routed = settings.find_route(schema, table);
-    routed.map_or_else(|| name_own_topic(settings, schema, table), str::to_owned)
+    let Some(route) = settings.find_route(schema, table) else {
+        return name_own_topic(settings, schema, table);
+    };
+    route
+        .replace(SCHEMA_VARIABLE, &adjust_topic(settings, schema.to_owned()))
+        .replace(TABLE_VARIABLE, &adjust_topic(settings, table.to_owned()))
 }
 
 /// The topic that a table has without a route. It identifies the table in a shared topic's keys.
 pub fn name_own_topic(settings: &EventSettings, schema: &str, table: &str) -> String {
-    let mut name = format!("{}.{schema}.{table}", settings.topic_prefix);
+    adjust_topic(
+        settings,
+        format!("{}.{schema}.{table}", settings.topic_prefix),
+    )
+}
+
+/// The topic of the BEGIN and END events.
+pub fn name_transaction_topic(settings: &EventSettings) -> String {
+    format!("{}.transaction", settings.topic_prefix)
+}
+
+fn adjust_topic(settings: &EventSettings, mut name: String) -> String {
     if settings.name_adjustment == NameAdjustment::AvroUnicode {
         name = escape_illegal(&name, |_, c| c.is_ascii());
     }

@@ -125,7 +125,15 @@ pub(crate) fn refuse_key_outside_identity(table: &Table, column: &Column) -> Sto
 pub(crate) fn refuse_flat_delete(table: &Table) -> Stop {
     refuse_table(StopKind::RowRefused, table)
         .detail("A flattened DELETE is a tombstone, which needs a key, and the table has none.")
-        .hint("Set the key's columns in export.key_columns, or turn export.flatten off.")
+        .hint("Name its key in export.key_columns, or set export.flatten_deletes = \"rewrite\".")
+}
+
+pub(crate) fn refuse_added_field(table: &Table, name: &str) -> Stop {
+    refuse_table(StopKind::SubscriberShape, table)
+        .detail(format!(
+            "Its flattened events would have two fields \"{name}\"."
+        ))
+        .hint("Choose another name in export.flatten_fields, or exclude the column.")
 }
 
 pub(crate) fn refuse_flat_truncate(table: &Table) -> Stop {

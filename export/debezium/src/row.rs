@@ -13,6 +13,7 @@ use crate::names::field_name;
 use crate::parse::ValueProblem;
 use crate::placeholder::write_placeholder;
 use crate::refusal;
+use crate::schema::members::EarlierField;
 use crate::schema::{ConnectSchema, ConnectType};
 use crate::settings::{EventFormat, EventSettings, MaskKind, UnknownTypeMode};
 use crate::writer::{RowPart, ValuePresence, ValueSyntax, ValueWriter};
@@ -109,6 +110,25 @@ impl RowEncoder {
         self.write_fields(table, row, writer, scratch)?;
         writer.end_struct();
         Ok(())
+    }
+
+    /// Like [`Self::write_fields`], from encoded values. A missing one is filled as in an old key.
+    pub(crate) fn write_earlier_fields(
+        &self,
+        earlier: &[EarlierField<'_>],
+        writer: &mut ValueWriter<'_>,
+    ) {
+        for field in &self.fields {
+            let found = earlier.iter().find(|one| *one.name == *field.name);
+            writer.begin_field(&field.name);
+            match found.and_then(|one| one.value).or(field.filler.as_deref()) {
+                Some(value) => writer
+                    .mark_present(field.presence)
+                    .out
+                    .extend_from_slice(value),
+                None => writer.write_null(field.presence),
+            }
+        }
     }
 
     /// Writes the fields of a struct that the caller begins and ends.

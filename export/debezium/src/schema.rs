@@ -6,6 +6,7 @@
 
 mod avro;
 mod json;
+pub(crate) mod members;
 pub(crate) mod parsed;
 
 use std::ops::Range;

@@ -1,8 +1,13 @@
 //! The settings that shape events. Each field is one key of the `[export]` section.
 
+mod flatten;
+
 use std::fmt;
 
 use walbraid_schemas::pattern::{Pattern, matches_glob};
+
+pub(crate) use self::flatten::EnvelopeField;
+pub use self::flatten::{AddedField, FlatDeletes, FlattenSettings};
 
 /// The settings that shape events. The defaults are Debezium's, except for `unknown_types`.
 ///
@@ -71,6 +76,32 @@ pub struct EventSettings {
     /// `export.message_prefixes`: the logical messages that are exported.
     #[doc(hidden)]
     pub message_prefixes: Vec<String>,
+    /// `export.route_keys`: the effect of a route on keys and schemas.
+    #[doc(hidden)]
+    pub route_keys: RouteKeys,
+    /// The options of flattened events.
+    #[doc(hidden)]
+    pub flatten: FlattenSettings,
+    /// `export.positions`: whether `source` has the LSN of the change, instead of the commit's.
+    #[doc(hidden)]
+    pub has_change_positions: bool,
+}
+
+/// Stands for a table's schema in [`TopicRoute::topic`].
+pub const SCHEMA_VARIABLE: &str = "{schema}";
+/// Stands for a table's name in [`TopicRoute::topic`].
+pub const TABLE_VARIABLE: &str = "{table}";
+
+/// The effect of a route on a table's keys and schemas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RouteKeys {
+    /// Schemas are named after the topic, and keys get a field that identifies the table.
+    #[default]
+    Extended,
+    /// Schemas are named after the topic.
+    Renamed,
+    /// Only the topic changes.
+    Unchanged,
 }
 
 /// A topic that the matching tables share.
@@ -78,7 +109,7 @@ pub struct EventSettings {
 pub struct TopicRoute {
     /// The tables.
     pub tables: Pattern,
-    /// The topic's whole name.
+    /// The topic's whole name, in which variables can stand for the table's names.
     pub topic: String,
 }
 
@@ -108,6 +139,9 @@ impl Default for EventSettings {
             route_key_field: "__dbz__physicalTableIdentifier".to_owned(),
             outbox: OutboxSettings::default(),
             message_prefixes: Vec::new(),
+            route_keys: RouteKeys::default(),
+            flatten: FlattenSettings::default(),
+            has_change_positions: false,
         }
     }
 }
@@ -122,7 +156,7 @@ impl EventSettings {
         (!is_filtered || included.any(matches)) && !self.exclude_columns.iter().any(matches)
     }
 
-    /// The shared topic of a table, if it has one.
+    /// The topic of a table's route, with its variables.
     #[doc(hidden)]
     pub fn find_route(&self, schema: &str, table: &str) -> Option<&str> {
         let mut routes = self.routes.iter();

@@ -1,30 +1,27 @@
-//! The encoder of one table: its names and schemas, and the events that each change gives.
+//! The encoder of one table, with its names and schemas.
 
-use std::ops::Range;
+mod events;
+pub(crate) mod removal;
 
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{OldKind, Stop, Table, Value, row};
+use walbraid_schemas::{Stop, Table, Value, row};
 
-use crate::buffer::{EventBuffer, EventEntry};
-use crate::change::{EncodeError, EventSource, OldRow, RowChange};
+use self::events::ChangeWriter;
+use crate::buffer::EventBuffer;
+use crate::change::{EncodeError, EventSource, RowChange};
 use crate::compatibility::FieldChanges;
-use crate::envelope::{SourceEncoder, envelope_schema, write_fine_times};
+use crate::envelope::{SourceEncoder, envelope_schema};
+use crate::flatten::extend_row_type;
 use crate::key::choose_key;
 use crate::key::form::{FormEncoder, KeyComparison, KeyForm, KeyLoss, RouteField, TableKey};
 use crate::mask::RowMasker;
 use crate::names::{TOPIC_NAME_MAX_BYTES, name_own_topic, schema_namespace, topic_name};
-use crate::parse::ValueProblem;
-use crate::parse::copy::convert_line;
 use crate::refusal;
 use crate::row::RowEncoder;
 use crate::schema::{ConnectSchema, ConnectType, RecordFrame};
-use crate::settings::EventSettings;
-use crate::transaction::{EventOrder, TransactionEncoder};
-use crate::writer::ValuePresence::Optional;
-use crate::writer::{RowPart, ValueSyntax, ValueWriter};
-
-const NEW_KEY_HEADER: &str = "__debezium.newkey";
-const OLD_KEY_HEADER: &str = "__debezium.oldkey";
+use crate::settings::{EventSettings, FlattenSettings, RouteKeys};
+use crate::transaction::TransactionEncoder;
+use crate::writer::RowPart;
 
 /// Encodes the changes of one definition of a table.
 #[derive(Debug)]
@@ -44,7 +41,8 @@ pub struct TableEncoder {
     source: SourceEncoder,
     has_truncates: bool,
     has_tombstones: bool,
-    is_flattened: bool,
+    /// Set if events are flattened.
+    flatten: Option<FlattenSettings>,
 }
 
 impl TableEncoder {
@@ -75,7 +73,14 @@ impl TableEncoder {
                 "export.outbox_tables",
             ));
         }
-        let namespace = schema_namespace(settings, &topic);
+        let namespace = if settings.route_keys == RouteKeys::Unchanged {
+            schema_namespace(
+                settings,
+                &name_own_topic(settings, &table.schema, &table.name),
+            )
+        } else {
+            schema_namespace(settings, &topic)
+        };
         let name_struct = |fields: ConnectType, name| ConnectSchema {
             name: Some(format!("{namespace}.{name}")),
             ..fields.required()
@@ -107,7 +112,9 @@ impl TableEncoder {
         let part = (RowPart::Value, changes);
         let (row, fields) = RowEncoder::new(table, facts, settings, part, &columns)?;
         let mut value_schema = name_struct(fields, "Value");
-        if !settings.is_flattened {
+        if settings.is_flattened {
+            extend_row_type(table, &settings.flatten, &mut value_schema.base)?;
+        } else {
             value_schema = envelope_schema(&namespace, value_schema);
         }
         Ok(Self {
@@ -121,7 +128,7 @@ impl TableEncoder {
             masker: RowMasker::new((table, facts), settings, &key_columns)?,
             has_truncates: settings.has_truncates,
             has_tombstones: settings.has_tombstones,
-            is_flattened: settings.is_flattened,
+            flatten: settings.is_flattened.then(|| settings.flatten.clone()),
             topic,
             namespace,
             key,
@@ -276,6 +283,9 @@ fn add_route_field(
     else {
         return Ok(None);
     };
+    if settings.route_keys != RouteKeys::Extended {
+        return Ok(None);
+    }
     let name = settings.route_key_field.clone();
     if fields.iter().any(|(own, _)| *own == name) {
         return Err(refusal::refuse_route_field(table, &name));
@@ -290,244 +300,4 @@ fn choose_value_columns(table: &Table, settings: &EventSettings) -> Vec<usize> {
         settings.includes_column(&table.schema, &table.name, &table.columns[*index].name)
     };
     (0..table.columns.len()).filter(is_chosen).collect()
-}
-
-/// Appends the events of one change.
-struct ChangeWriter<'a> {
-    encoder: &'a TableEncoder,
-    source: &'a EventSource,
-    /// The place of the last event, if events are counted.
-    order: Option<EventOrder>,
-    out: &'a mut EventBuffer,
-}
-
-type RowValues<'r> = &'r [Value<'r>];
-
-impl ChangeWriter<'_> {
-    fn write_change(&mut self, change: RowChange<'_>) -> Result<(), EncodeError> {
-        let encoder = self.encoder;
-        let read = |bytes| read_row(&encoder.table, bytes);
-        match change {
-            RowChange::Read { line } => {
-                let mut row = std::mem::take(&mut self.out.copied_row);
-                convert_line(
-                    &encoder.table,
-                    line,
-                    &mut self.out.scratch.element,
-                    &mut row,
-                )?;
-                self.write_new_row("r", read_row(&encoder.table, &row)?)?;
-                self.out.copied_row = row;
-                Ok(())
-            }
-            RowChange::Insert { new } => self.write_new_row("c", read(new)?),
-            RowChange::Update { old, new } => self.write_update(old, read(new)?),
-            RowChange::Delete { old } => {
-                let mut texts = Vec::new();
-                let old = encoder.masker.mask_row(read(&old.row)?, &mut texts);
-                let key = self.write_key(&old)?;
-                self.write_delete(
-                    &old,
-                    EventEntry {
-                        key,
-                        ..EventEntry::default()
-                    },
-                )
-            }
-            RowChange::Truncate if !encoder.has_truncates => Ok(()),
-            RowChange::Truncate if encoder.is_flattened => {
-                Err(refusal::refuse_flat_truncate(&encoder.table).into())
-            }
-            RowChange::Truncate => self.write_event("t", None, None, EventEntry::default()),
-        }
-    }
-
-    fn write_new_row(&mut self, op: &str, new: Vec<Value<'_>>) -> Result<(), EncodeError> {
-        let mut texts = Vec::new();
-        let new = &self.encoder.masker.mask_row(new, &mut texts);
-        let key = self.write_key(new)?;
-        self.write_event(
-            op,
-            None,
-            Some(new),
-            EventEntry {
-                key,
-                ..EventEntry::default()
-            },
-        )
-    }
-
-    fn write_update<'r>(
-        &mut self,
-        old: Option<OldRow<'r>>,
-        mut new: Vec<Value<'r>>,
-    ) -> Result<(), EncodeError> {
-        let encoder = self.encoder;
-        if old.is_none_or(|old| old.kind == OldKind::Key) {
-            // Only a change of the replica identity is visible, so the key must lie within it.
-            encoder.require_key(|index| !encoder.table.columns[index].key)?;
-        }
-        let Some(old) = old else {
-            return self.write_new_row("u", new);
-        };
-        let old = read_row(&encoder.table, &old.row)?;
-        for (new, old) in new.iter_mut().zip(&old) {
-            if *new == Value::Unchanged && !matches!(old, Value::Null | Value::NotSent) {
-                *new = *old;
-            }
-        }
-        let (mut old_texts, mut new_texts) = (Vec::new(), Vec::new());
-        let old = encoder.masker.mask_row(old, &mut old_texts);
-        let new = encoder.masker.mask_row(new, &mut new_texts);
-        let (old_key, new_key) = (self.write_key(&old)?, self.write_key(&new)?);
-        let [old_bytes, new_bytes] =
-            [&old_key, &new_key].map(|key| key.clone().map(|key| &self.out.bytes[key]));
-        if old_bytes == new_bytes {
-            let entry = EventEntry {
-                key: new_key,
-                ..EventEntry::default()
-            };
-            return self.write_event("u", Some(&old), Some(&new), entry);
-        }
-        let header = self.write_header(NEW_KEY_HEADER, &new)?;
-        self.write_delete(
-            &old,
-            EventEntry {
-                key: old_key,
-                value: None,
-                header,
-            },
-        )?;
-        let header = self.write_header(OLD_KEY_HEADER, &old)?;
-        self.write_event(
-            "c",
-            None,
-            Some(&new),
-            EventEntry {
-                key: new_key,
-                value: None,
-                header,
-            },
-        )
-    }
-
-    fn write_delete(&mut self, old: RowValues<'_>, entry: EventEntry) -> Result<(), EncodeError> {
-        let encoder = self.encoder;
-        if encoder.is_flattened && entry.key.is_none() {
-            return Err(refusal::refuse_flat_delete(&encoder.table).into());
-        }
-        self.write_event("d", Some(old), None, entry.clone())?;
-        if encoder.has_tombstones && !encoder.is_flattened && entry.key.is_some() {
-            self.out.entries.push(entry);
-        }
-        Ok(())
-    }
-
-    fn write_key(&mut self, row: RowValues<'_>) -> Result<Option<Range<usize>>, EncodeError> {
-        let Some(key) = &self.encoder.key else {
-            return Ok(None);
-        };
-        self.encoder
-            .require_key(|index| matches!(row[index], Value::NotSent | Value::Unchanged))?;
-        let (table, scratch) = (&self.encoder.table, &mut self.out.scratch);
-        let (forms, bytes) = (&self.encoder.key_forms, &mut self.out.bytes);
-        if let Some(written) = forms
-            .iter()
-            .find_map(|form| form.write_key(row, bytes, scratch))
-        {
-            return Ok(Some(written));
-        }
-        // If no form holds the key, this finds the column and the cause.
-        let write = |writer: &mut ValueWriter<'_>| key.write_key((table, row), writer, scratch);
-        let written = key.frame.write_record(bytes, write)?;
-        if !forms.is_empty() {
-            let column = &table.columns[self.encoder.key_columns[0]];
-            return Err(refusal::refuse_value(table, column, ValueProblem::OutOfRange).into());
-        }
-        Ok(Some(written))
-    }
-
-    fn write_header(
-        &mut self,
-        name: &'static str,
-        row: RowValues<'_>,
-    ) -> Result<Option<(&'static str, Range<usize>)>, EncodeError> {
-        let Some(key) = &self.encoder.key else {
-            return Ok(None);
-        };
-        let start = self.out.bytes.len();
-        let mut writer = ValueWriter {
-            syntax: ValueSyntax::Header,
-            out: &mut self.out.bytes,
-        };
-        let scratch = &mut self.out.scratch;
-        for form in &self.encoder.key_forms {
-            if form.write_fields(row, &mut writer, scratch).is_some() {
-                return Ok(Some((name, start..writer.out.len())));
-            }
-            writer.out.truncate(start);
-        }
-        key.row
-            .write_row(&self.encoder.table, row, &mut writer, scratch)?;
-        Ok(Some((name, start..self.out.bytes.len())))
-    }
-
-    /// Writes the value of an event whose key and header are in `entry`, and appends the event.
-    fn write_event(
-        &mut self,
-        op: &str,
-        before: Option<RowValues<'_>>,
-        after: Option<RowValues<'_>>,
-        mut entry: EventEntry,
-    ) -> Result<(), EncodeError> {
-        let (encoder, source) = (self.encoder, self.source);
-        let (table, frame) = (&encoder.table, &encoder.value_frame);
-        let (bytes, scratch) = (&mut self.out.bytes, &mut self.out.scratch);
-        if let Some(order) = &mut self.order {
-            order.advance();
-        }
-        let order = self.order;
-        entry.value = match (encoder.is_flattened, after) {
-            (true, None) => None,
-            (true, Some(row)) => Some(frame.write_record(bytes, |writer| {
-                encoder.row.write_row(table, row, writer, scratch)
-            })?),
-            (false, _) => Some(frame.write_record::<EncodeError>(bytes, |writer| {
-                writer.begin_struct();
-                for (name, row) in [("before", before), ("after", after)] {
-                    writer.begin_field(name);
-                    match row {
-                        Some(row) => encoder.row.write_row(
-                            table,
-                            row,
-                            writer.mark_present(Optional),
-                            scratch,
-                        )?,
-                        None => writer.write_null(Optional),
-                    }
-                }
-                let buffer = &mut scratch.converted;
-                encoder.source.write_source(
-                    (&table.schema, &table.name),
-                    source,
-                    writer.begin_field("source"),
-                    buffer,
-                );
-                writer.begin_field("transaction");
-                match order {
-                    Some(order) => order.write_block(source, writer.mark_present(Optional), buffer),
-                    None => writer.write_null(Optional),
-                }
-                writer.begin_field("op").write_string(op.as_bytes());
-                writer
-                    .begin_field("ts_ms")
-                    .write_optional_int(Some(source.now_us.div_euclid(1000)));
-                write_fine_times(source.now_us, writer);
-                writer.end_struct();
-                Ok(())
-            })?),
-        };
-        self.out.entries.push(entry);
-        Ok(())
-    }
 }

@@ -10,6 +10,7 @@ mod masks;
 mod outbox;
 mod outbox_keys;
 mod random;
+mod removal;
 mod schemas;
 mod values;
 

@@ -7,6 +7,7 @@ use walbraid_schemas::Lsn;
 
 use crate::buffer::{EventBuffer, EventEntry};
 use crate::change::EventSource;
+use crate::names::name_transaction_topic;
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectType, RecordFrame};
 use crate::settings::EventSettings;
@@ -27,8 +28,8 @@ pub struct TransactionEncoder {
 /// An event's place in its transaction, counted from 1.
 #[derive(Clone, Copy)]
 pub(crate) struct EventOrder {
-    total: i64,
-    in_table: i64,
+    pub(crate) total: i64,
+    pub(crate) in_table: i64,
 }
 
 impl TransactionEncoder {
@@ -55,7 +56,7 @@ impl TransactionEncoder {
             RecordFrame::new(&fields.named(&name), settings.into())
         };
         Self {
-            topic: format!("{}.transaction", settings.topic_prefix).into(),
+            topic: name_transaction_topic(settings).into(),
             key_frame: frame(key, "Key"),
             value_frame: frame(value, "Value"),
             total: 0,
@@ -158,7 +159,7 @@ impl TransactionEncoder {
         out.entries.push(EventEntry {
             key: Some(key),
             value: Some(value),
-            header: None,
+            ..EventEntry::default()
         });
     }
 
@@ -216,7 +217,7 @@ impl EventOrder {
     }
 }
 
-fn format_id(xid: u32, lsn: Lsn, buffer: &mut Vec<u8>) -> &[u8] {
+pub(crate) fn format_id(xid: u32, lsn: Lsn, buffer: &mut Vec<u8>) -> &[u8] {
     buffer.clear();
     push_digits(buffer, xid.into(), 1);
     buffer.push(b':');

@@ -1,54 +1,48 @@
 //! Writes the rows of complete copies, a few chunks at a time.
 
-use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Instant;
 
-use walbraid_debezium::{EventSource, SnapshotMark};
+use walbraid_debezium::SnapshotMark;
 use walbraid_kafka::snapshot::{Chunk, ChunkReader, Fetched};
 use walbraid_reader::error::Failure;
-use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::snapshot::{Id, Manifest, TableCopy};
+use walbraid_schemas::snapshot::Id;
 
-use super::{find_copy, find_request, request_again};
-use crate::clock::read_clock_us;
-use crate::event_output::TableOutput;
+use super::due::{BATCH_TABLES, DueCopies, DueCopy, list_rows, open_chunks, prepare_outputs};
+use super::sweep::KeySweep;
+use super::{find_copy, find_request};
+use crate::listing::finish_copy;
 use crate::writer::ExportWriter;
 
-/// The number of tables whose topics and schemas are prepared together.
-const BATCH_TABLES: usize = 100;
-
-/// A complete copy that is being exported.
-pub(super) struct DueCopy {
-    pub(super) table: TableName,
-    pub(super) request: Id,
-    pub(super) copy: TableCopy,
-    pub(super) manifest: Manifest,
-    /// Built shortly before the first row.
-    pub(super) output: Option<TableOutput>,
-}
-
-/// The rows that are due at one place of the stream.
-pub(crate) struct RowExporter {
-    reader: ChunkReader,
-    /// The unfinished copies, by id.
-    due: HashMap<Id, DueCopy>,
+/// The rows of copies that became due together.
+pub(super) struct RowExporter {
+    due: DueCopies,
+    /// The ends of the snapshot topic's partitions at that time.
+    ends: Vec<i64>,
+    sweep: Option<Box<KeySweep>>,
+    /// Opened after the last sweep.
+    reader: Option<ChunkReader>,
     finished_tables: usize,
     is_first_chunk: bool,
 }
 
 impl RowExporter {
-    pub(super) fn new(reader: ChunkReader, due: HashMap<Id, DueCopy>) -> Self {
+    pub(super) fn new(due: DueCopies, ends: Vec<i64>) -> Self {
         Self {
-            reader,
             due,
+            ends,
+            sweep: None,
+            reader: None,
             finished_tables: 0,
             is_first_chunk: true,
         }
     }
 
+    pub(super) fn has_copy(&self, id: Id) -> bool {
+        self.due.contains_key(&id)
+    }
+
     /// Writes chunks until the deadline, and commits them. Returns whether all are written.
-    pub(crate) async fn write_until(
+    pub(super) async fn write_until(
         &mut self,
         writer: &mut ExportWriter<'_>,
         deadline: Instant,
@@ -57,9 +51,13 @@ impl RowExporter {
         self.due
             .retain(|_, one| find_request(&writer.state, &one.table) == Some(one.request));
         while !self.due.is_empty() && Instant::now() < deadline {
-            self.write_next_chunk(writer).await?;
+            if self.reader.is_some() {
+                self.write_next_chunk(writer).await?;
+            } else {
+                Box::pin(self.sweep_until(writer, deadline)).await?;
+            }
         }
-        writer.state.clear_stop();
+        writer.clear_stop();
         writer.commit().await?;
         if self.due.is_empty() && self.finished_tables > 0 {
             tracing::info!(
@@ -71,27 +69,42 @@ impl RowExporter {
         Ok(self.due.is_empty())
     }
 
+    /// Deletes stale keys, and opens the reader of the rows once there are no more.
+    async fn sweep_until(
+        &mut self,
+        writer: &mut ExportWriter<'_>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        if self.sweep.is_none() {
+            self.sweep = KeySweep::open(writer, &mut self.due, &self.ends).await?;
+        }
+        let Some(sweep) = &mut self.sweep else {
+            let manifests = Vec::from_iter(self.due.values().map(|one| &one.manifest));
+            self.reader = Some(open_chunks(writer.config, &manifests, &self.ends).await?);
+            return Ok(());
+        };
+        if sweep.advance(writer, &mut self.due, deadline).await? {
+            self.sweep = None;
+        }
+        Ok(())
+    }
+
     async fn write_next_chunk(&mut self, writer: &mut ExportWriter<'_>) -> Result<(), Failure> {
+        let Some(reader) = &mut self.reader else {
+            return Ok(());
+        };
         let (due, state) = (&self.due, &writer.state);
         let is_wanted = |id: Id, number: u64| {
             let copy = due.get(&id).and_then(|one| find_copy(state, &one.table));
             copy.is_some_and(|copy| !copy.has_chunk(number))
         };
-        let fetched = self
-            .reader
-            .next(|one| is_wanted(one.copy, one.number))
-            .await?;
+        let fetched = reader.next(|one| is_wanted(one.copy, one.number)).await?;
         let Fetched::Chunk(chunk) = fetched else {
             for (_, lost) in self
                 .due
-                .extract_if(|_, one| self.reader.has_passed(&one.manifest))
+                .extract_if(|_, one| reader.has_passed(&one.manifest))
             {
-                tracing::warn!(
-                    event = "export_copy_expired",
-                    "the copy of table {} has expired before it was exported",
-                    lost.table
-                );
-                request_again(&mut writer.state, &lost.table).expired_copies += 1;
+                lost.replace_expired(&mut writer.state);
             }
             return Ok(());
         };
@@ -118,10 +131,6 @@ impl RowExporter {
         writer: &mut ExportWriter<'_>,
         id: Id,
     ) -> Result<(), Failure> {
-        // The requests can outlast a Kafka transaction.
-        if writer.is_open() {
-            writer.commit().await?;
-        }
         let start = |one: &DueCopy| {
             one.manifest
                 .spans
@@ -132,15 +141,7 @@ impl RowExporter {
         let mut batch = Vec::from_iter(self.due.values_mut().filter(|one| one.output.is_none()));
         batch.sort_by_key(|one| (one.copy.id != id, start(one) < own, start(one)));
         batch.truncate(BATCH_TABLES);
-        let definitions = Vec::from_iter(batch.iter().map(|one| {
-            let facts = one.copy.facts.as_deref().cloned().unwrap_or_default();
-            (Arc::new(one.copy.definition.clone()), facts)
-        }));
-        let outputs = writer.prepare_copies(definitions).await?;
-        for (copy, output) in batch.into_iter().zip(outputs) {
-            copy.output = Some(output);
-        }
-        Ok(())
+        prepare_outputs(writer, batch).await
     }
 }
 
@@ -152,29 +153,20 @@ async fn write_chunk(
     chunk: &Chunk,
     (is_first_chunk, is_last_table): (bool, bool),
 ) -> Result<bool, Failure> {
+    let mut source = due.describe_source(writer);
     let output = due.output.as_mut().expect("the copy was in a batch");
     let mut rows = find_copy(&writer.state, &due.table).map_or(0, |copy| copy.rows);
-    let (mut source, now_us) = (EventSource::default(), read_clock_us());
-    (source.commit_lsn, source.commit_time_us, source.now_us) = (due.copy.lsn, now_us, now_us);
-    let lines = chunk.data.strip_suffix(b"\n").unwrap_or(&chunk.data);
     let number = chunk.header.number;
     let split = find_copy(&writer.state, &due.table).and_then(|one| one.split_chunks.get(&number));
     let committed = split.copied().unwrap_or_default();
     let rows_before = rows;
-    for (index, line) in lines
-        .split(|byte| *byte == b'\n')
-        .enumerate()
-        .skip(committed)
-    {
+    for (index, line) in list_rows(chunk).enumerate().skip(committed) {
         if writer.is_chunk_split_due() {
             if let Some(copy) = &mut writer.state.change_table(&due.table).copy {
                 copy.split_chunks.insert(number, index);
                 copy.rows = rows;
             }
-            if let Some(progress) = &mut writer.state.progress {
-                progress.note_split_chunk();
-            }
-            writer.state.clear_stop();
+            writer.clear_stop();
             Box::pin(writer.commit()).await?;
         }
         rows += 1;
@@ -193,6 +185,11 @@ async fn write_chunk(
         copy.add_chunk(number);
         copy.rows = rows;
     }
-    state.take_if(|copy| copy.count_chunks() >= due.manifest.chunks);
-    Ok(state.is_none())
+    let is_complete = state
+        .as_ref()
+        .is_none_or(|copy| copy.count_chunks() >= due.manifest.chunks);
+    if is_complete {
+        finish_copy(&mut writer.state, &due.table);
+    }
+    Ok(is_complete)
 }

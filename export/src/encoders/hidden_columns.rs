@@ -5,10 +5,10 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Column, Stop, Table};
 
 use crate::config::ExportConfig;
-use crate::exposure::{
-    find_number, is_between_neighbors, require_decision, require_exclusion, require_masks,
+use crate::exposure::{find_number, require_exclusion, require_masks};
+use crate::listing::{
+    check_former_name, check_origins, follow_inherited_columns, trace_root_exclusions,
 };
-use crate::listing::{check_former_name, follow_inherited_columns, trace_root_exclusions};
 use crate::state::ExportState;
 
 /// Fails if a column is exported in clear although its earlier name is still masked or excluded.
@@ -23,12 +23,12 @@ pub(crate) fn follow_hidden_columns(
     follow_exclusions(state, config, (table, facts))?;
     if events.masks.columns.is_empty() {
         check_former_name(state, config, (table, facts))?;
-        return check_dropped_columns(state, config, (table, facts));
+        return check_origins(state, config, table, facts);
     }
     check_earlier_columns(state, config, (table, facts))?;
     check_former_name(state, config, (table, facts))?;
     check_unknown_tables(state, config, (table, facts))?;
-    check_dropped_columns(state, config, (table, facts))?;
+    check_origins(state, config, table, facts)?;
     let mut masked = Vec::new();
     for column in &table.columns {
         if config.is_masked(&name, &column.name)
@@ -64,39 +64,6 @@ pub(crate) fn follow_hidden_columns(
     masked.extend(others.cloned());
     if has_masks && before != Some(&masked) {
         state.change_table(&name).masked_columns = masked;
-    }
-    Ok(())
-}
-
-/// Fails if a column that has since been dropped may have been generated from a hidden one. The
-/// catalog forgets that, but the inventory, which is not ahead, lists only ordinary columns.
-fn check_dropped_columns(
-    state: &ExportState,
-    config: &ExportConfig,
-    (table, facts): (&Table, &TableFacts),
-) -> Result<(), Stop> {
-    if !facts.may_publish_generated {
-        return Ok(());
-    }
-    let mut members = state.inventory().into_iter().flat_map(|one| &one.members);
-    let member = members.find(|one| one.oid == facts.oid || one.root_oid == Some(facts.oid));
-    let listed = member.map_or(&[][..], |one| &one.columns);
-    let mut numbers = facts.dropped_numbers.clone();
-    // A partition has its root's names, but its own numbers.
-    if member.is_some_and(|one| one.oid == facts.oid) {
-        numbers.retain(|number| listed.iter().all(|one| one.number != *number));
-    }
-    // Only the replay of held changes is behind the inventory.
-    let name = TableName::new(&table.schema, &table.name);
-    let held = state.tables().get(&name).filter(|one| one.hold.is_some());
-    for column in &table.columns {
-        let is_described = facts.find_column(&column.name).is_some()
-            || listed.iter().any(|one| one.name == column.name)
-            || held.is_some_and(|one| one.dropped_columns.contains(&column.name));
-        let fits = |number: &i16| is_between_neighbors((table, facts), column, Some(*number));
-        if !is_described && (!facts.is_known || numbers.iter().any(fits)) {
-            require_decision(config, (table, facts), column)?;
-        }
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use super::inherited_columns::inherit_hidden_columns;
 use super::repair::{ColumnChange, TableRepair};
 use super::{follow_inventory, mark_table};
 use crate::config::ExportConfig;
-use crate::state::{CopyState, ExportProgress, ExportState, TableListing};
+use crate::state::{ExportProgress, ExportState, TableListing};
 
 const UNFINISHED_COPY: &str = "the export moved to another server before the table had caught up";
 const UNKNOWN_TABLE: &str = "it may have had rows when the export moved to another server";
@@ -99,7 +99,10 @@ fn rebase_table(state: &mut ExportState, name: &TableName, tables: &ServerTables
     if let Some((lsn, _)) = &mut entry.deferred {
         *lsn = Lsn::INVALID;
     }
-    entry.copied_lsn = Lsn::INVALID;
+    entry.forget_snapshots();
+    if let Some(origins) = &mut entry.origins {
+        origins.forget_numbers();
+    }
     entry.truncated_lsn = None;
     entry.definitions.clear();
     entry.unlisted_sources.clear();
@@ -121,13 +124,8 @@ fn restart_copy(state: &mut ExportState, name: &TableName, former: &ExportState)
         && progress.is_some_and(|one| one.find_oldest().exported_lsn < one.exported_lsn);
     let copy = entry.copy.take();
     let repeats_rows = !entry.has_key() && copy.as_ref().is_some_and(|one| one.rows > 0);
-    let repair = entry.schemas.repair_request.take();
     if copy.is_some() || has_lost_changes && !entry.has_events {
-        let renewed = CopyState::request(!entry.has_events);
-        if copy.is_some_and(|one| Some(one.request) == repair) {
-            entry.schemas.repair_request = Some(renewed.request.clone());
-        }
-        entry.copy = Some(renewed);
+        entry.copy = Some(copy.unwrap_or_default().renew(!entry.has_events));
     }
     let is_incomplete = entry.has_events && (has_lost_changes || repeats_rows);
     if let Some(reason) = hold.and_then(|one| one.mark) {

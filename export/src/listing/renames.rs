@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{Inventory, TableName};
 
-use super::hold::mark_after_events;
+use super::mark_table;
 use crate::state::{ExportState, TableDivergence, TableListing, TableState};
 
 /// Notes that the table with this OID committed changes at `lsn` under `name`, which need not be
@@ -94,7 +94,7 @@ pub(crate) fn settle_renames(state: &mut ExportState) -> bool {
         let entry = state.change_table(&table);
         entry.renamed_lsn = None;
         if entry.listing == TableListing::Listed {
-            mark_after_events(
+            mark_table(
                 state,
                 &table,
                 "some changes were published under another name",

@@ -6,7 +6,7 @@
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 
-use super::mark_after_events;
+use super::marks::add_mark;
 use crate::config::ExportConfig;
 use crate::state::{ExportState, TableDivergence, TableListing, TableState};
 
@@ -63,7 +63,12 @@ impl TableRepair<'_> {
         if self.config.is_outbox(table) {
             // Only its inserts are events, and exporting its rows would repeat them.
             if divergence.may_add_rows && entry.has_events {
-                mark_after_events(self.state, table, &divergence.reason);
+                add_mark(
+                    self.state,
+                    table,
+                    divergence.judge_damage(),
+                    &divergence.reason,
+                );
             }
         } else if !self.has_read_rows(entry) {
             // The snapshot of a requested copy can precede the change.
@@ -72,10 +77,17 @@ impl TableRepair<'_> {
             }
         } else if divergence.needs_deletes || !entry.has_key() {
             // Rows without a key cannot replace earlier ones.
-            mark_after_events(self.state, table, &divergence.reason);
+            add_mark(
+                self.state,
+                table,
+                divergence.judge_damage(),
+                &divergence.reason,
+            );
         } else if entry.awaits_all_rows() {
             self.state.change_table(table).request_rows();
-        } else if self.config.exports_again_on_rewrite {
+        } else if self.config.exports_again_on_rewrite
+            && (self.config.exports_existing_rows || entry.has_exported_rows())
+        {
             let reason = divergence.reason;
             tracing::info!(
                 event = "export_again_started",
@@ -83,7 +95,12 @@ impl TableRepair<'_> {
             );
             self.state.change_table(table).request_rows();
         } else {
-            mark_after_events(self.state, table, &divergence.reason);
+            add_mark(
+                self.state,
+                table,
+                divergence.judge_damage(),
+                &divergence.reason,
+            );
         }
     }
 
@@ -111,7 +128,13 @@ impl TableRepair<'_> {
 
     /// Follows a table or partition that may have gained and lost rows while it was unlogged.
     pub(super) fn follow_unlogged(&mut self, table: &TableName, reason: &str) {
-        if self.state.tables().contains_key(table) {
+        // A new table can have a record that holds only the origins of its columns.
+        let is_known = |entry: &TableState| {
+            entry.origins.is_none()
+                || entry.listing != TableListing::Unlisted
+                || self.has_read_rows(entry)
+        };
+        if self.state.tables().get(table).is_some_and(is_known) {
             let mut divergence = TableDivergence::of_stale_rows(reason);
             divergence.may_add_rows = true;
             self.repair_table(table, divergence);

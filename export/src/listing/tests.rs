@@ -1,9 +1,11 @@
 //! Tests the decisions about rows and marks, without servers. This file has the fixtures.
 
 mod handover;
+mod holds;
 mod inventories;
 mod marks;
 mod masks;
+mod origins;
 mod repairs;
 mod stream;
 

@@ -38,11 +38,11 @@ pub(super) async fn report_activity(context: &SessionContext, writes: &AtomicU64
         }
         // The events of other tables must not hide a held table that makes no progress.
         let events = if pending > 0 {
-            &metrics.existing_rows
+            metrics.existing_rows.get() + metrics.compared_keys.get()
         } else {
-            &metrics.events
+            metrics.events.get()
         };
-        let (new_position, events) = (metrics.exported_lsn.get(), events.get());
+        let new_position = metrics.exported_lsn.get();
         let new_work = (events, writes.load(Ordering::Relaxed), pending, copies.end);
         // The first position is the one that the previous exporter left.
         let has_moved =

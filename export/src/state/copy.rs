@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::SweepOutcome;
+
 /// After so many expired copies, a table is not requested again.
 const EXPIRED_COPIES_MAX: u32 = 2;
 
@@ -26,9 +28,15 @@ pub(crate) struct CopyState {
     /// The earlier copies that have expired. It is not stored, so that a restart tries again.
     #[serde(skip)]
     pub(crate) expired_copies: u32,
-    /// The producer could not make the copy, so it is requested again after the current replay.
+    /// Set by release 0.5.0 and earlier, if they replay the table's changes ahead of this copy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_postponed: bool,
+    /// Whether a person has asked for the rows. Only then are the topic's stale keys deleted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_repair: bool,
+    /// Set once the keys that `copy` lacks have been deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sweep: Option<SweepOutcome>,
 }
 
 impl CopyState {
@@ -39,6 +47,18 @@ impl CopyState {
             is_first,
             ..Self::default()
         }
+    }
+
+    /// A new request with the same purpose.
+    pub(crate) fn renew(&self, is_first: bool) -> Self {
+        Self {
+            is_repair: self.is_repair,
+            ..Self::request(is_first)
+        }
+    }
+
+    pub(crate) fn awaits_sweep(&self) -> bool {
+        self.is_repair && self.sweep.is_none()
     }
 
     pub(crate) fn keeps_expiring(&self) -> bool {

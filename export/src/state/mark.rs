@@ -5,21 +5,44 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::ReaderRewind;
+
 /// Why a table's topic may not add up to the table.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TableMark {
     pub(crate) kind: MarkKind,
     /// The text for the user.
     pub(crate) reason: String,
+    /// The worst of all causes since the table was last unmarked.
+    pub(crate) damage: MarkDamage,
+    /// Whether the table's due rows were requested after the last cause.
+    pub(crate) is_in_repair: bool,
+    /// Set once the rows have been written, if they could not clear the mark.
+    pub(crate) rewind: Option<ReaderRewind>,
+}
+
+/// The way in which readers may differ from the table.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MarkDamage {
+    /// They lack rows or have old values, which the table's rows replace.
+    Values,
+    /// They also have keys that the table lacks, and that the topic shows.
+    #[default]
+    StaleKeys,
+    /// They also have keys that the topic no longer shows.
+    #[serde(other)]
+    LostKeys,
 }
 
 /// Decides whether a later mark replaces this one.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum MarkKind {
     /// The key has other columns. The reason names them, so the next change of key replaces it.
     NewKey,
     /// Any other cause, including those of later releases. The mark stays until it is cleared.
+    #[default]
     #[serde(other)]
     Other,
 }
@@ -35,6 +58,12 @@ struct StoredMark {
     /// there when the mark is cleared.
     #[serde(skip_serializing_if = "Option::is_none")]
     key_mark: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mark_damage: Option<MarkDamage>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_in_repair: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rewind: Option<ReaderRewind>,
 }
 
 pub(super) fn serialize<S: Serializer>(
@@ -46,6 +75,9 @@ pub(super) fn serialize<S: Serializer>(
         mark: mark.as_ref().map(|one| one.reason.clone()),
         mark_kind: mark.as_ref().map(|one| one.kind),
         key_mark: key_mark.map(|one| one.reason.clone()),
+        mark_damage: mark.as_ref().map(|one| one.damage),
+        is_in_repair: mark.as_ref().is_some_and(|one| one.is_in_repair),
+        rewind: mark.as_ref().and_then(|one| one.rewind.clone()),
     };
     stored.serialize(serializer)
 }
@@ -59,7 +91,13 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         None if stored.key_mark == stored.mark => MarkKind::NewKey,
         None => MarkKind::Other,
     };
-    Ok(stored.mark.map(|reason| TableMark { kind, reason }))
+    Ok(stored.mark.map(|reason| TableMark {
+        kind,
+        reason,
+        damage: stored.mark_damage.unwrap_or_default(),
+        is_in_repair: stored.is_in_repair,
+        rewind: stored.rewind,
+    }))
 }
 
 #[cfg(test)]
@@ -100,7 +138,11 @@ mod tests {
         for (kind, key_mark) in [(NewKey, Some("a")), (Other, None)] {
             let reason = "a".to_owned();
             let mut table = TableState {
-                mark: Some(TableMark { kind, reason }),
+                mark: Some(TableMark {
+                    kind,
+                    reason,
+                    ..TableMark::default()
+                }),
                 ..TableState::default()
             };
             table.schemas.key = Some(vec!["id".to_owned()]);

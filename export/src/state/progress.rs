@@ -1,16 +1,23 @@
 //! The durable positions of the export.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::Lsn;
 
 /// The version of the state's records.
 const FORMAT: u32 = 1;
-/// The version during a replay. Version 0.2.0 would lose the held changes, and refuses it.
+/// The version during a replay of release 0.5.0 or earlier.
 const REPLAY_FORMAT: u32 = 2;
 /// The version of a sealed state. Version 0.4.0 would go on exporting, and refuses it.
 const SEALED_FORMAT: u32 = 3;
-/// The version of a replay that has split a chunk. Version 0.4.0 would repeat rows, and refuses it.
+/// The version of such a replay that has split a chunk.
 const SPLIT_CHUNK_FORMAT: u32 = 4;
+/// The version while tables are held. Version 0.5.0 would lose their changes, and refuses it.
+const HOLD_FORMAT: u32 = 5;
+
+/// Further parked tables share the nearest earlier start.
+const STARTS_MAX: usize = 8;
 
 /// How far the stream has been exported.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -33,9 +40,12 @@ pub(crate) struct ExportProgress {
     pub(crate) has_earlier_prepared: bool,
     /// Set while a transaction that had to be split is unfinished.
     pub(crate) split: Option<SplitTransaction>,
-    /// The progress of the held tables, which the other fields do not cover.
+    /// The progress of the held tables that are not parked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replay: Option<Box<Self>>,
+    /// The places from which the parked tables' changes can be replayed, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    starts: Vec<ReplayStart>,
     /// When an export with an outbox or messages began, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) started_at_ms: Option<i64>,
@@ -77,7 +87,8 @@ impl ExportProgress {
 
     pub(super) fn is_readable(&self) -> bool {
         match self.format {
-            FORMAT => self.replay.is_none(),
+            FORMAT => !self.has_holds(),
+            HOLD_FORMAT => self.has_holds(),
             REPLAY_FORMAT | SPLIT_CHUNK_FORMAT => self.replay.is_some(),
             format => format == SEALED_FORMAT,
         }
@@ -85,25 +96,65 @@ impl ExportProgress {
 
     /// The progress that all tables have made.
     pub(crate) fn find_oldest(&self) -> &Self {
-        self.replay.as_deref().unwrap_or(self)
+        let parked = self.starts.first().map(|one| &one.progress);
+        let held = parked.into_iter().chain(self.replay.as_deref());
+        held.min_by_key(|one| one.exported_lsn).unwrap_or(self)
     }
 
-    /// Starts a replay at this position, unless one is running.
-    pub(crate) fn begin_replay(&mut self) {
-        if self.replay.is_none() {
-            (self.replay, self.format) = (Some(Box::new(self.clone())), REPLAY_FORMAT);
-        }
+    pub(crate) fn has_holds(&self) -> bool {
+        self.replay.is_some() || !self.starts.is_empty()
     }
 
-    pub(crate) fn note_split_chunk(&mut self) {
-        if self.format == REPLAY_FORMAT {
-            self.format = SPLIT_CHUNK_FORMAT;
+    /// Keeps the progress of a reader whose last link ends at `lsn`, for tables that wait there.
+    pub(crate) fn keep_start(&mut self, lsn: Lsn, mut progress: Self) {
+        if let Err(index) = self.starts.binary_search_by_key(&lsn, |one| one.lsn)
+            && (index == 0 || self.starts.len() < STARTS_MAX)
+        {
+            progress.starts.clear();
+            progress.end_replay();
+            self.starts.insert(index, ReplayStart { lsn, progress });
         }
+        self.choose_format();
+    }
+
+    /// Removes the starts that the tables which are parked at these LSNs do not need.
+    pub(crate) fn retain_starts(&mut self, parked: &[Lsn]) {
+        let needed = parked.iter().filter_map(|lsn| self.find_start(*lsn));
+        let needed = BTreeSet::from_iter(needed.map(|one| one.lsn));
+        self.starts.retain(|one| needed.contains(&one.lsn));
+        self.choose_format();
+    }
+
+    fn find_start(&self, lsn: Lsn) -> Option<&ReplayStart> {
+        self.starts.iter().rfind(|one| one.lsn <= lsn)
+    }
+
+    /// Starts a replay for the tables that are parked at `lsn` or later.
+    pub(crate) fn begin_replay(&mut self, lsn: Lsn) {
+        self.replay = self
+            .find_start(lsn)
+            .map(|one| Box::new(one.progress.clone()));
     }
 
     pub(crate) fn end_replay(&mut self) {
-        (self.replay, self.format) = (None, FORMAT);
+        self.replay = None;
+        self.choose_format();
     }
+
+    fn choose_format(&mut self) {
+        self.format = if self.has_holds() {
+            HOLD_FORMAT
+        } else {
+            FORMAT
+        };
+    }
+}
+
+/// A place in the main topic, after the link that ends at `lsn`.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+struct ReplayStart {
+    lsn: Lsn,
+    progress: ExportProgress,
 }
 
 /// A PREPARE in the main topic.

@@ -12,7 +12,7 @@ use super::AcceptedSubject;
 #[serde(tag = "type", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ExportRequest {
-    /// Exports the table's rows again, and clears its mark.
+    /// Deletes the table's stale keys and exports its rows again, which repairs its mark.
     Again {
         /// The table.
         table: TableName,

@@ -19,8 +19,6 @@ pub(crate) struct TableSchemas {
     pub(crate) key_history: Option<KeyHistory>,
     /// The forms that the key's column of an outbox table has had. Its topics have their own.
     pub(crate) outbox_key: Vec<KeyForm>,
-    /// The request of a copy for which the readers have been told to empty the table.
-    pub(crate) repair_request: Option<String>,
     /// The subjects whose next schema may be incompatible.
     pub(crate) accepted: BTreeMap<String, AcceptedSubject>,
 }
@@ -55,8 +53,6 @@ struct StoredSchemas {
     key_history: Option<KeyHistory>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outbox_key: Vec<KeyForm>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    repair_request: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     accepted_subjects: BTreeMap<String, AcceptedSubject>,
 }
@@ -74,7 +70,6 @@ impl From<TableSchemas> for StoredSchemas {
             key: schemas.key,
             key_history: schemas.key_history,
             outbox_key: schemas.outbox_key,
-            repair_request: schemas.repair_request,
             accepted_subjects: schemas.accepted,
         }
     }
@@ -89,7 +84,6 @@ impl From<StoredSchemas> for TableSchemas {
             key: stored.key,
             key_history: stored.key_history,
             outbox_key: stored.outbox_key,
-            repair_request: stored.repair_request,
             accepted: stored.accepted_subjects,
         }
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 
-use super::{CopyState, TableMark, TableSchemas, TopicEnd};
+use super::{ColumnOrigins, CopyStart, CopyState, MarkDamage, TableMark, TableSchemas, TopicEnd};
 
 /// The export's state of one table.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -30,6 +30,15 @@ pub(crate) struct TableState {
     pub(crate) renamed_lsn: Option<Lsn>,
     /// Its changes that commit below this LSN are part of its existing rows, and are dropped.
     pub(crate) copied_lsn: Lsn,
+    /// The snapshot of its last exported rows, or 0 if that was on another server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rows_lsn: Option<Lsn>,
+    /// The start of its last finished repair. Readers hold no key that only earlier events have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) repaired_from: Option<CopyStart>,
+    /// Set if a mask or a column filter matches it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origins: Option<Box<ColumnOrigins>>,
     /// Set while its existing rows are due.
     pub(crate) copy: Option<CopyState>,
     /// Set while the replay writes its changes.
@@ -93,9 +102,9 @@ impl TableState {
         self.copy.is_some() || self.hold.is_some()
     }
 
-    /// The copy that belongs to the current replay.
+    /// The copy that the producer may be asked for, because its snapshot would follow the hold.
     pub(crate) fn find_due_copy(&self) -> Option<&CopyState> {
-        self.copy.as_ref().filter(|copy| !copy.is_postponed)
+        self.copy.as_ref().filter(|_| self.hold.is_some())
     }
 
     /// Whether all of its rows are about to be exported.
@@ -115,11 +124,21 @@ impl TableState {
 
     /// Requests all of its rows from a new snapshot, in place of any running copy.
     pub(crate) fn request_rows(&mut self) {
-        let is_first = self.copy.as_ref().is_some_and(|copy| copy.is_first);
-        if self.copy.as_ref().is_none_or(|copy| !copy.is_postponed) {
-            self.copy = Some(CopyState::request(is_first && self.copied_lsn.is_invalid()));
-        }
+        let copy = self.copy.take().unwrap_or_default();
+        let is_first = copy.is_first && !copy.is_postponed && self.copied_lsn.is_invalid();
+        self.copy = Some(copy.renew(is_first));
         self.dropped_columns.clear();
+    }
+
+    /// Whether its existing rows have been exported or asked for.
+    pub(crate) fn has_exported_rows(&self) -> bool {
+        self.copy.is_some() || self.rows_lsn.is_some() || !self.copied_lsn.is_invalid()
+    }
+
+    /// Forgets the LSNs of its snapshots, which another stream cannot be compared with.
+    pub(crate) fn forget_snapshots(&mut self) {
+        self.copied_lsn = Lsn::INVALID;
+        self.rows_lsn = self.rows_lsn.and(Some(Lsn::INVALID));
     }
 
     /// Forgets what is known of its events, because it is marked if it is ever listed again.
@@ -169,12 +188,24 @@ pub(crate) struct InheritedColumn {
 }
 
 /// A table's part in the replay.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
 pub(crate) struct TableHold {
     /// The replay writes its changes that commit at or above this LSN.
     pub(crate) lsn: Lsn,
-    /// The mark that it gets when the replay ends.
+    /// Whether it waits at `lsn`, instead of moving with the replay.
+    pub(crate) is_parked: bool,
+    /// The first of its changes that the main reader has skipped.
+    pub(crate) first_change: Option<HeldChange>,
+    /// A mark that release 0.5.0 or earlier has put off until the end of the hold.
     pub(crate) mark: Option<String>,
+}
+
+/// The commit of a change that waits for its table's copy.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct HeldChange {
+    pub(crate) lsn: Lsn,
+    pub(crate) commit_time_us: i64,
 }
 
 /// A change of a table's rows that gave no events.
@@ -189,6 +220,14 @@ pub(crate) struct TableDivergence {
 }
 
 impl TableDivergence {
+    pub(crate) fn judge_damage(&self) -> MarkDamage {
+        if self.needs_deletes {
+            MarkDamage::StaleKeys
+        } else {
+            MarkDamage::Values
+        }
+    }
+
     /// The table has the same keys, with other values.
     pub(crate) fn of_values(reason: String) -> Self {
         Self {

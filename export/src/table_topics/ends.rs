@@ -22,7 +22,7 @@ use super::repeats::{has_repeated_change, has_repeated_record};
 use super::routed::mark_writers;
 use super::{DELETED_TOPIC, TableTopics, name_topic};
 use crate::config::ExportConfig;
-use crate::listing::mark_table;
+use crate::listing::mark_lost_keys;
 use crate::record_hash::EMPTY_DIGEST;
 use crate::state::{ExportState, TableListing, TopicEnd};
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
@@ -275,8 +275,9 @@ fn mark_topic(
         mark_writers(state, config, name, reason);
     }
     for table in &topic.tables {
-        if !state.tables()[table].awaits_all_rows() {
-            mark_table(state, table, reason);
+        let entry = &state.tables()[table];
+        if entry.mark.is_some() || !entry.awaits_all_rows() {
+            mark_lost_keys(state, table, reason);
         }
     }
 }

@@ -17,7 +17,7 @@ use super::digest::list_offsets;
 use super::ends::list_event_topics;
 use super::routed::mark_writers;
 use crate::config::ExportConfig;
-use crate::listing::{mark_table, mark_transactions};
+use crate::listing::{mark_lost_keys, mark_transactions};
 use crate::producer::{PartitionDelivery, TopicDeliveries};
 use crate::state::{EventGap, ExportState, PartitionEnd, TopicOffsets};
 
@@ -188,7 +188,7 @@ fn name_transaction_topic(config: &ExportConfig) -> Option<String> {
     let events = &config.events;
     events
         .has_transaction_metadata
-        .then(|| format!("{}.transaction", events.topic_prefix))
+        .then(|| walbraid_debezium::name_transaction_topic(events))
 }
 
 /// Marks everything that writes to these topics. A pending copy would not restore lost deletes.
@@ -209,7 +209,7 @@ pub(super) fn mark_damaged_topics(
             mark_writers(state, config, name, reason);
         }
         for table in topics.get(name).iter().flat_map(|one| &one.tables) {
-            mark_table(state, table, reason);
+            mark_lost_keys(state, table, reason);
         }
     }
 }

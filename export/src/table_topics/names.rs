@@ -29,13 +29,21 @@ pub fn check_topic_names<'a>(
     let mut owners: BTreeMap<String, Option<&TableName>> =
         own.map(|name| (fold_name(&name), None)).collect();
     for table in tables.into_iter().filter(|table| !config.is_outbox(table)) {
-        let topic = name_own_topic(&config.events, &table.schema, &table.name);
+        let topic = name_claimed_topic(config, table);
+        let is_routed = config
+            .events
+            .find_route(&table.schema, &table.name)
+            .is_some();
+        let written = topic_name(&config.events, &table.schema, &table.name);
         let mut routes = config.events.routes.iter();
         let is_route = routes.any(|route| fold_name(&route.topic) == fold_name(&topic));
         let owner = owners.insert(fold_name(&topic), Some(table));
         let problem = match owner {
             Some(Some(other)) if other != table => format!("collides with that of table {other}"),
             Some(None) => "is one of the stream's own".to_owned(),
+            _ if is_routed && config.is_reserved_topic(&written) => {
+                format!("is routed to the reserved name \"{written}\"")
+            }
             _ if is_route && !is_in_shared_topic(config, table) => {
                 "is that of other tables in \"export.topic_routes\"".to_owned()
             }
@@ -52,6 +60,15 @@ pub fn check_topic_names<'a>(
         return Err(stop.hint(format!("{HINT}{alternative}")));
     }
     Ok(())
+}
+
+/// The name that no other table may have: that of its topic, or in a shared one that in its keys.
+pub(super) fn name_claimed_topic(config: &ExportConfig, table: &TableName) -> String {
+    if is_in_shared_topic(config, table) {
+        name_own_topic(&config.events, &table.schema, &table.name)
+    } else {
+        topic_name(&config.events, &table.schema, &table.name)
+    }
 }
 
 /// Fails if outbox records have been routed to a table's topic before the table had it.

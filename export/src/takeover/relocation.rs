@@ -9,7 +9,7 @@ use walbraid_reader::error::Failure;
 
 use crate::config::ExportConfig;
 use crate::encoders::open_registry;
-use crate::listing::{mark_messages, mark_table};
+use crate::listing::{mark_lost_keys, mark_messages};
 use crate::state::ExportState;
 
 const MOVED_STREAM: &str = "the export started without a position after the stream had moved to \
@@ -62,7 +62,7 @@ async fn has_stream_moved(
 /// Marks every table of the state, and the messages if they are exported.
 pub(super) fn mark_moved_export(state: &mut ExportState, config: &ExportConfig, reason: &str) {
     for table in Vec::from_iter(state.tables().keys().cloned()) {
-        mark_table(state, &table, reason);
+        mark_lost_keys(state, &table, reason);
     }
     if !config.events.message_prefixes.is_empty() {
         mark_messages(state, reason);

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use walbraid_debezium::EventSource;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::ddl::SchemaChange;
@@ -17,9 +18,10 @@ use super::ReaderRole;
 use crate::config::ExportConfig;
 use crate::event_output::{EventOutput, TableOutput};
 use crate::listing::{
-    find_known_key, follow_row, follow_schema_change, follow_truncate, note_alias,
+    find_known_key, follow_column_origins, follow_row, follow_schema_change, follow_truncate,
+    note_alias,
 };
-use crate::state::ExportState;
+use crate::state::{ExportState, HeldChange};
 
 /// The cache of tables is emptied between transactions when it has this many definitions.
 const TABLES_MAX: usize = 10_000;
@@ -34,6 +36,10 @@ pub(super) struct StreamTable {
     copied_lsn: Lsn,
     /// Changes that commit at or above this LSN are left to the replay.
     held_lsn: Option<Lsn>,
+    is_parked: bool,
+    has_held_change: bool,
+    /// The snapshot of the table's last exported rows.
+    pub(super) rows_lsn: Lsn,
     /// Read at the first change.
     facts: Option<Box<TableFacts>>,
     /// The time of the inventory with which this definition has been compared.
@@ -45,12 +51,24 @@ pub(super) struct StreamTable {
 }
 
 impl StreamTable {
-    /// The reader that writes the table's changes that commit at `lsn`.
-    pub(super) fn choose_reader(&self, lsn: Lsn) -> ReaderRole {
+    /// The reader that writes the table's changes that commit at `lsn`, unless they must wait.
+    pub(super) fn choose_reader(&self, lsn: Lsn) -> Option<ReaderRole> {
         if self.held_lsn.is_some_and(|held| lsn >= held) {
-            ReaderRole::Replay
+            (!self.is_parked).then_some(ReaderRole::Replay)
         } else {
-            ReaderRole::Main
+            Some(ReaderRole::Main)
+        }
+    }
+
+    /// Records the first change that waits for the table's copy, from which the lag then counts.
+    pub(super) fn note_held_change(&mut self, state: &mut ExportState, source: &EventSource) {
+        if !std::mem::replace(&mut self.has_held_change, true)
+            && let Some(hold) = &mut state.change_table(&self.name).hold
+        {
+            hold.first_change.get_or_insert(HeldChange {
+                lsn: source.commit_lsn,
+                commit_time_us: source.commit_time_us,
+            });
         }
     }
 
@@ -91,7 +109,11 @@ impl StreamTable {
         // A table that has gone without events has no state, and keeps its copied LSN.
         let entry = state.tables().get(&self.name);
         self.copied_lsn = entry.map_or(self.copied_lsn, |one| one.copied_lsn);
-        self.held_lsn = entry.and_then(|one| Some(one.hold.as_ref()?.lsn));
+        self.rows_lsn = entry.and_then(|one| one.rows_lsn).unwrap_or_default();
+        let hold = entry.and_then(|one| one.hold.as_ref());
+        self.held_lsn = hold.map(|one| one.lsn);
+        self.is_parked = hold.is_some_and(|one| one.is_parked);
+        self.has_held_change = hold.is_some_and(|one| one.first_change.is_some());
     }
 }
 
@@ -143,6 +165,10 @@ impl<'a> StreamTables<'a> {
                     if let Some(parsed) = SchemaChange::of(&piece.part, change) {
                         let parsed = parsed.map_err(Failure::Definite)?;
                         follow_schema_change(state, config, &parsed, lsn);
+                        if follow_column_origins(state, config, &parsed) {
+                            // Columns are checked when an encoder is built.
+                            self.tables.values_mut().for_each(|one| one.output = None);
+                        }
                     }
                     continue;
                 }

@@ -151,6 +151,13 @@ async fn query_facts(sql: &Sql, oids: &[u32]) -> Result<HashMap<u32, TableFacts>
     let mut found = HashMap::<u32, TableFacts>::new();
     for row in sql.query(QUERY, &[&oids]).await? {
         let mut facts: TableFacts = serde_json::from_str(row.try_get(1)?).unwrap_or_default();
+        let generated = facts
+            .columns
+            .iter()
+            .filter(|one| !one.generated_from.is_empty());
+        facts.derivations = generated
+            .map(|one| (one.name.clone(), one.generated_from.clone()))
+            .collect();
         // Those versions publish no generated column.
         if sql.server_version().major < 18 {
             facts.may_publish_generated = false;
@@ -167,6 +174,8 @@ fn keep_published(found: Option<&TableFacts>, oid: u32, table: &Table) -> TableF
     let mut facts = found.cloned().unwrap_or_default();
     facts.oid = oid;
     let is_published = |name: &str| table.columns.iter().any(|column| column.name == name);
+    facts.has_other_columns =
+        facts.may_publish_generated && facts.columns.iter().any(|one| !is_published(&one.name));
     // A published column without facts may be a generated one that was renamed or dropped since.
     let lacks_column = table
         .columns
@@ -175,9 +184,9 @@ fn keep_published(found: Option<&TableFacts>, oid: u32, table: &Table) -> TableF
     facts
         .columns
         .retain(|one| is_published(&one.name) || lacks_column && !one.generated_from.is_empty());
-    facts.may_publish_generated &= lacks_column;
     if !facts.may_publish_generated {
         facts.dropped_numbers.clear();
+        facts.doubtful_numbers.clear();
     }
     facts
 }

@@ -6,6 +6,8 @@
 //! The catalog can be ahead of the stream, so the facts can lack a column or give it another type.
 //! In both cases the [`Table`](super::Table) is authoritative.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// Reads the facts of the tables whose OIDs are in `$1`, as rows of an `oid` and a JSON `text`.
@@ -24,8 +26,8 @@ pub struct TableFacts {
     pub database: String,
     /// The table's OID, which the producer adds to the result of [`QUERY`].
     pub oid: u32,
-    /// Whether a publication can have its generated columns. The producer writes this and
-    /// `dropped_numbers` only if a published column has no facts.
+    /// Whether a publication can have its generated columns. Otherwise the producer omits
+    /// `dropped_numbers`, `doubtful_numbers` and `has_other_columns`.
     #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_publish_generated: bool,
@@ -55,6 +57,18 @@ pub struct TableFacts {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dropped_numbers: Vec<i16>,
+    /// The `attnum` of each other column that is generated, or may have been.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub doubtful_numbers: Vec<i16>,
+    /// Whether the catalog has columns that the table's rows lack.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_other_columns: bool,
+    /// The sources of each stored generated column, also of one that is not published yet.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub derivations: BTreeMap<String, Vec<String>>,
     /// All columns, published or not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<ColumnFacts>,

@@ -117,6 +117,17 @@ SELECT wanted.oid, json_strip_nulls(json_build_object(
     'dropped_numbers', (
         SELECT json_agg(a.attnum ORDER BY a.attnum) FROM pg_attribute a
         WHERE a.attrelid = wanted.oid AND a.attisdropped),
+    -- DROP EXPRESSION leaves no trace but a new version of the column's row. So a column is free of
+    -- doubt if that row is as CREATE TABLE or ADD COLUMN left it, or has a value for older rows.
+    'doubtful_numbers', (
+        SELECT json_agg(a.attnum ORDER BY a.attnum)
+        FROM pg_attribute a
+        JOIN pg_class c ON c.oid = a.attrelid
+        JOIN pg_attribute created ON created.attrelid = c.oid AND created.attnum = -1
+        WHERE a.attrelid = wanted.oid AND a.attnum > 0 AND NOT a.attisdropped
+            AND (a.attgenerated = 's' OR NOT (a.atthasmissing
+                OR a.xmin = created.xmin AND a.cmin::text::int8 - created.cmin::text::int8 IN (0, 1)
+                OR a.xmin = c.xmin AND a.cmin = c.cmin AND a.attnum = c.relnatts))),
     'columns', described.facts
 ))::text AS facts
 FROM unnest($1::oid[]) AS wanted (oid)

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
-use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, MARK_HINT};
+use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
@@ -19,6 +19,9 @@ const STALL_TIME: Duration = Duration::from_secs(30);
 /// An export that was idle has shown no progress either. It gets this long to start on new work.
 const STALL_CONFIRMATION: Duration = Duration::from_secs(3);
 const STALL_POLL: Duration = Duration::from_millis(50);
+
+const COPY_HINT: &str = "It waits for existing rows. Their copy needs a running producer, and the \
+    end of the publisher's open transactions. Also check the exporter's log.";
 
 /// The export's state and liveness, as Kafka has them.
 pub struct ExportReport {
@@ -96,13 +99,10 @@ impl ExportReport {
         tables.filter(|table| table.copied_rows.is_some()).count()
     }
 
-    /// The LSN from which the lag counts, and the time of a commit before it. Changes that wait for
-    /// a table's copy are no lag.
+    /// The LSN from which the lag counts, and the time of a commit before it. A copy is lag only
+    /// once a change of its table waits for it.
     pub(super) fn position(&self) -> Option<(Lsn, Option<SystemTime>)> {
-        let lsn = match self.count_pending() {
-            0 => self.status.exported_lsn,
-            _ => self.status.unheld_lsn,
-        };
+        let lsn = self.status.held_lsn.or(self.status.unheld_lsn);
         Some((lsn?, self.status.commit_time))
     }
 
@@ -118,11 +118,13 @@ impl ExportReport {
     pub fn to_json(&self, link_lsn: Option<Lsn>) -> Value {
         let status = &self.status;
         let tables = status.tables.iter().map(|table| {
+            let rewind = table.rewind.as_ref();
             json!({
                 "schema": table.name.schema,
                 "table": table.name.name,
                 "copied_rows": table.copied_rows,
                 "mark": table.mark,
+                "rewind": rewind.map(|one| json!({"topic": one.topic, "offsets": one.offsets})),
             })
         });
         let former = status.former_tables.iter().map(|table| {
@@ -164,13 +166,20 @@ impl ExportReport {
         reason.or_else(|| self.explain_stall())
     }
 
+    /// The cause of the export's lag, if changes wait for their table's copy.
+    pub(super) fn explain_held_changes(&self) -> Option<Reason> {
+        self.status.held_lsn.map(|_| Reason {
+            hint: Some(COPY_HINT.to_owned()),
+            ..Reason::of("a table's changes wait for its existing rows")
+        })
+    }
+
     fn explain_stall(&self) -> Option<Reason> {
         let seconds = self.stalled_for?.as_secs();
         let hint = if self.status.throttle_ms.is_some() {
             "Kafka throttles it. Ask the Kafka administrator to raise the user's quota."
         } else if self.count_pending() > 0 {
-            "It waits for existing rows. Their copy needs a running producer, and the end of the \
-             publisher's open transactions. Also check the exporter's log."
+            COPY_HINT
         } else {
             "Check the exporter's log, and that only exporters use its consumer group. If it does \
              not respond, restart it."
@@ -204,15 +213,17 @@ impl ExportReport {
             ));
         }
         let marks = describe_marks(status).take(MARKS_MAX);
-        lines.extend(marks.map(|(_, mark)| format!("  {}", mark.message)));
+        let mut marks = Vec::from_iter(marks.map(|(_, mark)| mark));
+        marks.sort_by(|one, other| one.hint.cmp(&other.hint));
+        for group in marks.chunk_by(|one, other| one.hint == other.hint) {
+            lines.extend(group.iter().map(|mark| format!("  {}", mark.message)));
+            lines.extend(group[0].hint.iter().map(|hint| format!("  HINT:  {hint}")));
+        }
         let marked = self.count_marked();
         if let more @ 1.. = marked.saturating_sub(MARKS_MAX) {
             lines.push(format!(
                 "  and {more} more; `walbraid status --json` lists all"
             ));
-        }
-        if marked > 0 {
-            lines.push(format!("  HINT:  {MARK_HINT}"));
         }
         lines
     }

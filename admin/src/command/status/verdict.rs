@@ -328,8 +328,9 @@ impl StreamVerdict {
             let cause = cause.or_else(|| change.map(|change| Reason::of(change.to_string())));
             self.judge_lag("consumer", lag, limit, cause, CONSUMER_HINT);
         }
-        if (report.export.as_ref()).is_some_and(|export| is_working(export.state())) {
-            self.judge_lag("export", report.export_lag, limit, None, EXPORT_HINT);
+        if let Some(export) = report.export.as_ref().filter(|one| is_working(one.state())) {
+            let cause = export.explain_held_changes();
+            self.judge_lag("export", report.export_lag, limit, cause, EXPORT_HINT);
         }
     }
 

@@ -78,6 +78,20 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("export.truncates", Flag, Default("false"), ""),
     key("export.tombstones", Flag, Default("true"), ""),
     key("export.flatten", Flag, Default("false"), ""),
+    key(
+        "export.flatten_deletes",
+        Choice(&["tombstone", "rewrite", "drop"]),
+        Default("tombstone"),
+        "",
+    ),
+    key("export.flatten_fields", List, Optional, ""),
+    key("export.flatten_headers", List, Optional, ""),
+    key(
+        "export.positions",
+        Choice(&["commit", "change"]),
+        Default("commit"),
+        "",
+    ),
     key("export.partitions", int(1, 10_000), Default("1"), ""),
     key(
         "export.message_bytes_max",
@@ -123,6 +137,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
     ),
     key("export.hash_version", int(1, 2), Default("2"), ""),
     key("export.topic_routes", List, Optional, ""),
+    key(
+        "export.route_keys",
+        Choice(&["extended", "renamed", "unchanged"]),
+        Default("extended"),
+        "",
+    ),
     key(
         "export.route_key_field",
         Text,

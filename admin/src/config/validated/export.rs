@@ -1,5 +1,6 @@
 //! Validates the `[export]` section.
 
+mod flatten;
 mod masks;
 mod topics;
 
@@ -104,6 +105,8 @@ fn read_events(check: &mut ConfigValidator) -> EventSettings {
     events.has_truncates = check.flag("export.truncates");
     events.has_tombstones = check.flag("export.tombstones");
     events.is_flattened = check.flag("export.flatten");
+    events.flatten = flatten::read_options(check, &events);
+    events.has_change_positions = check.text("export.positions") == "change";
     events.include_columns = check.patterns("export.include_columns", Pattern::of_columns);
     events.exclude_columns = check.patterns("export.exclude_columns", Pattern::of_columns);
     events.key_columns = check.patterns("export.key_columns", Pattern::of_columns);
@@ -136,6 +139,12 @@ fn read_value_modes(check: &mut ConfigValidator, events: &mut EventSettings) {
             Some("Write the placeholder as text."),
         );
     }
+}
+
+/// Whether Avro allows this name for a field.
+fn is_avro_name(name: &str) -> bool {
+    !name.starts_with(|first: char| first.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 /// The items `PATTERN=VALUE` of a list. `read` gives `None` for a value that is not as `wanted`.

@@ -14,6 +14,7 @@ use super::facts::PhaseInquiry;
 use super::phase::{OpenQuestion, StreamPhase};
 use super::producer_end::is_producer_finished;
 use crate::config::Config;
+use crate::stream::export::correct_slot_hint;
 
 const SWITCH_POLL: Duration = Duration::from_millis(250);
 
@@ -54,6 +55,7 @@ pub async fn conclude_process(
             return Err(phase.describe_refusal(&config.stream, command, stop.kind));
         }
         CommandAdmission::Refuse(_) | CommandAdmission::Proceed => {
+            correct_slot_hint(config, stop.kind, &mut stop.hint);
             phase.correct_remedy(&config.stream, &mut stop);
             return Err(stop);
         }

@@ -164,7 +164,7 @@ fn due_rows_are_requested_again_and_lost_changes_give_a_mark() {
         export.state.progress = Some(ExportProgress::start("here".to_owned(), Lsn(100)));
         export.change_table().has_events = has_events;
         export.change_table().request_rows();
-        hold_tables(&mut export.state, Lsn(100));
+        hold_tables(&mut export.state, Lsn(100), false);
         export.change_table().copy.take_if(|_| is_copied);
         export.state.progress.as_mut().unwrap().exported_lsn.0 += u64::from(is_behind);
         move_export(&mut export, build_member(MOVED_OID, "t"), false);

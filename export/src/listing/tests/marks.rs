@@ -1,16 +1,20 @@
 //! Tests which mark a table keeps, and when it gets one.
 
-use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
 
-use super::Decision::{Mark, Nothing, Rows, RowsAndMark};
+use super::Decision::{Mark, Nothing, RowsAndMark};
 use super::{TestExport, name_table};
-use crate::listing::hold::mark_after_events;
-use crate::listing::{
-    follow_requests, hold_tables, mark_new_key, mark_table, release_tables, reset_state,
-};
+use crate::listing::marks::{add_mark, begin_repair, clear_mark};
+use crate::listing::{finish_copy, follow_requests, mark_changed_keys, mark_table, reset_state};
 use crate::state::MarkKind::{NewKey, Other};
-use crate::state::{CopyState, ExportRequest, TableListing};
+use crate::state::{
+    ExportRequest, ExportState, MarkDamage, RewindCause, SweepOutcome, TableListing,
+};
 use crate::table_topics::routed::follow_routed_shape;
+
+fn mark_new_key(state: &mut ExportState, table: &TableName, reason: &str) {
+    mark_changed_keys(state, table, NewKey, reason);
+}
 
 #[test]
 fn only_a_new_key_replaces_the_mark_of_a_new_key() {
@@ -53,7 +57,7 @@ fn a_cleared_mark_leaves_no_kind_behind() {
             ExportRequest::Again {
                 table: table.clone(),
             },
-            Rows,
+            RowsAndMark,
         ),
     ] {
         let mut export = TestExport::with_table();
@@ -72,53 +76,54 @@ fn a_cleared_mark_leaves_no_kind_behind() {
 }
 
 #[test]
-fn a_held_table_gets_its_first_mark_when_the_replay_ends() {
-    for (listing, expected) in [
-        (TableListing::Listed, Some("first")),
-        (TableListing::Gone, None),
+fn a_repair_clears_a_mark_unless_readers_may_keep_stale_rows() {
+    use MarkDamage::{LostKeys, StaleKeys, Values};
+    use RewindCause::{ExpiredEvents, NoKey, OtherKeys, UnreadableTopic};
+    for (damages, obstacle, has_truncate, expected) in [
+        (&[][..], None, false, None),
+        (&[], Some(ExpiredEvents), false, None),
+        (&[], Some(NoKey), false, Some(NoKey)),
+        (&[Values], Some(UnreadableTopic), false, None),
+        (&[Values], Some(OtherKeys), false, Some(OtherKeys)),
+        (&[StaleKeys], None, false, None),
+        (
+            &[StaleKeys, Values],
+            Some(ExpiredEvents),
+            false,
+            Some(ExpiredEvents),
+        ),
+        (
+            &[Values, LostKeys],
+            None,
+            false,
+            Some(RewindCause::LostKeys),
+        ),
+        (&[LostKeys], Some(NoKey), true, None),
     ] {
         let mut export = TestExport::with_table();
-        assert!(!hold_tables(&mut export.state, Lsn(150)));
+        let table = name_table("t");
+        for damage in damages {
+            add_mark(&mut export.state, &table, *damage, "a cause");
+        }
+        begin_repair(&mut export.state, &table);
+        // An automatic copy that replaces the repair's keeps its purpose.
         export.change_table().request_rows();
-        assert!(hold_tables(&mut export.state, Lsn(150)));
-        for reason in ["first", "second"] {
-            mark_after_events(&mut export.state, &name_table("t"), reason);
-        }
-        assert!(!release_tables(&mut export.state));
-        assert_eq!(export.read_decision("t"), Rows);
-        let entry = export.change_table();
-        (entry.copy, entry.listing) = (None, listing);
-        assert!(release_tables(&mut export.state));
-        let entry = export.change_table();
-        assert_eq!(entry.mark.as_ref().map(|one| &*one.reason), expected);
-        assert_eq!(entry.hold, None);
-    }
-}
-
-#[test]
-fn postponed_rows_mark_a_table_that_has_events_without_a_key() {
-    for (has_events, has_key, expected) in [
-        (true, true, Rows),
-        (false, false, Rows),
-        (true, false, RowsAndMark),
-    ] {
-        let mut export = TestExport::with_table();
-        let entry = export.change_table();
-        entry.has_events = has_events;
-        if !has_key {
-            entry.schemas.key = Some(Vec::new());
-        }
-        entry.copy = Some(CopyState {
-            is_postponed: true,
-            ..CopyState::request(true)
-        });
-        assert!(hold_tables(&mut export.state, Lsn(150)));
-        assert!(release_tables(&mut export.state));
+        let outcome = SweepOutcome {
+            obstacle,
+            has_truncate,
+            ..SweepOutcome::default()
+        };
+        export.change_table().copy.as_mut().unwrap().sweep = Some(outcome);
+        finish_copy(&mut export.state, &table);
+        let entry = export.change_table().clone();
         assert_eq!(
-            export.read_decision("t"),
+            entry.mark.map(|mark| mark.rewind.unwrap().cause),
             expected,
-            "{has_events} {has_key}"
+            "{damages:?} {obstacle:?}"
         );
+        assert_eq!(entry.repaired_from.is_some(), expected.is_none());
+        clear_mark(&mut export.state, &table);
+        assert!(export.change_table().repaired_from.is_some());
     }
 }
 

@@ -52,6 +52,14 @@ fn rows_are_exported_again_only_if_they_repair_the_table() {
             [Rows, Rows, Mark],
         ),
         (
+            "rows never exported",
+            |one| {
+                one.change_table().copied_lsn = Lsn::INVALID;
+                one.config.exports_existing_rows = false;
+            },
+            [Mark; 3],
+        ),
+        (
             "rows due",
             |one| {
                 one.change_table().request_rows();

@@ -82,6 +82,12 @@ impl EventReader {
         }
     }
 
+    /// Continues a topic at these offsets, one for each partition.
+    pub(crate) fn seek(&mut self, topic: &str, offsets: impl Iterator<Item = i64>) {
+        self.offsets
+            .extend((0..).map(|number| (topic.to_owned(), number)).zip(offsets));
+    }
+
     /// The events since the last call, in the order of each partition.
     pub(crate) async fn read_new(&mut self) -> Vec<DecodedEvent> {
         let (topics, offsets) = (self.topics.clone(), self.offsets.clone());

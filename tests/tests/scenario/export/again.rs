@@ -150,23 +150,59 @@ async fn commands_end_while_the_export_commits_without_a_pause() {
     pipeline.terminate().await;
 }
 
+#[tokio::test]
+async fn a_held_change_is_lag_and_a_later_request_waits_unheld() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
+    let blocker = begin_blocked_copy(&bed, &pipeline).await;
+    pipeline
+        .run(&["export", "--again", "other"])
+        .await
+        .expect(0);
+    until("the request is taken", PATIENCE, async || {
+        status(&pipeline).await["tables"][0]["copied_rows"].as_u64()
+    })
+    .await;
+    publisher.run("INSERT INTO other VALUES (2)").await;
+    await_other_events(&bed, 2).await;
+    let is_behind = async || {
+        let report = pipeline
+            .run(&["status", "--strict", "--max-lag", "1"])
+            .await;
+        (report.code != 0 && report.stdout.contains("changes wait for its existing")).then_some(())
+    };
+    assert_eq!(is_behind().await, None);
+    publisher.run("INSERT INTO t VALUES (2, 'b')").await;
+    until("the held change counts as lag", PATIENCE, is_behind).await;
+    blocker.run("COMMIT").await;
+    wait(&pipeline).await;
+    assert_eq!(events(&bed, "other").await, ["r 1", "c 2", "r 1", "r 2"]);
+    exporter.terminate().await;
+    pipeline.terminate().await;
+}
+
 mod long {
     use super::*;
 
     #[tokio::test]
-    async fn a_held_table_is_marked_only_after_the_events_that_readers_must_discard() {
+    async fn a_cause_during_a_repair_needs_another_one() {
         let bed = Bed::new().await;
         let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
         let blocker = begin_blocked_copy(&bed, &pipeline).await;
         let changes = "INSERT INTO t VALUES (2, 'b'); TRUNCATE t; INSERT INTO other VALUES (2)";
         bed.publisher().await.run(changes).await;
         await_other_events(&bed, 2).await;
-        assert_eq!(read_marks(&pipeline).await, [].into());
-        pipeline.run(&["export", "--again", "t"]).await.expect(0);
         blocker.run("COMMIT").await;
         wait(&pipeline).await;
-        assert_eq!(events(&bed, "t").await, ["r 1 a", "c 2 b"]);
+        assert_eq!(
+            events(&bed, "t").await,
+            ["r 1 a", "c 2 b", "d 1 a", "tombstone", "d 2 b", "tombstone"]
+        );
         assert!(read_marks(&pipeline).await["t"].contains("truncated"));
+        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+        wait(&pipeline).await;
+        assert_eq!(read_marks(&pipeline).await, [].into());
         exporter.terminate().await;
         pipeline.terminate().await;
     }

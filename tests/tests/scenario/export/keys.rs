@@ -239,12 +239,21 @@ mod long {
         }
         exporter.terminate().await;
 
-        // The readers have emptied the marked table, so its keys may change once more.
-        for (format, is_marked) in [("json", false), ("avro", true)] {
+        // No delete can remove a key of another format, whether or not the table was marked.
+        for format in ["json", "avro"] {
             bed.write(config.text("export", "format", format), "walbraid");
             pipeline.run(&["export", "--again", "t"]).await.expect(0);
             let exporter = start_marking(&pipeline, "export");
-            assert_eq!(wait(&pipeline).await.contains("export.format"), is_marked);
+            let report = wait(&pipeline).await;
+            assert!(
+                report.contains("export.format") && report.contains("at offset"),
+                "{report}"
+            );
+            pipeline
+                .run(&["export", "--clear-mark", "t"])
+                .await
+                .expect(0);
+            assert!(!wait(&pipeline).await.contains("export.format"));
             exporter.terminate().await;
         }
         pipeline.terminate().await;

@@ -79,13 +79,15 @@ async fn check_migrations(has_ddl: bool, on_rewrite: &str) {
             faults.push(format!("{table} has the mark {:?}", marks.get(table)));
         }
         if marks.contains_key(table) {
-            reader.empty(table);
             repair.push(table);
         } else {
             faults.extend(reader.find_difference(&publisher, table).await);
         }
     }
     pipeline.run(&repair).await.expect(0);
+    wait(&pipeline).await;
+    let rewound = reader.follow_rewinds(&pipeline).await;
+    assert!(rewound.len() < marks.len() / 2, "{rewound:?}");
     wait(&pipeline).await;
     reader.read().await;
     for table in marks.keys() {

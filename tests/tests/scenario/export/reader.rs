@@ -8,7 +8,7 @@ mod values;
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
-use walbraid_tests::bed::Bed;
+use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::session::Session;
 
 use self::values::{FieldValues, RowDecoder, normalize, project_column};
@@ -59,9 +59,26 @@ impl FoldingReader {
         events.len()
     }
 
-    /// Forgets the table's rows, as the hint of a mark asks.
-    pub(crate) fn empty(&mut self, table: &str) {
-        self.topics.remove(&qualify(table));
+    /// Takes the steps for each repair that a person must finish, and returns those tables.
+    pub(crate) async fn follow_rewinds(&mut self, pipeline: &Pipeline) -> Vec<String> {
+        let mut rewound = Vec::new();
+        let status = super::status(pipeline).await;
+        for entry in status["tables"].as_array().unwrap() {
+            let Some(offsets) = entry["rewind"]["offsets"].as_array() else {
+                continue;
+            };
+            let table = entry["table"].as_str().unwrap();
+            self.topics.remove(&qualify(table));
+            let offsets = offsets.iter().map(|offset| offset.as_i64().unwrap());
+            self.events
+                .seek(entry["rewind"]["topic"].as_str().unwrap(), offsets);
+            pipeline
+                .run(&["export", "--clear-mark", table])
+                .await
+                .expect(0);
+            rewound.push(table.to_owned());
+        }
+        rewound
     }
 
     /// Describes how the rows read so far differ from the table's.

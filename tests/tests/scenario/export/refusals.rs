@@ -267,6 +267,10 @@ mod long {
             .expect(0);
         wait(&pipeline).await;
         assert_eq!(events(&bed, "deleted").await, ["r 1 2"]);
+        // The new topic cannot show the keys that readers got from the deleted one.
+        let mut reader = crate::export::reader::FoldingReader::new(&bed);
+        assert_eq!(reader.follow_rewinds(&pipeline).await, ["deleted"]);
+        wait(&pipeline).await;
         assert_eq!(list_marks(&pipeline).await.len(), expected.len() - 1);
         process.terminate().await;
     }

@@ -154,12 +154,14 @@ mod long {
         /// whether there were any.
         async fn judge_export(&mut self) -> bool {
             self.catch_up().await;
+            if !self.reader.follow_rewinds(&self.pipeline).await.is_empty() {
+                self.catch_up().await;
+            }
             self.reader.read().await;
             let marks = read_marks(&self.pipeline).await;
             for table in self.list_tables().await {
                 if let Some(mark) = marks.get(table) {
                     eprintln!("mark: {table}: {mark}");
-                    self.reader.empty(table);
                     self.pipeline
                         .run(&["export", "--again", table])
                         .await

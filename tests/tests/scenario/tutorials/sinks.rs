@@ -180,6 +180,15 @@ async fn follow_recipes<Sink: SinkProgram>() {
     }
     await_equal(&exports, "export --again").await;
 
+    for export in &exports {
+        export.application.run("TRUNCATE invoices").await;
+        export.change_rows(7).await;
+        export.catch_up().await;
+        let again = "walbraid export --again public.invoices";
+        export.reader.type_command(again).await.expect(0);
+    }
+    await_equal(&exports, "the repair of a TRUNCATE").await;
+
     for export in &mut exports {
         export.reader.finish().await;
     }

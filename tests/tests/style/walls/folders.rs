@@ -16,7 +16,7 @@ const LAYERS: &[(&str, &str)] = &[
         "backoff extensions fingerprint frame incarnation lsn mark_cause metric_set pattern \
          quote recent registry sequences snapshot_settings sql_names varint < datum names \
          notice < finding lanes login stop_text table < envelope schema_map value < chain \
-         headers inventory schema_copy text < ddl merge row snapshot < fragments",
+         change_lsns headers inventory schema_copy text < ddl merge row snapshot < fragments",
     ),
     (
         "catalog/src",
@@ -59,7 +59,7 @@ const LAYERS: &[(&str, &str)] = &[
         "export/debezium/src",
         "change settings < names writer < float_text parse schema < compatibility field_type \
          refusal < convert default envelope placeholder < buffer mask < row transaction < key \
-         message < table < outbox",
+         flatten message < table < outbox",
     ),
     (
         "export/src",

@@ -1,10 +1,13 @@
 //! Validates the export's topic routes, outbox and logical messages.
 
-use walbraid_debezium::{OutboxPayload, ROUTE_VARIABLE, TopicRoute, is_legal_topic};
+use walbraid_debezium::{
+    OutboxPayload, ROUTE_VARIABLE, RouteKeys, SCHEMA_VARIABLE, TABLE_VARIABLE, TopicRoute,
+    is_legal_topic,
+};
 use walbraid_export::ExportConfig;
 use walbraid_schemas::pattern::Pattern;
 
-use super::{ConfigValidator, read_pairs};
+use super::{ConfigValidator, is_avro_name, read_pairs};
 
 const ROUTES: &str = "export.topic_routes";
 const KEY_FIELD: &str = "export.route_key_field";
@@ -13,28 +16,34 @@ const FALLBACK: &str = "export.outbox_fallback_topic";
 const MESSAGES: &str = "export.messages";
 
 pub(super) fn read_topics(check: &mut ConfigValidator, export: &mut ExportConfig) {
-    let read = |topic: &str| is_legal_topic(topic).then(|| topic.to_owned());
+    let read = |topic: &str| is_legal_topic(&fill_route(topic)).then(|| topic.to_owned());
     let routes = read_pairs(check, (ROUTES, "a topic's name"), Pattern::of_tables, read);
     let routes = routes
         .into_iter()
         .map(|(tables, topic)| TopicRoute { tables, topic });
     export.events.routes = routes.collect();
     let field = check.text(KEY_FIELD);
-    if field.starts_with(|first: char| first.is_ascii_digit())
-        || !field.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-    {
+    if !is_avro_name(&field) {
         let message =
             format!("key \"{KEY_FIELD}\" must be a name of letters, digits and underscores");
         check.refuse(Some(KEY_FIELD), message, None);
     }
     export.events.route_key_field = field;
+    export.events.route_keys = match check.text("export.route_keys").as_str() {
+        "renamed" => RouteKeys::Renamed,
+        "unchanged" => RouteKeys::Unchanged,
+        _ => RouteKeys::Extended,
+    };
     read_outbox(check, export);
     let example = export.events.outbox.topic.replace(ROUTE_VARIABLE, "route");
-    let routed = export
-        .events
-        .routes
-        .iter()
-        .map(|route| (ROUTES, &route.topic));
+    let filled = Vec::from_iter(
+        export
+            .events
+            .routes
+            .iter()
+            .map(|route| fill_route(&route.topic)),
+    );
+    let routed = filled.iter().map(|topic| (ROUTES, topic));
     let fallback = export.fallback_topic.iter().map(|topic| (FALLBACK, topic));
     for (key, topic) in routed.chain(fallback).chain([(TOPIC, &example)]) {
         let is_taken =
@@ -54,6 +63,13 @@ pub(super) fn read_topics(check: &mut ConfigValidator, export: &mut ExportConfig
             check.refuse(Some(key), message, Some(hint));
         }
     }
+}
+
+/// A topic that the route can give.
+fn fill_route(topic: &str) -> String {
+    topic
+        .replace(SCHEMA_VARIABLE, "schema")
+        .replace(TABLE_VARIABLE, "table")
 }
 
 fn read_outbox(check: &mut ConfigValidator, export: &mut ExportConfig) {
