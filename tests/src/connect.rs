@@ -74,6 +74,11 @@ impl ConnectorConfig {
         Self(pairs.collect())
     }
 
+    /// The body of the request that creates the connector.
+    pub fn to_request(&self, name: &str) -> String {
+        json!({"name": name, "config": self.0}).to_string()
+    }
+
     /// Sets one property.
     #[must_use]
     pub fn with(mut self, key: &str, value: &str) -> Self {

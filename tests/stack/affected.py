@@ -81,6 +81,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "admin/src/command/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/command/cutover/sequence_writer":
         _scenarios("cutover promotion sequences/migrations"),
+    "admin/src/command/init/debezium": _scenarios("debezium.rs debezium/flatten debezium/settings"),
     "admin/src/command/setup/relocation": _scenarios("setup retention export/other_cluster"),
     "admin/src/command/status/failover": _faults("failover_slot standby"),
     "admin/src/command/status/retention": _scenarios("retention"),
@@ -203,6 +204,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "outbox/routed_keys": "debezium.rs",
         "parse": "debezium.rs",
         "schema": "debezium.rs",
+        "table": "debezium.rs debezium/flatten export/repair",
     }),
     **_map_modules("kafka/src", {
         "auth": "consumer:login fault:secured_kafka",
@@ -249,6 +251,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     }),
     **_map_modules("schemas/src", {
         "chain": "producer:restart producer:foreign log fault:topic",
+        "change_lsns": "export/positions",
         "ddl": "ddl.rs ddl/transactions compatibility:ddl_and_export.rs",
         "envelope": "log transactions compatibility:stored.rs",
         "inventory": "out_of_sync export/migrations",
@@ -276,10 +279,10 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export/debezium/src/tests": (),
     "export/src/admin": _export("again services"),
     "export/src/config": _export("again outbox catch_up refusals") + _STORED_EXPORT,
-    "export/src/copies": _export("again whole catch_up broker_limits") + _STORED_EXPORT,
+    "export/src/copies": _export("again repair whole catch_up broker_limits") + _STORED_EXPORT,
     "export/src/encoders": _export("keys routes_and_masks without_registry"),
     "export/src/event_output": _export("outbox routes_and_masks"),
-    "export/src/listing": _export("migrations routes_and_masks whole"),
+    "export/src/listing": _export("again derived_columns migrations repair routes_and_masks whole"),
     "export/src/pipeline": _export("services exactly_once"),
     "export/src/prepared": _export("exactly_once"),
     "export/src/producer": _export("exactly_once refused_batch broker_limits late_requests"),
@@ -292,7 +295,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export/src/table_topics": _export("other_cluster refusals routes_and_masks lost_events"),
     "export/src/takeover": _export("refusals exactly_once other_cluster expiry") + _STORED_EXPORT,
     "export/src/topics": _export("services"),
-    "export/src/writer": _export("exactly_once outbox"),
+    "export/src/writer": _export("exactly_once outbox positions"),
 
     # Some tests run the commands of a page, or compare its tables with the product.
     "docs": _scenarios("recipes/inventory"),

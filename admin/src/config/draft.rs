@@ -95,6 +95,11 @@ impl ConfigDraft {
         self.0.insert(key.to_owned(), RawSetting { raw, source });
     }
 
+    /// Adds the keys of `other`, which replace those of the same name.
+    pub(crate) fn add_keys(&mut self, other: &Self) {
+        self.0.extend(other.0.clone());
+    }
+
     /// Applies `--set` options.
     pub(crate) fn override_keys(&mut self, settings: &[String]) -> Result<(), Stop> {
         let given = super::raw::read("", [], settings.iter().map(String::as_str));

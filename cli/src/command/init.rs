@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use walbraid_admin::command::init::request::{SCHEMA_MAP_KEY, SqlRequest, read_schema_map};
-use walbraid_admin::command::init::{goal, grants, script};
+use walbraid_admin::command::init::{debezium, goal, grants, script};
 use walbraid_admin::config::{self, Config, ConfigViolations, ServerSides};
 use walbraid_admin::operator::options::SqlServer;
 use walbraid_admin::operator::options::init::{InitArgs, StreamGoal};
@@ -31,6 +31,11 @@ pub(crate) async fn run(shared: &GlobalArgs, options: &InitArgs) -> Result<(), S
         let config = load_config(&shared.file(), shared, ServerSides::EITHER)?;
         block(Box::pin(compose_list(&config, format)).await);
         return Ok(());
+    }
+    if let Some(path) = &options.from_debezium {
+        let import = debezium::import_connector(path, options, &shared.settings)?;
+        import.report.iter().for_each(line);
+        return write_files(shared, &import.options?);
     }
     match options.print_sql {
         Some(server) => print_sql(shared, options, server),

@@ -3,6 +3,8 @@
 //! The tests of one run share a Kafka Connect worker while they overlap.
 
 mod difference;
+mod flatten;
+mod repair;
 mod settings;
 pub(crate) mod topics;
 
@@ -17,7 +19,7 @@ mod long {
     use walbraid_tests::connect::{ConnectWorker, ConnectorConfig};
     use walbraid_tests::log::event;
     use walbraid_tests::oracle;
-    use walbraid_tests::process::Process;
+    use walbraid_tests::process::{Process, run};
     use walbraid_tests::wait::until;
 
     use super::difference::list_differences;
@@ -26,7 +28,7 @@ mod long {
     const DEADLINE: Duration = Duration::from_secs(240);
     const PARTITIONS: &str = "3";
 
-    async fn share_worker(bed: &Bed) -> Arc<ConnectWorker> {
+    pub(super) async fn share_worker(bed: &Bed) -> Arc<ConnectWorker> {
         static WORKER: Mutex<Weak<ConnectWorker>> = Mutex::const_new(Weak::new());
         let mut shared = WORKER.lock().await;
         if let Some(worker) = shared.upgrade() {
@@ -38,7 +40,7 @@ mod long {
     }
 
     /// A stream without a subscriber. Its topic prefix is the bed's name.
-    fn configure_export(bed: &Bed, format: &str) -> Config {
+    pub(super) fn configure_export(bed: &Bed, format: &str) -> Config {
         let mut config = bed.config();
         config
             .remove_section("subscriber")
@@ -56,6 +58,54 @@ mod long {
         (pipeline, process)
     }
 
+    /// In `settings`, `PREFIX` stands for the topic prefix.
+    fn configure_connector(bed: &Bed, format: &str, settings: &[(&str, &str)]) -> ConnectorConfig {
+        let name = format!("dbz_{}", bed.name);
+        let mut config = ConnectorConfig::source(bed, &name)
+            .with("topic.prefix", &bed.name)
+            .with("topic.creation.default.partitions", PARTITIONS);
+        config = if format == "json" {
+            config.with_json()
+        } else {
+            config
+                .with("schema.name.adjustment.mode", "avro")
+                .with("field.name.adjustment.mode", "avro")
+        };
+        // As the guide says. Debezium accepts only one of its two lists of prefixes.
+        let include_list = "message.prefix.include.list";
+        if settings.iter().all(|(key, _)| *key != include_list) {
+            config = config.with("message.prefix.exclude.list", r"walbraid\..*");
+        }
+        for (key, value) in settings {
+            config = config.with(key, &value.replace("PREFIX", &bed.name));
+        }
+        config
+    }
+
+    /// The bed's stream, with the section `[export]` that `init --from-debezium` writes.
+    async fn translate_connector(bed: &Bed, format: &str, connector: &ConnectorConfig) -> Config {
+        let folder = tempfile::tempdir().unwrap();
+        let source = folder.path().join("connector.json");
+        let written = folder.path().join("walbraid.toml");
+        std::fs::write(&source, connector.to_request("source")).unwrap();
+        let mut command = vec!["init", "--from-debezium", source.to_str().unwrap()];
+        if format == "avro" {
+            // The connector leaves its converters to the worker.
+            command.extend(["--set", "export.format=avro"]);
+        }
+        run(&written, &command).await.expect(0);
+        let text = std::fs::read_to_string(written).unwrap();
+        let mut config = bed.config();
+        config
+            .remove_section("subscriber")
+            .remove_section("consumer");
+        let section = text.split_once("[export]\n").unwrap().1.lines();
+        for (key, value) in section.map_while(|line| line.split_once(" = ")) {
+            config.set("export", key, value);
+        }
+        config
+    }
+
     /// Debezium's source connector with the same topic prefix as the export.
     struct DebeziumSource<'a> {
         bed: &'a Bed,
@@ -66,28 +116,10 @@ mod long {
 
     impl<'a> DebeziumSource<'a> {
         /// Returns once the connector has read the existing rows.
-        async fn start(bed: &'a Bed, format: &str, settings: &[(&str, &str)]) -> Self {
+        async fn start(bed: &'a Bed, config: &ConnectorConfig) -> Self {
             let name = format!("dbz_{}", bed.name);
-            let mut config = ConnectorConfig::source(bed, &name)
-                .with("topic.prefix", &bed.name)
-                .with("topic.creation.default.partitions", PARTITIONS);
-            config = if format == "json" {
-                config.with_json()
-            } else {
-                config
-                    .with("schema.name.adjustment.mode", "avro")
-                    .with("field.name.adjustment.mode", "avro")
-            };
-            // As the guide says. Debezium accepts only one of its two lists of prefixes.
-            let include_list = "message.prefix.include.list";
-            if settings.iter().all(|(key, _)| *key != include_list) {
-                config = config.with("message.prefix.exclude.list", r"walbraid\..*");
-            }
-            for (key, value) in settings {
-                config = config.with(key, &value.replace("PREFIX", &bed.name));
-            }
             let worker = share_worker(bed).await;
-            worker.create_connector(&name, &config).await;
+            worker.create_connector(&name, config).await;
             let streams = format!(
                 "SELECT count(*) = 1 FROM pg_replication_slots JOIN pg_stat_replication
                  ON pid = active_pid WHERE slot_name = '{name}' AND state = 'streaming'"
@@ -129,18 +161,16 @@ mod long {
         120,
     );
 
-    async fn compare(format: &str, ours: &[(&str, &str)], theirs: &[(&str, &str)]) {
-        compare_workload(ALL_TYPES, format, ours, theirs).await;
+    async fn compare(format: &str, theirs: &[(&str, &str)]) {
+        compare_workload(ALL_TYPES, format, theirs).await;
     }
 
     /// Has both programs export the same rows and changes, and compares all their topics.
     ///
-    /// `ours` holds keys of `[export]` with TOML values, and `theirs` the connector's equivalents.
-    /// In both, `PREFIX` stands for the topic prefix.
+    /// `theirs` holds the connector's properties, from which `init` derives the export's settings.
     pub(super) async fn compare_workload(
         (tables, changes, events_min): Workload,
         format: &str,
-        ours: &[(&str, &str)],
         theirs: &[(&str, &str)],
     ) {
         let bed = Bed::new().await;
@@ -149,22 +179,20 @@ mod long {
         let our_topics = EventTopics::new(&bed, &bed.name);
         let their_topics = EventTopics::new(&bed, &format!("dbz_{}", bed.name));
 
+        let connector = configure_connector(&bed, format, theirs);
+        let config = translate_connector(&bed, format, &connector).await;
         // Only the topics are renamed, so that schemas and keys can be equal byte for byte.
-        let routing = [
-            ("transforms", "route"),
-            (
+        let own = theirs.iter().rfind(|(key, _)| *key == "transforms");
+        let chain = own.map_or("route".to_owned(), |(_, list)| format!("{list},route"));
+        let connector = connector
+            .with("transforms", &chain)
+            .with(
                 "transforms.route.type",
                 "org.apache.kafka.connect.transforms.RegexRouter",
-            ),
-            ("transforms.route.regex", "(.+)"),
-            ("transforms.route.replacement", "dbz_$1"),
-        ];
-        let debezium = DebeziumSource::start(&bed, format, &[&routing, theirs].concat()).await;
-        let mut config = configure_export(&bed, format);
-        config.text("export", "unknown_types", "omit");
-        for (key, value) in ours {
-            config.set("export", key, value.replace("PREFIX", &bed.name));
-        }
+            )
+            .with("transforms.route.regex", "(.+)")
+            .with("transforms.route.replacement", "dbz_$1");
+        let debezium = DebeziumSource::start(&bed, &connector).await;
         let (pipeline, mut process) = start_export(&bed, &config).await;
         process.expect_in_log(event("no_replica_identity"));
         process.expect_in_log(event("export_incomplete").with("export.truncates"));
@@ -190,31 +218,16 @@ mod long {
 
     #[tokio::test]
     async fn avro_events_equal_those_of_debezium() {
-        compare("avro", &[], &[]).await;
+        compare("avro", &[]).await;
     }
 
     #[tokio::test]
     async fn json_events_equal_those_of_debezium() {
-        compare("json", &[], &[]).await;
+        compare("json", &[]).await;
     }
 
     #[tokio::test]
     async fn optional_settings_equal_those_of_debezium() {
-        let ours = [
-            ("transaction_metadata", "true"),
-            ("truncates", "true"),
-            ("tombstones", "false"),
-            ("decimals", r#""string""#),
-            ("unknown_types", r#""bytes""#),
-            (
-                "exclude_columns",
-                r#"["public.by_*.note", "public.toasted.n"]"#,
-            ),
-            (
-                "key_columns",
-                r#"["public.keyless.amount", "public.keyless.id"]"#,
-            ),
-        ];
         let theirs = [
             ("provide.transaction.metadata", "true"),
             ("skipped.operations", "none"),
@@ -227,18 +240,13 @@ mod long {
             ),
             ("message.key.columns", "public.keyless:amount,id"),
         ];
-        compare("avro", &ours, &theirs).await;
+        compare("avro", &theirs).await;
     }
 
     #[tokio::test]
     async fn flattened_rows_equal_those_of_debezium() {
-        let ours = [
-            ("flatten", "true"),
-            ("decimals", r#""double""#),
-            ("exclude_tables", r#"["public.keyless"]"#),
-        ];
         let theirs = [
-            ("transforms", "flatten,route"),
+            ("transforms", "flatten"),
             (
                 "transforms.flatten.type",
                 "io.debezium.transforms.ExtractNewRecordState",
@@ -246,7 +254,7 @@ mod long {
             ("decimal.handling.mode", "double"),
             ("table.exclude.list", "public.keyless"),
         ];
-        compare("json", &ours, &theirs).await;
+        compare("json", &theirs).await;
     }
 
     /// Follows "Switch without a gap" in the guide.
@@ -262,7 +270,7 @@ mod long {
             .run("INSERT INTO counters (n) SELECT 0 FROM generate_series(1, 12)")
             .await;
         let count = "UPDATE counters SET n = n + 1";
-        let debezium = DebeziumSource::start(&bed, "avro", &[]).await;
+        let debezium = DebeziumSource::start(&bed, &configure_connector(&bed, "avro", &[])).await;
         debezium.pass(count).await;
 
         let mut config = configure_export(&bed, "avro");
@@ -309,7 +317,7 @@ mod long {
         let bed = Bed::new().await;
         let _topics = EventTopics::new(&bed, &bed.name);
         bed.both(include_str!("debezium/sink.sql")).await;
-        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let publisher = bed.publisher().await;
         publisher.run("SELECT fill(1, 50)").await;
         let (pipeline, process) = start_export(&bed, &configure_export(&bed, format)).await;
         for sql in [
@@ -331,6 +339,14 @@ mod long {
         }
         let worker = share_worker(&bed).await;
         worker.create_connector(&bed.name, &sink).await;
+        await_equal_sink(&bed, &worker).await;
+        worker.stop_connector(&bed.name).await;
+    }
+
+    /// Waits until the sink that has the bed's name has made the subscriber equal.
+    pub(super) async fn await_equal_sink(bed: &Bed, worker: &ConnectWorker) {
+        let publisher = bed.publisher().await;
+        let subscriber = bed.subscriber().await;
         let deadline = tokio::time::Instant::now() + DEADLINE / 2;
         until("the sink has applied all events", DEADLINE, async || {
             worker.is_running(&bed.name).await;
@@ -338,7 +354,6 @@ mod long {
             (found.is_empty() || tokio::time::Instant::now() > deadline).then_some(())
         })
         .await;
-        worker.stop_connector(&bed.name).await;
         bed.assert_equal().await;
     }
 

@@ -23,6 +23,7 @@ pub fn write_configuration(
 ) -> Result<(Config, String), Stop> {
     let build = || {
         let mut draft = draft_goals(options);
+        draft.add_keys(&options.translated);
         draft.override_keys(settings)?;
         choose_streaming(&mut draft);
         choose_registry(&mut draft);
@@ -90,6 +91,7 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
             ("export.topic_prefix", options.stream.as_str()),
             ("export.on_error", "wait"),
             ("export.on_rewrite", "again"),
+            ("export.positions", "change"),
         ]);
     }
     keys.into_iter()

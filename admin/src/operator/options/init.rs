@@ -1,22 +1,35 @@
 //! Options of `init`.
 
+use std::path::PathBuf;
+
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 
 use super::SqlServer;
+use crate::config::draft::ConfigDraft;
 
+pub(crate) const EXAMPLE_PUBLISHER: &str = "postgres://walbraid@publisher.example/app";
+pub(crate) const EXAMPLE_KAFKA: &str = "kafka.example:9092";
 pub(crate) const EXAMPLE_SUBSCRIBER: &str = "postgres://walbraid@subscriber.example/app";
 pub(crate) const EXAMPLE_REGISTRY: &str = "http://registry.example:8081";
 
 /// Options of `init`.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
+#[command(group(ArgGroup::new("purpose").args(["goals", "from_debezium"]).multiple(true)))]
 pub struct InitArgs {
     /// The goal of the stream. The configuration then needs no edit, and each server's SQL is
     /// complete. Separate several goals with commas
     #[arg(long = "goal", value_enum, value_name = "GOAL", value_delimiter = ',')]
     pub goals: Vec<StreamGoal>,
+    /// Configures an export like this Debezium connector, given as Kafka Connect's JSON or as a
+    /// properties file. It implies the goal "export"
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["print_sql", "print_kafka"])]
+    pub from_debezium: Option<PathBuf>,
+    /// The keys that follow from that connector.
+    #[arg(skip)]
+    pub(crate) translated: ConfigDraft,
     /// With a goal, does not replicate schema changes
-    #[arg(long, requires = "goals", conflicts_with = "print_sql")]
+    #[arg(long, requires = "purpose", conflicts_with = "print_sql")]
     pub no_ddl: bool,
     /// With a goal, does not replicate sequences
     #[arg(long, requires = "goals", conflicts_with = "print_sql")]
@@ -26,7 +39,7 @@ pub struct InitArgs {
     pub no_reverse: bool,
     /// For an export, sets REPLICA IDENTITY FULL on the exported tables, so that each event has
     /// the whole old and new row
-    #[arg(long, requires = "goals", conflicts_with = "print_sql")]
+    #[arg(long, requires = "purpose", conflicts_with = "print_sql")]
     pub whole_rows: bool,
     /// The subscriber will be a clone of the publisher, for setup --from-clone
     #[arg(long = "clone")]
@@ -38,7 +51,7 @@ pub struct InitArgs {
     #[arg(
         long,
         value_name = "URL",
-        default_value = "postgres://walbraid@publisher.example/app"
+        default_value = EXAMPLE_PUBLISHER
     )]
     pub publisher: String,
     /// The source database on a standby, from which tables are copied
@@ -51,7 +64,7 @@ pub struct InitArgs {
     #[arg(long, value_name = "URL", default_value = EXAMPLE_SUBSCRIBER)]
     pub subscriber: String,
     /// Kafka's bootstrap servers
-    #[arg(long, value_name = "HOST:PORT", default_value = "kafka.example:9092")]
+    #[arg(long, value_name = "HOST:PORT", default_value = EXAMPLE_KAFKA)]
     pub kafka: String,
     /// The schema registry.
     #[arg(long, value_name = "URL")]

@@ -21,8 +21,21 @@ pub(super) fn list_differences(ours: Vec<DecodedEvent>, theirs: Vec<DecodedEvent
 /// The events of each partition. Those without a key have no fixed partition, and are sorted.
 fn group_events(events: Vec<DecodedEvent>) -> Value {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
+    // Only Debezium has BEGIN and END for a transaction without events.
+    let read_xid = |event: &DecodedEvent| {
+        let id = event.value["id"]
+            .as_str()
+            .filter(|_| event.topic == "transaction")?;
+        Some(id.split_once(':')?.0.to_owned())
+    };
+    let empty = events
+        .iter()
+        .filter(|event| event.value["event_count"] == 0);
+    let empty = BTreeSet::from_iter(empty.filter_map(read_xid));
     for mut event in events {
-        if !remove_known_differences(&mut event) {
+        if read_xid(&event).is_some_and(|xid| empty.contains(&xid))
+            || !remove_known_differences(&mut event)
+        {
             continue;
         }
         let partition = event.key.as_ref().map(|_| event.partition);
@@ -70,6 +83,7 @@ fn remove_known_differences(event: &mut DecodedEvent) -> bool {
     let schema: Value = serde_json::from_str(&event.schema).unwrap_or_default();
     if value.get("op").is_none() {
         adjust_row(value, &schema);
+        adjust_added_fields(event);
         return true;
     }
     let before = &schema["fields"][0];
@@ -89,18 +103,35 @@ fn remove_known_differences(event: &mut DecodedEvent) -> bool {
         // Debezium leaves it to the converter to write the default.
         source["snapshot"] = "false".into();
     }
-    for name in ["version", "lsn", "sequence"] {
-        keep_type(&mut source[name]);
-    }
+    keep_type(&mut source["version"]);
+    // The first number is the last commit that each program has read.
+    let sequence: Value = source["sequence"].as_str().unwrap().parse().unwrap();
+    source["sequence"] = sequence[1].clone();
     if is_copied {
         // Each program takes its own snapshot, and reads the tables in its own order.
-        for name in ["ts_ms", "ts_us", "ts_ns"] {
+        for name in ["ts_ms", "ts_us", "ts_ns", "lsn", "sequence"] {
             keep_type(&mut source[name]);
         }
         source["txId"] = Value::Null;
         source["snapshot"] = (source["snapshot"] != "false").into();
     }
     true
+}
+
+/// The same exceptions as in an envelope, for the fields that a flattened event takes from it.
+fn adjust_added_fields(event: &mut DecodedEvent) {
+    let is_copied = event.value["__op"] == "r";
+    for (name, value) in event.value.as_object_mut().into_iter().flatten() {
+        match name.as_str() {
+            "__ts_ms" => keep_type(value),
+            "__lsn" | "__source_ts_ms" | "__snapshot" if is_copied => keep_type(value),
+            "__txId" if is_copied => *value = Value::Null,
+            _ => {}
+        }
+    }
+    event
+        .headers
+        .retain(|(name, _)| !is_copied || name != "__lsn");
 }
 
 fn adjust_row(row: &mut Value, schema: &Value) {

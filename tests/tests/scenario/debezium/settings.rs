@@ -18,13 +18,7 @@ mod long {
     ];
 
     /// `omitted` has the columns with values that the mode cannot hold, or Debezium alters.
-    async fn compare_values(
-        format: &str,
-        modes: [&str; 3],
-        omitted: &[&str],
-        more: [Settings<'_>; 2],
-    ) {
-        let [times, intervals, binary] = modes.map(|mode| format!("{mode:?}"));
+    async fn compare_values(format: &str, modes: [&str; 3], omitted: &[&str], more: Settings<'_>) {
         let mut columns = Vec::from_iter(omitted.iter().map(|name| format!("*.*.{name}")));
         // Debezium has no placeholder for these, and writes null.
         columns.push("*.toasted.c_byteas".to_owned());
@@ -33,16 +27,7 @@ mod long {
                 .starts_with("base64")
                 .then(|| "*.toasted.c_bytea".to_owned()),
         );
-        let our_columns = format!("{columns:?}");
         let their_columns = columns.join(",").replace('.', r"\.").replace('*', ".*");
-        let ours = [
-            ("times", &*times),
-            ("intervals", &intervals),
-            ("binary", &binary),
-            ("exclude_columns", &our_columns),
-            ("unknown_types", r#""bytes""#),
-            ("toast_placeholder", r#""(größer)""#),
-        ];
         let theirs = [
             ("time.precision.mode", modes[0]),
             ("interval.handling.mode", modes[1]),
@@ -51,13 +36,13 @@ mod long {
             ("include.unknown.datatypes", "true"),
             ("unavailable.value.placeholder", "(größer)"),
         ];
-        let (ours, theirs) = ([&ours, more[0]].concat(), [&theirs, more[1]].concat());
-        compare_workload(ALL_TYPES, format, &ours, &theirs).await;
+        let theirs = [&theirs, more].concat();
+        compare_workload(ALL_TYPES, format, &theirs).await;
     }
 
     #[tokio::test]
     async fn connect_times_interval_strings_and_hex() {
-        compare_values("avro", ["connect", "string", "hex"], &["c_dates"], [&[]; 2]).await;
+        compare_values("avro", ["connect", "string", "hex"], &["c_dates"], &[]).await;
     }
 
     #[tokio::test]
@@ -69,8 +54,13 @@ mod long {
             "c_time_0",
             "c_dates",
         ];
-        let more = [&[("json_schemas", "false")], NO_SCHEMAS];
-        compare_values("json", ["isostring", "string", "base64"], &omitted, more).await;
+        compare_values(
+            "json",
+            ["isostring", "string", "base64"],
+            &omitted,
+            NO_SCHEMAS,
+        )
+        .await;
     }
 
     #[tokio::test]
@@ -78,42 +68,21 @@ mod long {
         let omitted = ["c_timestamp", "c_timestamp_far", "c_timestamp_3"];
         let modes = ["nanoseconds", "numeric", "base64-url-safe"];
         // In this mode, Debezium fails at a DELETE in a table with a NOT NULL timestamp.
-        let ours = [("exclude_tables", r#"["requireds"]"#)];
         let theirs = [("table.exclude.list", "public.requireds")];
-        compare_values("avro", modes, &omitted, [&ours, &theirs]).await;
+        compare_values("avro", modes, &omitted, &theirs).await;
     }
 
     #[tokio::test]
     async fn both_modes_with_microseconds() {
         for times in ["microseconds", "adaptive_time_microseconds"] {
-            compare_values("json", [times, "numeric", "bytes"], &[], [&[]; 2]).await;
+            compare_values("json", [times, "numeric", "bytes"], &[], &[]).await;
         }
     }
 
     /// With the outbox router, the table router and masks on both sides.
-    async fn compare_transformed(format: &str, ours: Settings<'_>, theirs: Settings<'_>) {
-        let our_base = [
-            ("outbox_tables", r#"["public.outbox"]"#),
-            ("outbox_topic", r#""PREFIX.outbox.{route}""#),
-            ("outbox_headers", r#"["type=eventType"]"#),
-            ("topic_routes", r#"["public.tenant_*=PREFIX.tenants"]"#),
-            ("message_prefixes", r#"["ap?"]"#),
-            (
-                "truncate_columns",
-                r#"["*.people.name=5", "*.people.short=5", "*.people.photo=5"]"#,
-            ),
-            (
-                "mask_columns",
-                r#"["public.people.card=4", "public.people.pin=4"]"#,
-            ),
-            (
-                "hash_columns",
-                r#"["public.people.email", "public.people.phone"]"#,
-            ),
-            ("hash_salt", r#""pepper""#),
-        ];
+    async fn compare_transformed(format: &str, theirs: Settings<'_>) {
         let their_base = [
-            ("transforms", "outbox,share,route"),
+            ("transforms", "outbox,share"),
             (
                 "transforms.outbox.type",
                 "io.debezium.transforms.outbox.EventRouter",
@@ -146,8 +115,8 @@ mod long {
             ),
             ("column.mask.with.4.chars", r"public\.people\.(card|pin)"),
         ];
-        let (ours, theirs) = ([&our_base, ours].concat(), [&their_base, theirs].concat());
-        compare_workload(OUTBOX, format, &ours, &theirs).await;
+        let theirs = [&their_base, theirs].concat();
+        compare_workload(OUTBOX, format, &theirs).await;
     }
 
     const HASHED: &str = r"public\.people\.(email|phone)";
@@ -156,37 +125,26 @@ mod long {
 
     #[tokio::test]
     async fn outbox_routes_masks_and_message_events_in_avro() {
-        compare_transformed("avro", &[], &[HASH_V2]).await;
+        compare_transformed("avro", &[HASH_V2]).await;
     }
 
     #[tokio::test]
     async fn expanded_payloads_and_the_first_hash_version_in_json() {
-        let ours = [
-            ("outbox_payload", r#""expanded""#),
-            ("hash_version", "1"),
-            ("binary", r#""hex""#),
-        ];
         let theirs = [
             EXPAND,
             ("column.mask.hash.SHA-256.with.salt.pepper", HASHED),
             ("binary.handling.mode", "hex"),
             ("column.exclude.list", r"public\.people\.photo"),
         ];
-        let ours = [&ours[..], &[("exclude_columns", r#"["*.people.photo"]"#)]].concat();
-        compare_transformed("json", &ours, &theirs).await;
+        compare_transformed("json", &theirs).await;
     }
 
     #[tokio::test]
     async fn messages_through_the_outbox_with_expanded_payloads() {
-        let ours = [
-            ("messages", r#""outbox""#),
-            ("outbox_payload", r#""expanded""#),
-            ("hash_algorithm", r#""sha512""#),
-        ];
         let theirs = [
             EXPAND,
             ("column.mask.hash.v2.SHA-512.with.salt.pepper", HASHED),
-            ("transforms", "decode,outbox,share,route"),
+            ("transforms", "decode,outbox,share"),
             (
                 "transforms.decode.type",
                 "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent",
@@ -200,24 +158,12 @@ mod long {
             ("predicates.message.pattern", r".*\.message"),
             ("predicates.outbox.pattern", r".*\.(public\.outbox|message)"),
         ];
-        let bare = [&ours[..], &[("json_schemas", "false")]].concat();
-        compare_transformed("json", &bare, &[&theirs, NO_SCHEMAS].concat()).await;
-        compare_transformed("avro", &ours, &theirs).await;
+        compare_transformed("json", &[&theirs, NO_SCHEMAS].concat()).await;
+        compare_transformed("avro", &theirs).await;
     }
 
     #[tokio::test]
     async fn other_outbox_columns_with_raw_keys_and_payloads() {
-        let ours = [
-            ("outbox_id_column", r#""number""#),
-            ("outbox_key_column", r#""customer""#),
-            ("outbox_route_column", r#""kind""#),
-            ("outbox_payload_column", r#""body""#),
-            (
-                "outbox_headers",
-                r#"["at", "amount", "body=bytes", "payload"]"#,
-            ),
-            ("hash_algorithm", r#""md5""#),
-        ];
         let theirs = [
             ("transforms.outbox.table.field.event.id", "number"),
             ("transforms.outbox.table.field.event.key", "customer"),
@@ -229,20 +175,13 @@ mod long {
             ),
             ("column.mask.hash.v2.MD5.with.salt.pepper", HASHED),
         ];
-        compare_transformed("avro", &ours, &theirs).await;
+        compare_transformed("avro", &theirs).await;
 
-        let ours = [
-            ("include_tables", r#"["public.outbox"]"#),
-            ("outbox_tables", r#"["public.outbox"]"#),
-            ("outbox_topic", r#""PREFIX.outbox.{route}""#),
-            ("outbox_key", r#""raw""#),
-            ("outbox_payload", r#""raw""#),
-        ];
         let strings = "org.apache.kafka.connect.storage.StringConverter";
         let theirs = [
             ("table.include.list", "public.outbox"),
             ("message.prefix.include.list", "none"),
-            ("transforms", "outbox,route"),
+            ("transforms", "outbox"),
             (
                 "transforms.outbox.type",
                 "io.debezium.transforms.outbox.EventRouter",
@@ -254,6 +193,6 @@ mod long {
             ("key.converter", strings),
             ("value.converter", strings),
         ];
-        compare_workload((OUTBOX.0, OUTBOX.1, 15), "json", &ours, &theirs).await;
+        compare_workload((OUTBOX.0, OUTBOX.1, 15), "json", &theirs).await;
     }
 }
