@@ -22,7 +22,6 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use walbraid_debezium::{RouteKeys, SCHEMA_VARIABLE, TABLE_VARIABLE};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{Inventory, TableName};
 
@@ -176,14 +175,7 @@ pub(crate) fn settle_unlisted(state: &mut ExportState, config: &ExportConfig) ->
 
 /// Whether a route gives the table a topic that other tables can have too.
 pub(crate) fn is_in_shared_topic(config: &ExportConfig, table: &TableName) -> bool {
-    let events = &config.events;
-    // A route that only renames topics is refused if it gives two tables the same one.
-    let is_rename = |topic: &str| {
-        topic.contains(TABLE_VARIABLE)
-            && (topic.contains(SCHEMA_VARIABLE) || events.route_keys == RouteKeys::Unchanged)
-    };
-    let route = events.find_route(&table.schema, &table.name);
-    route.is_some_and(|topic| !is_rename(topic)) && !config.is_outbox(table)
+    config.events.has_shared_topic(&table.schema, &table.name) && !config.is_outbox(table)
 }
 
 /// Makes the export start again, and marks the tables that have events. Earlier marks stay.

@@ -11,9 +11,10 @@ use crate::servers::subscriber::out_of_sync;
 use crate::text::{append_sentence, printable};
 
 const REPAIR_HINT: &str = "The repair is under way. \"walbraid wait\" returns when it has ended.";
-const LOST_SLOT_HINT: &str = "Check \"publisher.url\" and \"publisher.slot\". If they are right, \
-    stop walbraid, run \"walbraid teardown\" and \"walbraid setup\", and start it again. \
-    \"walbraid status\" then names the tables to repair.";
+const LOST_SLOT_HINT: &str = "Check \"publisher.url\" and \"publisher.slot\". For a new stream, \
+    run \"walbraid setup\". If the slot is lost, stop walbraid, run \"walbraid teardown\" but not \
+    the SQL that it prints, run \"walbraid setup\", and start walbraid again. \"walbraid status\" \
+    then names the tables to repair.";
 
 /// Replaces the hint for a lost slot in a stream without a subscriber, which cannot be resynced.
 pub(crate) fn correct_slot_hint(config: &Config, kind: StopKind, hint: &mut Option<String>) {
@@ -77,7 +78,7 @@ pub(crate) fn describe_marks(status: &ExportStatus) -> impl Iterator<Item = (&Ta
         let (name, mark) = (&table.name, table.mark.as_ref()?);
         let message = format!("the events of table {name} may be incomplete: {mark}");
         let hint = match &table.rewind {
-            Some(rewind) => &rewind.hint,
+            Some(rewind) => &format!("{} The topic is \"{}\".", rewind.hint, rewind.topic),
             None if table.is_in_repair => REPAIR_HINT,
             None => MARK_HINT,
         };

@@ -5,7 +5,7 @@ use std::ops::Range;
 use walbraid_schemas::{Stop, Table};
 
 use crate::buffer::EventBuffer;
-use crate::change::EventSource;
+use crate::change::{EventSource, SnapshotMark};
 use crate::envelope::{SourceEncoder, VERSION, push_sequence, snapshot_schema};
 use crate::refusal;
 use crate::schema::{ConnectSchema, ConnectType};
@@ -137,6 +137,8 @@ impl EnvelopeValues<'_> {
             Field::Version => Text(VERSION.as_bytes()),
             Field::Connector => Text(b"postgresql"),
             Field::Prefix => Text(self.names.topic_prefix.as_bytes()),
+            // In Debezium, "false" is only the default of the envelope's schema.
+            Field::Snapshot if source.snapshot == SnapshotMark::No => return None,
             Field::Snapshot => Text(source.snapshot.name().as_bytes()),
             Field::Database => Text(self.names.database.as_bytes()),
             Field::Sequence => {

@@ -164,6 +164,18 @@ impl EventSettings {
         found.map(|route| route.topic.as_str())
     }
 
+    /// Whether a route can give other tables the same topic. One that only renames topics is
+    /// refused if it does.
+    #[doc(hidden)]
+    pub fn has_shared_topic(&self, schema: &str, table: &str) -> bool {
+        let is_rename = |topic: &str| {
+            topic.contains(TABLE_VARIABLE)
+                && (topic.contains(SCHEMA_VARIABLE) || self.route_keys == RouteKeys::Unchanged)
+        };
+        self.find_route(schema, table)
+            .is_some_and(|topic| !is_rename(topic))
+    }
+
     /// Whether logical messages with this prefix are exported. Those of walbraid never are.
     #[doc(hidden)]
     pub fn includes_message(&self, prefix: &str) -> bool {

@@ -12,9 +12,10 @@ use crate::state::{
 
 /// The hint for a marked table.
 pub const MARK_HINT: &str = "Run \"walbraid export --again TABLE\". It deletes the keys that the \
-    table no longer has, and writes its rows. If readers need no repair, run only \"walbraid \
-    export --clear-mark TABLE\". For an outbox or messages, run that once the application has sent \
-    the missing events again.";
+    table no longer has, and writes its rows. If that cannot repair the readers, \"walbraid \
+    status\" then has the steps. If they need no repair, run only \"walbraid export --clear-mark \
+    TABLE\". For an outbox or messages, run that once the application has sent the missing events \
+    again.";
 
 const SURPLUS_ROWS: &str = "its rows were exported again, and do not replace all earlier ones";
 

@@ -124,6 +124,9 @@ fn complete_options(options: &InitArgs, work: &mut ConnectorTranslation) -> Init
              \"walbraid help coming-from-debezium switch-without-a-gap\".",
         );
     }
-    options.translated = work.draft.clone();
+    if work.get("export.format").as_deref() == Some("avro") && work.get("registry.url").is_none() {
+        work.add_note("The registry's address is the worker's. Set \"registry.url\".");
+    }
+    options.translated = work.merge_keys();
     options
 }

@@ -23,8 +23,8 @@ pub fn write_configuration(
 ) -> Result<(Config, String), Stop> {
     let build = || {
         let mut draft = draft_goals(options);
-        draft.add_keys(&options.translated);
         draft.override_keys(settings)?;
+        draft.add_keys(&options.translated);
         choose_streaming(&mut draft);
         choose_registry(&mut draft);
         let config = draft.validate(SUBJECT)?;

@@ -25,7 +25,7 @@ pub struct InitArgs {
     /// properties file. It implies the goal "export"
     #[arg(long, value_name = "FILE", conflicts_with_all = ["print_sql", "print_kafka"])]
     pub from_debezium: Option<PathBuf>,
-    /// The keys that follow from that connector.
+    /// The keys that follow from that connector and the other options.
     #[arg(skip)]
     pub(crate) translated: ConfigDraft,
     /// With a goal, does not replicate schema changes

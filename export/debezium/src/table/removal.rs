@@ -43,7 +43,7 @@ pub enum RowRemoval {
     Written,
     /// The last event is a delete, or deletes give no events.
     Needless,
-    /// The last event does not identify the row in the present schema.
+    /// The last event is another export's, or does not identify the row in the present schema.
     Unreadable,
 }
 
@@ -56,6 +56,8 @@ pub struct RemovalEncoder {
     json_schemas: HashMap<Vec<u8>, Option<Arc<StoredType>>>,
     /// The last bytes of the table's keys, if a route adds a field to them.
     key_suffix: Vec<u8>,
+    /// The encoded `source.name` of this export's events.
+    prefix: Vec<u8>,
     /// The owner of a key that has the table's form and suffix.
     owner: KeyOwner,
     /// The types of the keys in JSON without schemas.
@@ -82,6 +84,12 @@ impl RemovalEncoder {
                 writer.end_struct();
             }
         }
+        let mut prefix = Vec::new();
+        let mut writer = ValueWriter {
+            syntax: settings.format.into(),
+            out: &mut prefix,
+        };
+        writer.write_string(settings.topic_prefix.as_bytes());
         let names_table = match settings.route_keys {
             RouteKeys::Extended => true,
             RouteKeys::Renamed => false,
@@ -105,7 +113,8 @@ impl RemovalEncoder {
             avro_schemas: HashMap::new(),
             json_schemas: HashMap::new(),
             key_suffix,
-            owner: if is_routed && !names_table {
+            prefix,
+            owner: if settings.has_shared_topic(&table.schema, &table.name) && !names_table {
                 KeyOwner::AnyTable
             } else {
                 KeyOwner::Table
@@ -211,6 +220,13 @@ impl RemovalEncoder {
             let Some(after) = fields.iter().find(|one| one.name == "after")?.value else {
                 return Some(RowRemoval::Needless);
             };
+            let block = fields.iter().find(|one| one.name == "source")?.value?;
+            let block =
+                self.split_struct(earlier.and_then(|one| one.find_field("source")), block)?;
+            // Another database's export can be routed to the same topic.
+            block
+                .iter()
+                .find(|one| one.name == "name" && one.value == Some(&self.prefix))?;
             earlier = earlier.and_then(|envelope| envelope.find_field("after"));
             present = present.find_field("after")?;
             fields = self.split_struct(earlier, after)?;

@@ -155,6 +155,33 @@ fn a_key_in_a_routed_topic_is_deleted_only_if_it_names_the_table() {
 }
 
 #[test]
+fn a_renamed_topic_is_repaired_except_for_the_events_of_another_export() {
+    let own = TableCase::of_type("text", -1).with_settings(|s| {
+        let tables = parse_patterns(&["*"]).remove(0);
+        s.routes = vec![TopicRoute {
+            tables,
+            topic: "cdc_{table}".to_owned(),
+        }];
+        s.route_keys = RouteKeys::Unchanged;
+        s.has_json_schemas = false;
+    });
+    let other = own.clone().with_settings(|s| s.topic_prefix.insert(0, 'x'));
+    for (writer, expected) in [
+        (&own, RowRemoval::Written),
+        (&other, RowRemoval::Unreadable),
+    ] {
+        let mut case = prepare(writer, "a", &own, EventFormat::Json);
+        assert_eq!(case.encoder.find_owner(&case.key), KeyOwner::Table);
+        let out = &mut EventBuffer::default();
+        assert_eq!(
+            case.encoder
+                .encode_removal(&case.key, &case.value, &example_source(), out),
+            expected
+        );
+    }
+}
+
+#[test]
 fn a_damaged_event_gives_a_whole_delete_or_nothing() {
     let table = TableCase::of_type("_numeric", -1);
     for format in [EventFormat::Avro, EventFormat::Json] {

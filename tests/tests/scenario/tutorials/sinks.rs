@@ -180,7 +180,9 @@ async fn follow_recipes<Sink: SinkProgram>() {
     }
     await_equal(&exports, "export --again").await;
 
-    for export in &exports {
+    for export in &mut exports {
+        let process = export.reader.background.as_mut().unwrap();
+        process.expect_in_log(event("export_incomplete").with("truncated"));
         export.application.run("TRUNCATE invoices").await;
         export.change_rows(7).await;
         export.catch_up().await;

@@ -28,6 +28,17 @@ pub(super) fn translate_connection(work: &mut ConnectorTranslation) {
             Err("walbraid's role needs its own TLS settings")
         });
     }
+    let url = work.get("publisher.url").unwrap_or_default();
+    let mode = work.read("database.sslmode").unwrap_or_default();
+    if work.is_given("publisher.url")
+        && !matches!(mode.as_str(), "" | "disable" | "allow" | "prefer")
+        && !url.contains("sslmode")
+    {
+        work.block(
+            "database.sslmode",
+            "your URL of the publisher lacks it. Add sslmode, and any sslrootcert",
+        );
+    }
     for name in ["database.user", "database.password"] {
         work.dismiss(name, "the publisher's SQL creates a role for walbraid");
     }
@@ -40,7 +51,7 @@ pub(super) fn translate_connection(work: &mut ConnectorTranslation) {
     for start in ["sasl.", "ssl.", "security."] {
         for name in work.list_open(&format!("producer.override.{start}")) {
             work.translate(&name, "kafka.security.protocol", |_| {
-                Err("librdkafka has other settings for a login than Java's client")
+                Err("a login needs librdkafka's kafka.sasl.* or kafka.ssl.* keys")
             });
         }
     }

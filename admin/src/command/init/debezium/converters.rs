@@ -9,6 +9,8 @@ use super::translation::{
 const FORMAT: &str = "export.format";
 const SCHEMAS: &str = "export.json_schemas";
 const SIDES: [&str; 2] = ["key.converter", "value.converter"];
+const OTHER_BYTES: &str = "Keys or values will have other bytes than Debezium's, and keys can move \
+    to other partitions. Export to new topics, and adapt the readers.";
 const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
 
 #[derive(Clone, Copy, PartialEq)]
@@ -40,6 +42,7 @@ pub(super) fn translate_converters(work: &mut ConnectorTranslation) {
         }
         [_] => work.draft.set(FORMAT, "avro"),
         _ => {
+            work.add_note(OTHER_BYTES);
             let key = if formats.contains(&ConverterKind::Avro) {
                 FORMAT
             } else {
@@ -58,7 +61,7 @@ pub(super) fn translate_converters(work: &mut ConnectorTranslation) {
 
 fn translate_converter(work: &mut ConnectorTranslation, side: &str) -> Option<ConverterKind> {
     let kind = match work.read(side) {
-        Some(class) => read_kind(work, side, &class),
+        Some(class) => read_kind(work, side, &class).inspect_err(|_| work.add_note(OTHER_BYTES)),
         None => {
             for name in work.list_open(&format!("{side}.")) {
                 work.dismiss(
@@ -66,7 +69,11 @@ fn translate_converter(work: &mut ConnectorTranslation, side: &str) -> Option<Co
                     "Kafka Connect ignores it without the converter's class",
                 );
             }
-            work.add_note("If the worker's JSON has no schemas, set export.json_schemas = false.");
+            if work.get(FORMAT).as_deref() != Some("avro") {
+                work.add_note(
+                    "If the worker's JSON has no schemas, set export.json_schemas = false.",
+                );
+            }
             Err("it is missing, so only the worker's configuration says \"json\" or \"avro\"")
         }
     };

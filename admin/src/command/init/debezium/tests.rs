@@ -95,6 +95,10 @@ fn properties_become_keys() {
             "schema.exclude.list=a table.blacklist=b.c",
             "exclude_tables=a.*,b.c",
         ),
+        (
+            r"schema.blacklist=a table.blacklist=b.\d +export.exclude_tables=b.?",
+            "exclude_tables=a.*,b.?",
+        ),
         (r"column.exclude.list=.*\.pin", "exclude_columns=*.*.pin"),
         (
             "table.whitelist=a.b column.include.list=a.b.c",
@@ -158,7 +162,9 @@ fn properties_become_keys() {
         assert_eq!(list_blockers(&work), "", "{properties}");
         for (key, value) in keys.split(' ').filter_map(|word| word.split_once('=')) {
             assert_eq!(
-                work.get_list(&format!("export.{key}")).join(","),
+                work.merge_keys()
+                    .get_list(&format!("export.{key}"))
+                    .join(","),
                 value,
                 "{properties}"
             );
@@ -201,6 +207,10 @@ fn a_property_without_an_exact_equivalent_is_a_blocker() {
         (
             "RENAME T.regex=(.*) T.replacement=x$1 provide.transaction.metadata=true",
             "T.regex",
+        ),
+        (
+            "database.sslmode=require +publisher.url=host=db",
+            "database.sslmode",
         ),
         ("OUTBOX", "T.type"),
     ] {

@@ -77,7 +77,8 @@ fn find_kind(class: &str) -> Option<TransformKind> {
         "io.debezium.transforms.outbox.EventRouter" => TransformKind::Outbox,
         "io.debezium.transforms.ByLogicalTableRouter"
         | "io.debezium.transforms.ToLogicalTopicRouter" => TransformKind::TableRouter,
-        "io.debezium.transforms.ExtractNewRecordState" => TransformKind::Flatten,
+        "io.debezium.transforms.ExtractNewRecordState"
+        | "io.debezium.transforms.UnwrapFromEnvelope" => TransformKind::Flatten,
         "org.apache.kafka.connect.transforms.RegexRouter" => TransformKind::RegexRouter,
         _ => return None,
     })

@@ -13,6 +13,15 @@ pub(super) const BEFORE_SALT: &str = ".with.salt.";
 pub(super) const UNKNOWN_VALUE: &str = "walbraid has no equivalent of its value";
 pub(super) const PLACEHOLDER: &str = "it has a placeholder, which only the worker can fill";
 
+/// An option adds to these lists, so that it cannot expose what another property hides.
+const HIDING_KEYS: [&str; 5] = [
+    "export.exclude_tables",
+    "export.exclude_columns",
+    "export.mask_columns",
+    "export.truncate_columns",
+    "export.hash_columns",
+];
+
 /// The value of a key, or why the property has none.
 pub(super) type KeyResult = Result<KeyValue, &'static str>;
 
@@ -95,6 +104,19 @@ impl ConnectorTranslation {
         self.given.get(key).is_some()
     }
 
+    /// The translated keys, together with those of the command line.
+    pub(super) fn merge_keys(&self) -> ConfigDraft {
+        let mut keys = self.draft.clone();
+        keys.add_keys(&self.given);
+        for key in HIDING_KEYS.into_iter().filter(|key| self.is_given(key)) {
+            keys.set_list(
+                key,
+                &[self.draft.get_list(key), self.given.get_list(key)].concat(),
+            );
+        }
+        keys
+    }
+
     /// Sets `key` from one property, if the connector has that.
     pub(super) fn translate(
         &mut self,
@@ -109,7 +131,8 @@ impl ConnectorTranslation {
 
     /// Sets `key` from several properties. A failure is the first one's, whether or not it exists.
     pub(super) fn settle(&mut self, names: &[&str], key: &str, mut result: KeyResult) {
-        let is_given = self.is_given(key);
+        let is_kept = result.is_ok() && HIDING_KEYS.contains(&key);
+        let is_given = self.is_given(key) && !is_kept;
         let mut culprit = names[0];
         for name in names {
             let Some(value) = self.properties.get(*name) else {
@@ -206,8 +229,9 @@ impl ConnectorTranslation {
         }
         let message = format!("the connector has {} blocker(s)", lines.len());
         Err(Stop::new(StopKind::Usage, message).detail(lines.join("\n")).hint(
-            "Pass the option that a line names. If readers can do without a property, remove it \
-             from a copy of the file. No file was written.",
+            "Pass the option that a line names; \"walbraid help configuration\" has its values. If \
+             readers can do without a property, remove it from a copy of the file. No file was \
+             written.",
         ))
     }
 }
