@@ -1,6 +1,7 @@
 //! `export`: from the slot to the table topics against Debezium's source connector, the time from a
 //! commit to its event, also beside a table that is exported again, and the exporter's memory.
 
+mod baseline;
 mod outbox;
 mod repair;
 
@@ -135,6 +136,9 @@ async fn time_backlog(reader: &CommittedReader, before: i64, transactions: u64) 
 
 /// Both read the same WAL, one after the other. Round 0 warms up the JVMs and does not count.
 async fn compare_throughput(load: Load, rounds: u32, transactions: u64) -> bool {
+    if let Some(other) = std::env::var_os("WALBRAID_BENCH_BASELINE") {
+        return baseline::compare_binaries(other.into(), load, rounds, transactions).await;
+    }
     let bed = Bed::new().await;
     let (publisher, peer) = (bed.publisher().await, format!("{}_debezium", bed.name));
     match load {
