@@ -38,6 +38,10 @@ const NEW_DATABASE: &str = "it fills a new database, which has no application; `
 /// The recipes that no test runs beside an application, and why.
 const NOT_RUN: &[(RecipeName, &str)] = &[
     (("README.md", "walbraid init"), AS_TUTORIAL),
+    (
+        ("docs/guides/coming-from-debezium.md", "--from-debezium"),
+        "it writes only files; `debezium` runs it",
+    ),
     (("docs/guides/export.md", "walbraid setup"), AS_TUTORIAL),
     (
         ("docs/guides/fan-out.md", "DROP SCHEMA"),
