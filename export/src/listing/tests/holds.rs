@@ -135,10 +135,16 @@ fn only_first_rows_hold_a_table_while_the_producer_is_busy() {
 
 #[test]
 fn the_replay_of_an_earlier_release_continues_at_its_position() {
+    check_released_replay(2);
+    check_released_replay(4);
+}
+
+fn check_released_replay(format: u8) {
     let fields = r#""position":"p","start_lsn":"0/1","commit_time_us":5,"prepared":[],
         "has_earlier_prepared":true,"split":null"#;
     let replay = format!(r#"{{"format":1,"exported_lsn":"0/5",{fields}}}"#);
-    let progress = format!(r#"{{"format":2,"exported_lsn":"0/9",{fields},"replay":{replay}}}"#);
+    let progress =
+        format!(r#"{{"format":{format},"exported_lsn":"0/9",{fields},"replay":{replay}}}"#);
     let table = r#"{"listing":"listed","has_events":true,"hold":{"lsn":"0/2","mark":"a cause"},
         "copy":{"request":"a","is_first":true,"is_postponed":true}}"#;
     let mut export = TestExport::new();

@@ -13,15 +13,14 @@ use super::topics::DecodedEvent;
 /// The first differences, each with its topic, partition and place.
 pub(super) fn list_differences(ours: Vec<DecodedEvent>, theirs: Vec<DecodedEvent>) -> Vec<String> {
     let mut found = Vec::new();
+    let theirs = remove_empty_transactions(theirs);
     compare_values("", &group_events(ours), &group_events(theirs), &mut found);
     found.truncate(30);
     found
 }
 
-/// The events of each partition. Those without a key have no fixed partition, and are sorted.
-fn group_events(events: Vec<DecodedEvent>) -> Value {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
-    // Only Debezium has BEGIN and END for a transaction without events.
+/// Only Debezium has BEGIN and END for a transaction without events.
+fn remove_empty_transactions(mut events: Vec<DecodedEvent>) -> Vec<DecodedEvent> {
     let read_xid = |event: &DecodedEvent| {
         let id = event.value["id"]
             .as_str()
@@ -32,10 +31,15 @@ fn group_events(events: Vec<DecodedEvent>) -> Value {
         .iter()
         .filter(|event| event.value["event_count"] == 0);
     let empty = BTreeSet::from_iter(empty.filter_map(read_xid));
+    events.retain(|event| read_xid(event).is_none_or(|xid| !empty.contains(&xid)));
+    events
+}
+
+/// The events of each partition. Those without a key have no fixed partition, and are sorted.
+fn group_events(events: Vec<DecodedEvent>) -> Value {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
     for mut event in events {
-        if read_xid(&event).is_some_and(|xid| empty.contains(&xid))
-            || !remove_known_differences(&mut event)
-        {
+        if !remove_known_differences(&mut event) {
             continue;
         }
         let partition = event.key.as_ref().map(|_| event.partition);
