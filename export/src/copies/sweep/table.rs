@@ -150,6 +150,9 @@ impl SweptTable {
         let key = record.key().unwrap_or_default();
         let value = record.payload().unwrap_or_default();
         let owner = self.encoder.find_owner(key);
+        if owner == KeyOwner::OtherTable {
+            return Ok(());
+        }
         if let Some(id) = self.encoder.find_missing_schema(value) {
             let schema = writer.output.factory.read_schema(id).await?;
             self.encoder.add_schema(id, schema.as_deref());
@@ -160,7 +163,7 @@ impl SweptTable {
             self.encoder
                 .encode_removal(key, value, &self.source, events),
         ) {
-            (KeyOwner::OtherTable, _) | (_, RowRemoval::Needless) => {}
+            (_, RowRemoval::Needless) => {}
             (KeyOwner::Table, RowRemoval::Written) => {
                 self.deleted_keys += 1;
                 writer.metrics.stale_keys.inc();

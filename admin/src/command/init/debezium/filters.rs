@@ -57,7 +57,7 @@ pub(super) fn translate_filters(work: &mut ConnectorTranslation) {
     }
 }
 
-/// The schemas of the included tables. There are none if any schema can have such a table.
+/// The schemas that the included tables name without a wildcard.
 pub(super) fn list_schemas(work: &mut ConnectorTranslation) -> Vec<String> {
     let patterns = work.get_list(INCLUDED_TABLES);
     let all = patterns
