@@ -50,15 +50,13 @@ pub enum MarkCause {
     LateWrites,
     /// It began in a clone, and may not have had exactly the transactions up to the clone's LSN.
     UnprovenClone,
-    /// A comparison has found rows that differ.
-    Different,
     /// A cause that a newer release stored.
     Other(String),
 }
 
 impl MarkCause {
     /// Every cause but [`Self::Other`].
-    pub const KNOWN: [Self; 23] = [
+    pub const KNOWN: [Self; 22] = [
         Self::Added,
         Self::Removed,
         Self::Replaced,
@@ -81,7 +79,6 @@ impl MarkCause {
         Self::UntrackedDeletes,
         Self::LateWrites,
         Self::UnprovenClone,
-        Self::Different,
     ];
 
     /// The stored name.
@@ -109,7 +106,6 @@ impl MarkCause {
             Self::UntrackedDeletes => "untracked_deletes",
             Self::LateWrites => "late_writes",
             Self::UnprovenClone => "unproven_clone",
-            Self::Different => "different",
             Self::Other(name) => name.as_str(),
         }
     }
@@ -147,7 +143,6 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
-            | Self::Different
             | Self::Other(_) => false,
         }
     }
@@ -176,7 +171,6 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
-            | Self::Different
             | Self::Other(_) => true,
         }
     }
@@ -204,7 +198,6 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
-            | Self::Different
             | Self::Other(_) => false,
         }
     }
@@ -234,7 +227,6 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
-            | Self::Different
             | Self::Other(_) => false,
         }
     }
@@ -257,7 +249,7 @@ mod tests {
             list_names(|one| !matches!(one, MarkCause::Other(_))),
             "added removed replaced moved interrupted redefined truncated narrowed altered \
              migrated withheld skipped unfinished_copy update_missing overwritten joined \
-             undrained recreated old_shape untracked_deletes late_writes unproven_clone different"
+             undrained recreated old_shape untracked_deletes late_writes unproven_clone"
         );
         for cause in MarkCause::KNOWN {
             assert_eq!(MarkCause::from_name(cause.name()), cause);

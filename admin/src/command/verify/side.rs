@@ -16,7 +16,6 @@ use tokio_postgres::types::Type;
 use walbraid_schemas::{Stop, quote};
 use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE};
 
-use super::plan::ComparisonPlan;
 use crate::operator::{Operator, ProgressDisplay};
 use crate::servers::session::{OrStop, Session};
 
@@ -149,22 +148,14 @@ impl VerifySide {
         read.and(released).or_stop(session.server())
     }
 
-    /// Runs `query` for the plan's range, or else for each range of pages, given as a condition.
+    /// Runs `query` for each range of the table's pages, given as a condition.
     pub(super) async fn scan(
         &self,
-        plan: &ComparisonPlan,
-        side: usize,
+        (oid, name): (u32, &str),
         meter: &PageMeter,
         query: impl Fn(&str) -> String,
-        mut receive: impl FnMut(&Row),
+        receive: impl FnMut(&Row),
     ) -> Result<(), Stop> {
-        if let Some(range) = &plan.range {
-            return self
-                .query_on(self.main(), &query(range), |row| receive(&row))
-                .await;
-        }
-        let oid = plan.oids[side];
-        let name = &plan.name.to_string();
         let sizes = self
             .query(&format!(
             "SELECT coalesce(pg_relation_size(relid), 0) / current_setting('block_size')::int
@@ -221,7 +212,7 @@ impl VerifySide {
 
 /// Counts the pages read from both servers, for the progress bar and the rate limit.
 pub(super) struct PageMeter {
-    operator: Option<&'static dyn Operator>,
+    operator: &'static dyn Operator,
     bar: RefCell<Option<Box<dyn ProgressDisplay>>>,
     done: Cell<u64>,
     total: Cell<u64>,
@@ -230,7 +221,7 @@ pub(super) struct PageMeter {
 }
 
 impl PageMeter {
-    pub(super) fn new(mb_per_second: Option<u64>, operator: Option<&'static dyn Operator>) -> Self {
+    pub(super) fn new(mb_per_second: Option<u64>, operator: &'static dyn Operator) -> Self {
         Self {
             operator,
             bar: RefCell::default(),
@@ -252,11 +243,8 @@ impl PageMeter {
     }
 
     pub(super) fn show(&self, message: &str) {
-        let Some(operator) = self.operator else {
-            return;
-        };
         let mut bar = self.bar.borrow_mut();
-        bar.get_or_insert_with(|| operator.start_progress("verify"))
+        bar.get_or_insert_with(|| self.operator.start_progress("verify"))
             .show(self.done.get(), self.total.get(), message);
     }
 
