@@ -9,6 +9,7 @@ pub(crate) mod log;
 pub(crate) mod output;
 pub(crate) mod page;
 mod repeats;
+pub(crate) mod scrub;
 pub(crate) mod switch;
 pub(crate) mod terminal;
 pub(crate) mod verdict;

@@ -257,6 +257,22 @@ groups:
           summary: >-
             Stream {{ $labels.stream }} has {{ $value }} table(s) out of sync. `walbraid status`
             lists them with the reasons. Run `walbraid resync` to copy them again.
+      - alert: WalbraidRowsDiffer
+        expr: max by (stream) (walbraid_scrub_tables_different) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            A comparison found differing rows in {{ $value }} table(s) of stream
+            {{ $labels.stream }}. `walbraid status` names them, and `walbraid verify` the rows.
+      - alert: WalbraidScrubStalled
+        expr: max by (stream) (walbraid_scrub_stalled_seconds) > 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The comparison of the rows of stream {{ $labels.stream }} has not advanced for
+            {{ $value | humanizeDuration }}. `walbraid status` shows the cause.
       - alert: WalbraidSchemaDrift
         expr: max by (stream) (walbraid_consumer_schema_drift) > 0
         for: 5m

@@ -50,13 +50,15 @@ pub enum MarkCause {
     LateWrites,
     /// It began in a clone, and may not have had exactly the transactions up to the clone's LSN.
     UnprovenClone,
+    /// A comparison has found rows that differ.
+    Different,
     /// A cause that a newer release stored.
     Other(String),
 }
 
 impl MarkCause {
     /// Every cause but [`Self::Other`].
-    pub const KNOWN: [Self; 22] = [
+    pub const KNOWN: [Self; 23] = [
         Self::Added,
         Self::Removed,
         Self::Replaced,
@@ -79,6 +81,7 @@ impl MarkCause {
         Self::UntrackedDeletes,
         Self::LateWrites,
         Self::UnprovenClone,
+        Self::Different,
     ];
 
     /// The stored name.
@@ -106,6 +109,7 @@ impl MarkCause {
             Self::UntrackedDeletes => "untracked_deletes",
             Self::LateWrites => "late_writes",
             Self::UnprovenClone => "unproven_clone",
+            Self::Different => "different",
             Self::Other(name) => name.as_str(),
         }
     }
@@ -143,6 +147,7 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
+            | Self::Different
             | Self::Other(_) => false,
         }
     }
@@ -171,6 +176,7 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
+            | Self::Different
             | Self::Other(_) => true,
         }
     }
@@ -198,6 +204,7 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
+            | Self::Different
             | Self::Other(_) => false,
         }
     }
@@ -227,6 +234,7 @@ impl MarkCause {
             | Self::UntrackedDeletes
             | Self::LateWrites
             | Self::UnprovenClone
+            | Self::Different
             | Self::Other(_) => false,
         }
     }
@@ -249,7 +257,7 @@ mod tests {
             list_names(|one| !matches!(one, MarkCause::Other(_))),
             "added removed replaced moved interrupted redefined truncated narrowed altered \
              migrated withheld skipped unfinished_copy update_missing overwritten joined \
-             undrained recreated old_shape untracked_deletes late_writes unproven_clone"
+             undrained recreated old_shape untracked_deletes late_writes unproven_clone different"
         );
         for cause in MarkCause::KNOWN {
             assert_eq!(MarkCause::from_name(cause.name()), cause);

@@ -37,6 +37,7 @@ mod restarts;
 mod row;
 mod scale;
 mod schema;
+mod scrub;
 mod shapes;
 mod shares;
 mod small;
@@ -122,6 +123,14 @@ async fn main() -> ExitCode {
             passed
         }
         Some("schema") => schema::run(number(1).unwrap_or(3_000).max(1)).await,
+        Some("scrub") => {
+            let part = arguments.get(1).map_or("all", String::as_str);
+            let Some(passed) = scrub::run(part, number(2).unwrap_or(3).max(1)).await else {
+                eprintln!("the part must be all, load, pass or tables");
+                return ExitCode::from(2);
+            };
+            passed
+        }
         Some("switch") => {
             let tables = number(1).unwrap_or(1_000).max(1);
             switch::run(tables, number(2).unwrap_or(500_000)).await

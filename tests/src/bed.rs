@@ -145,6 +145,10 @@ impl Bed {
             .set("producer", "stall_warning_ms", 30_000)
             // A slot is made once the server's open transactions are over, other tests' too.
             .set("publisher", "slot_lock_timeout_ms", 100_000);
+        // A false alarm is a warning, which fails a fault test.
+        if TOLERANCE.get() == Tolerance::OneKafkaTimeout {
+            config.set("consumer", "scrub_percent", 20);
+        }
         if let Ok(workers) = std::env::var("WALBRAID_CONSUMER_WORKERS") {
             match workers.parse::<u32>() {
                 Ok(number) => config.set("consumer", "workers", number),

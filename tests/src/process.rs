@@ -16,7 +16,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::log::LogPattern;
+use crate::log::{LogPattern, event};
 use crate::trouble::{TOLERANCE, Tolerance, Trouble};
 use crate::wait::{PATIENCE, until};
 use crate::workspace::walbraid;
@@ -290,6 +290,8 @@ impl Process {
         let is_expected = |line: &str| {
             // What a process says of the tables that it finds is no trouble of its own.
             line.contains(" WARN walbraid::command::run::early: ")
+                // This repeats the result of a command, which the test has seen.
+                || event("table_out_of_sync").with("verify found").matches(line)
                 || self.expected.iter().any(|pattern| pattern.matches(line))
                 || self.troubles.iter().any(|trouble| trouble.begins(line))
         };

@@ -71,7 +71,7 @@ _COMMANDS = {
     + ("cli/tests/agreement.rs",),
     "status": _scenarios("commands status_page split recovery/on_error capture/drift") + _INTERFACE,
     "teardown": _scenarios("leaving advice commands fan_out conflicts/leaving tutorials/reversal"),
-    "verify": _scenarios("verify reports conflicts/copies"),
+    "verify": _scenarios("verify scrub reports conflicts/copies"),
     "wait": _scenarios("wait commands reports conflicts/leaving") + ("cli/tests/agreement.rs",),
 }
 

@@ -21,11 +21,11 @@ mod roles;
 mod schema;
 pub(crate) mod sequence_writer;
 mod sequences;
+mod sizes;
 pub(crate) mod stale;
 mod successor_file;
 pub mod switch;
 pub(crate) mod unfinished;
-mod unproven;
 pub(crate) mod unreplicated;
 mod writes;
 
@@ -35,6 +35,7 @@ use tokio_postgres::error::SqlState;
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
 use walbraid_subscriber::inspect::Published;
+use walbraid_subscriber::store::scrubs;
 use walbraid_subscriber::store::streams::StreamEnd;
 
 use self::exports::ExportMove;
@@ -57,6 +58,7 @@ use crate::servers::extensions::jobs::resume_paused;
 use crate::servers::published::describe_search_path;
 use crate::servers::publisher::coverage::EmptyPublications;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::scrub::ScrubReport;
 use crate::servers::subscriber::{delay, statistics};
 use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
 
@@ -238,6 +240,7 @@ impl<'a> CutoverProcedure<'a> {
             Box::pin(self.move_exports(&unreplicated, found)).await?;
         }
         if self.is_clear(found) {
+            scrubs::store_cutover(&self.subscriber, &self.config.stream, true).await?;
             self.hand_over(found).await?;
         }
         Ok(())
@@ -336,7 +339,10 @@ impl<'a> CutoverProcedure<'a> {
         found.extend(Box::pin(finding).await?);
         found.extend(Box::pin(self.jobs().prepare(is_rehearsal)).await?);
         found.extend(gate::check_watch(config).await);
-        found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
+        obstacle::add_new(
+            found,
+            unfinished::obstacles(config, subscriber, &scope).await?,
+        );
         let unreplicated = UnreplicatedData::locate(publisher, &scope, self.options).await?;
         found.extend(Box::pin(unreplicated.find_new(publisher, &[], &[])).await?);
         let finding = stale::find_for_cutover(config, sessions, &scope.published.tables, found);
@@ -387,33 +393,34 @@ impl<'a> CutoverProcedure<'a> {
         if !self.options.verify {
             self.operator
                 .report("skipped   the comparison of rows (--verify)");
+            let scrub = ScrubReport::read(self.config, &self.subscriber).await?;
+            self.operator
+                .report(&format!("rows      {}", scrub.describe_comparison()));
             let sessions = (&self.publisher, &self.subscriber);
-            let finding = unproven::find_obstacles(
+            let finding = sizes::find_obstacles(
                 self.config,
                 sessions,
                 &self.tables,
                 self.options.timeout,
                 self.operator,
             );
-            found.extend(Box::pin(finding).await.or_else(unproven::describe_lock)?);
+            found.extend(Box::pin(finding).await.or_else(sizes::describe_lock)?);
             return Ok(());
         }
         // The comparison clears only the marks that exist before it. `prepare` reports a failure.
         gate::check_watch(self.config).await;
         let options = VerifyArgs::with_timeout(self.options.timeout);
         let show = |report: &VerifyReport<'_>| (self.show_rows)(report, &options);
-        let (clears_marks, operator) = (!self.options.check, self.operator);
+        let stores_result = !self.options.check;
         let unequal =
-            verify::unequal_tables(self.config, &options, clears_marks, operator, &show).await?;
+            verify::unequal_tables(self.config, &options, stores_result, self.operator, &show)
+                .await?;
         // `prepare` reports the gaps.
         let is_reported = |one: &UnequalTable| one.is_different || !one.is_gap;
         for table in unequal.into_iter().filter(is_reported) {
             let name = table.name;
             let text = match table.error.filter(|_| !table.is_gap) {
-                None => format!(
-                    "the rows of table {name} differ. Run `walbraid verify --repair`, or resync \
-                     the table."
-                ),
+                None => unfinished::describe_difference(&name),
                 Some(stop) if stop.kind == StopKind::SubscriberShape => format!(
                     "table {name} was not compared: {}. {}",
                     stop.message,

@@ -60,6 +60,7 @@ use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, Installed};
 use walbraid_subscriber::store::schema_maps::SchemaClaim;
+use walbraid_subscriber::store::scrubs::store_cutover;
 use walbraid_subscriber::store::streams::{self, Announced, Stream};
 use walbraid_wire::replication::SystemIdentity;
 
@@ -172,6 +173,7 @@ async fn set_up(
         operator,
     ))
     .await?;
+    store_cutover(&subscriber, &config.stream, false).await?;
     if tracking::track_deletes(config).await? {
         made.say(true, "triggers that track deletes on the subscriber");
     }

@@ -52,6 +52,7 @@ use crate::servers::publisher::relations::gaps::RowGap;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::startup::refusal;
 use crate::servers::stream_slot;
+use crate::servers::subscriber::scrub::ScrubReport;
 use crate::servers::subscriber::{location, progress};
 use crate::servers::write_gate::read_closure;
 use crate::stream::export::correct_slot_hint;
@@ -89,6 +90,7 @@ pub struct SubscriberStatus {
     pub(crate) order: LaneOrder,
     pub(crate) stopped: Vec<StoppedLane>,
     pub marks: Vec<Mark>,
+    pub scrub: ScrubReport,
     pub copies: CopyProgress,
     pub reports: Vec<DdlReport>,
     /// Why it is not known whether the schemas have drifted.
@@ -416,6 +418,7 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         jobs: JobTable::read(&session).await?,
         paused_jobs: paused_jobs::read(&session, &stream.name).await?,
         write_watch: write_watches::read(&session, &stream.name).await?,
+        scrub: ScrubReport::read(config, &session).await?,
         closure: describe_closure(&session).await?,
         marks,
         prepared,

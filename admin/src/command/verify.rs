@@ -2,7 +2,8 @@
 //!
 //! `align` opens two matching snapshots, `plan` builds each table's SQL, `compare` finds the rows
 //! that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted, so
-//! neither keys nor collations matter.
+//! neither keys nor collations matter. `record` stores the result, and [`scrub`] repeats the
+//! comparison in the background.
 
 mod accounting;
 mod align;
@@ -13,21 +14,28 @@ mod in_flight;
 pub mod outcome;
 mod plan;
 mod recheck;
+mod record;
 mod repair;
 mod row_writer;
+pub(crate) mod sample;
+pub mod scrub;
 mod side;
 mod snapshot;
 mod standby;
+mod tolerance;
 pub mod verdict;
 
-use walbraid_consumer::table_sync;
+use walbraid_consumer::table_sync::{self, OtherWriters};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::MarkSnapshot;
+use walbraid_subscriber::store::scrubs;
+use walbraid_subscriber::store::scrubs::tables::DifferenceKinds;
 
 use self::align::ServerPair;
 use self::directions::OtherDirections;
 use self::outcome::{VerifyOutcome, VerifyStatus};
 use self::plan::ComparisonPlan;
+use self::tolerance::RowTolerance;
 use crate::command::verify::outcome::VerifyReport;
 use crate::config::Config;
 use crate::operator::options::diagnosis::VerifyArgs;
@@ -51,7 +59,7 @@ pub struct UnequalTable {
 pub async fn unequal_tables(
     config: &Config,
     options: &VerifyArgs,
-    clears_marks: bool,
+    stores_result: bool,
     operator: &'static dyn Operator,
     show: &dyn Fn(&VerifyReport<'_>),
 ) -> Result<Vec<UnequalTable>, Stop> {
@@ -62,16 +70,20 @@ pub async fn unequal_tables(
     }
     let reason = "The comparison would hold a snapshot on the publisher for the whole delay.";
     delay::refuse_delayed(config, "verify", reason)?;
-    let pair = ServerPair::connect(config, options, operator).await?;
+    let pair = ServerPair::connect(config, options, Some(operator)).await?;
     if options.repair {
         lifecycle::admit(config, &pair.control, StreamCommand::Repair).await?;
     }
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;
     let directions = OtherDirections::find(&pair).await?;
-    let mut clears_marks = clears_marks && !marks.is_empty();
+    let started_at = scrubs::read_clock(&pair.control).await?;
+    let mut clears_marks = stores_result;
     // A change that is on its way to both servers can still make a marked table differ.
-    if clears_marks && let Err(stop) = directions.wait(&pair).await {
+    if clears_marks
+        && !marks.is_empty()
+        && let Err(stop) = directions.wait(&pair).await
+    {
         tracing::warn!(
             event = "marks_not_cleared",
             detail = stop.detail,
@@ -89,6 +101,10 @@ pub async fn unequal_tables(
     let mut lsn = compare_pending(&pair, &mut tables, aligned).await?;
     if pair.may_be_two_way() {
         in_flight::clear(&pair, &directions, &mut tables).await?;
+    }
+    // A repair can be declined or interrupted.
+    if stores_result {
+        Box::pin(record::mark_different(&pair, &mut tables, lsn)).await?;
     }
     if options.repair {
         repair::refuse_shared(&pair, &mut tables).await?;
@@ -112,17 +128,13 @@ pub async fn unequal_tables(
         }
         lsn = compare_pending(&pair, &mut tables, None).await?.max(lsn);
     }
-    for table in &mut tables {
-        // Extra rows can be what a mark is about.
-        if let Some(plan) = &table.plan
-            && table.status == VerifyStatus::Equal
-            && !options.ignore_extra
-            && clears_marks
-        {
-            table.is_unmarked = marks.clear(&pair.control, &plan.name).await?;
-        }
+    if clears_marks {
+        record::clear_marks(&pair, &mut tables, &marks).await?;
     }
     accounting::add_gaps(&pair, &mut tables).await?;
+    if stores_result {
+        record::store_time(&pair, &tables, started_at).await?;
+    }
     show(&VerifyReport::new(&pair, &tables, lsn));
     tables.retain(|table| table.status == VerifyStatus::Different || table.error.is_some());
     let unequal = |one: VerifyOutcome| UnequalTable {
@@ -141,6 +153,9 @@ async fn compare_pending(
     mut aligned: Option<Lsn>,
 ) -> Result<Lsn, Stop> {
     let mut lsn = Lsn::INVALID;
+    let config = pair.config;
+    let writers =
+        OtherWriters::read(&pair.control, &config.stream, &config.consumer_options).await?;
     for round in 1..=ROUNDS_MAX {
         let mut pending = Vec::from_iter(
             tables
@@ -160,6 +175,7 @@ async fn compare_pending(
             Some(lsn) => lsn,
             None => pair.align(None).await?,
         };
+        let compared_at = scrubs::read_clock(pair.subscriber.main()).await?;
         let mut copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await?;
         copies.retain(|copy| copy.state != table_sync::State::Ready);
         for table in &mut pending {
@@ -175,7 +191,20 @@ async fn compare_pending(
                 false => compare::table(pair, plan).await,
             };
             match compared {
-                Ok(Some(comparison)) => table.record(comparison),
+                Ok(Some(comparison)) => {
+                    let mut kinds = comparison.list_kinds();
+                    // --ignore-extra does not count these rows.
+                    if comparison.rows[1] > comparison.rows[0] {
+                        kinds = kinds | DifferenceKinds::EXTRA;
+                    }
+                    table.is_as_intended = kinds == DifferenceKinds::NONE
+                        || RowTolerance::find_inherent(pair, plan, &writers)
+                            .await
+                            .kinds
+                            .contains(kinds);
+                    table.compared_at = Some(compared_at);
+                    table.record(comparison);
+                }
                 Ok(None) if round < ROUNDS_MAX => {}
                 Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
                 Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),

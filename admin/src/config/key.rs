@@ -347,6 +347,7 @@ const KEYS: &[ConfigKey] = &[
     key("consumer.parallel_safe", List, Optional, ""),
     key("consumer.exclude_tables", List, Optional, ""),
     key("consumer.allow_narrowing", List, Optional, ""),
+    key("consumer.scrub_percent", int(0, 90), Default("0"), "%"),
     key("consumer.resolver", Flag, Default("true"), ""),
     key(
         "consumer.group",

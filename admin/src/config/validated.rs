@@ -66,6 +66,8 @@ pub struct Config {
     pub listen: Option<SocketAddr>,
     /// Whether `setup` requests a copy of every table.
     pub(crate) has_first_copy: bool,
+    /// The share of time in which the consumer compares rows; 0 for never.
+    pub scrub_percent: u32,
     /// The settings of `--switch`.
     pub(crate) cutover: CutoverSettings,
     /// The options with which `init` wrote the file.
@@ -155,6 +157,7 @@ pub(crate) fn validate(
         },
         stream,
         has_first_copy: snapshot::has_first_copy(&mut check),
+        scrub_percent: check.number("consumer.scrub_percent"),
         given: ConfigDraft::of(&check.entries),
         sides: check.sides,
         keyless_tables,

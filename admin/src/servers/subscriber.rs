@@ -7,6 +7,7 @@ pub(crate) mod locale;
 pub(crate) mod location;
 pub mod out_of_sync;
 pub(crate) mod progress;
+pub mod scrub;
 pub(crate) mod statistics;
 pub mod tables;
 pub(crate) mod unknown_stream;

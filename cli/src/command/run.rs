@@ -4,8 +4,8 @@
 //! SIGINT, which ask the pipeline to finish what is in flight and end with exit code 0. A second
 //! signal ends the process at once; what was in flight is then done again at the next start.
 
-mod drift;
 pub(crate) mod early;
+mod monitors;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -29,6 +29,7 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::args::ConsumeArgs;
 use crate::report::listener::HttpListener;
 use crate::report::page::{ProcessPart, ProcessReadiness, StatusPage};
+use crate::report::scrub::ScrubMetrics;
 
 const RESUME_HINT: &str = "To resume the export, run \"walbraid export\" beside this process, or \
     restart it. With export.on_error = \"wait\", it would retry by itself.";
@@ -178,13 +179,15 @@ fn consumer(
     let early = config.clone();
     let metrics = monitor.register_consumer(&config.stream);
     let drifted = metrics.schema_drift();
+    let scrub_metrics = (config.scrub_percent > 0)
+        .then(|| ScrubMetrics::register(&mut monitor.registry, &config.stream));
     let pipeline = walbraid_consumer::run_with_options(
         config.consumer,
         config.consumer_options,
         metrics,
         shutdown.clone(),
     );
-    let pipeline = drift::watch_beside(watched, drifted, pipeline);
+    let pipeline = monitors::watch_beside(watched, drifted, scrub_metrics, pipeline);
     async move {
         let pipeline = early::alongside(early::of_subscriber(&early), pipeline);
         let watching = Box::pin(monitor_writes(&early)).then(|()| std::future::pending());

@@ -180,6 +180,8 @@ fn print_table(table: &VerifyOutcome, options: &VerifyArgs) {
     }
     if table.is_unmarked {
         say("cleared", "the out-of-sync mark");
+    } else if table.is_marked {
+        say("marked", "out of sync, until a repair or mark-synced");
     }
     if let Some(stop) = &table.error {
         say("error", &stop.message);

@@ -24,6 +24,8 @@ pub mod renamed;
 pub mod reports;
 pub mod schema;
 pub mod schema_maps;
+#[doc(hidden)]
+pub mod scrubs;
 pub mod streams;
 pub mod switches;
 pub mod table_sync;

@@ -72,6 +72,7 @@ mod schema_changes;
 mod schema_map;
 mod schemas;
 mod scripts;
+mod scrub;
 mod sequences;
 mod setup;
 mod setup_migrations;

@@ -4,7 +4,9 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::{self, Deferred};
 use walbraid_schemas::finding::{Finding, Standing};
+use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::out_of_sync::read as read_marks;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
@@ -35,8 +37,29 @@ pub(super) async fn obstacles(
     };
     let mut found = Vec::from_iter(statements.iter().map(describe));
     found.extend(find_invalid_indexes(subscriber, &scope.on_subscriber).await?);
-    found.extend(marks.iter().filter_map(mark));
+    let mut marks = Vec::from_iter(marks.iter().filter_map(mark));
+    // One waiver covers a difference, whichever command has found it.
+    let stored = read_marks(subscriber, &config.stream).await?;
+    for one in stored
+        .iter()
+        .filter(|one| one.kind() == MarkCause::Different)
+    {
+        let label = one.table.to_string();
+        if marks.iter().filter(|other| other.name == label).count() == 1 {
+            marks.retain(|other| other.name != label);
+        }
+        let name = quote::readable(&one.table.schema, &one.table.name);
+        let text = describe_difference(&name);
+        found.push(CutoverObstacle::new(ObstacleKind::Rows, name, text));
+    }
+    found.extend(marks);
     Ok(found)
+}
+
+pub(super) fn describe_difference(table: &str) -> String {
+    format!(
+        "the rows of table {table} differ. Run `walbraid verify --repair`, or resync the table."
+    )
 }
 
 pub(crate) async fn find_invalid_indexes(

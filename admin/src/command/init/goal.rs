@@ -75,6 +75,7 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
         keys.extend([
             ("subscriber.url", options.subscriber.as_str()),
             ("consumer.on_error", "wait"),
+            ("consumer.scrub_percent", "2"),
             ("snapshot.mode", "initial"),
         ]);
         keys.extend((!options.no_ddl).then_some(("ddl.grants", "replicate")));

@@ -195,6 +195,7 @@ impl StreamReport<'_> {
             "order": subscriber.map(|one| one.order.name()),
             "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),
             "out_of_sync": subscriber.map(|one| out_of_sync::json(&one.marks)),
+            "scrub": subscriber.map(|one| one.scrub.to_json()),
             "tables": subscriber.map(|one| copies::tables_json(&one.copies)),
             "index_builds": subscriber.map(|one| copies::indexes_json(&one.copies)),
             "deferred_statements": subscriber.map(|one| copies::statements_json(&one.copies)),

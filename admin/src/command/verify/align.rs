@@ -33,7 +33,7 @@ const STARTUP: Duration = Duration::from_secs(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// Control statements commit at once, whatever the defaults and the standbys.
-const CONTROL: &str = "SET synchronous_commit = off; SET jit = off;
+pub(super) const CONTROL: &str = "SET synchronous_commit = off; SET jit = off;
                        SET default_transaction_isolation = 'read committed'";
 
 /// Why an attempt ended.
@@ -81,7 +81,7 @@ impl<'a> ServerPair<'a> {
     pub async fn connect(
         config: &'a Config,
         options: &'a VerifyArgs,
-        operator: &'static dyn Operator,
+        operator: Option<&'static dyn Operator>,
     ) -> Result<Self, Stop> {
         let (source, control, publisher, subscriber) = tokio::try_join!(
             session::primary(config, "walbraid verify"),
@@ -191,7 +191,7 @@ impl<'a> ServerPair<'a> {
         Ok(progress.into_values().max().unwrap_or_default())
     }
 
-    async fn read_standstill(&self) -> Result<Option<String>, Stop> {
+    pub(super) async fn read_standstill(&self) -> Result<Option<String>, Stop> {
         let mut state = StreamState::read_consumers(&self.control, &self.stream.name).await?;
         state.slot = Some(SlotState::read(self.config, &self.source, &self.stream.slot).await?);
         Ok(state.describe_standstill())

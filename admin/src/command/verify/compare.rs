@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
+use walbraid_subscriber::store::scrubs::tables::DifferenceKinds;
 
 use super::align::ServerPair;
 use super::plan::ComparisonPlan;
@@ -111,6 +112,16 @@ pub struct TableComparison {
 }
 
 impl TableComparison {
+    pub(super) fn list_kinds(&self) -> DifferenceKinds {
+        let all = [
+            DifferenceKinds::EXTRA,
+            DifferenceKinds::CHANGED,
+            DifferenceKinds::MISSING,
+        ];
+        let found = (0..all.len()).filter(|at| self.counts[*at] > 0);
+        found.fold(DifferenceKinds::NONE, |kinds, at| kinds | all[at])
+    }
+
     /// Whether all differences are known, and are few enough to be compared repeatedly.
     pub(super) fn can_be_rechecked(&self) -> bool {
         !self.is_partial && self.counts.iter().sum::<i64>() <= RECHECKED_ROWS_MAX
@@ -133,14 +144,13 @@ pub(super) async fn was_rewritten(
     Ok(sides.await?.contains(&true))
 }
 
-/// Returns `None` if the table needs new snapshots.
-pub(super) async fn table(
+/// For each server, the number of rows and the sum of their hashes in each bucket.
+pub(super) async fn sum_buckets(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
-) -> Result<Option<TableComparison>, Stop> {
-    let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
-    let name = plan.name.to_string();
-    let sums = on_both(async |side| {
+    buckets: usize,
+) -> Result<[Vec<(i64, i64)>; 2], Stop> {
+    on_both(async |side| {
         let mut sums = vec![(0_i64, 0_i64); buckets];
         let (bucket, hash) = (plan.bucket(side, buckets - 1), plan.row_hash(side));
         let (rows, narrowable) = (plan.rows(side), plan.narrowable(side));
@@ -158,11 +168,20 @@ pub(super) async fn table(
             *sum = sum.wrapping_add(plan.is_narrowed(row, 3).into());
         };
         pair.sides()[side]
-            .scan((plan.oids[side], &name), &pair.meter, query, add)
+            .scan(plan, side, &pair.meter, query, add)
             .await?;
         Ok(sums)
     })
-    .await?;
+    .await
+}
+
+/// Finds the rows that differ, ordered by kind, but does not read their keys.
+pub(super) async fn find_differences(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+) -> Result<TableComparison, Stop> {
+    let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
+    let sums = sum_buckets(pair, plan, buckets).await?;
     let mut found = TableComparison {
         rows: sums
             .each_ref()
@@ -188,7 +207,7 @@ pub(super) async fn table(
             let mut entries = Vec::new();
             let add = |row: &Row| entries.push(RowGroup::of(plan, row));
             pair.sides()[side]
-                .scan((plan.oids[side], &name), &pair.meter, query, add)
+                .scan(plan, side, &pair.meter, query, add)
                 .await?;
             Ok(entries)
         });
@@ -208,6 +227,15 @@ pub(super) async fn table(
         found.is_partial = !unequal.is_empty() && found.differences.len() >= enough;
     }
     found.differences.sort_by_key(|one| (one.kind, one.places));
+    Ok(found)
+}
+
+/// Returns `None` if the table needs new snapshots.
+pub(super) async fn table(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+) -> Result<Option<TableComparison>, Stop> {
+    let mut found = find_differences(pair, plan).await?;
     let listed = found.differences.len().min(pair.options.max_keys);
     let is_rechecked = pair.may_be_two_way() && found.can_be_rechecked();
     if !pair.options.repair && !is_rechecked {
@@ -262,7 +290,7 @@ pub(super) fn differences(mut entries: Vec<RowGroup>, ignore_extra: bool) -> Vec
     found
 }
 
-async fn read_keys(
+pub(super) async fn read_keys(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
     differences: &mut [RowDifference],

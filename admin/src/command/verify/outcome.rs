@@ -1,5 +1,7 @@
 //! The result for each table, and the report.
 
+use std::time::SystemTime;
+
 use serde::Serialize;
 use serde_json::{Value, json};
 use walbraid_schemas::{Lsn, Stop};
@@ -35,6 +37,12 @@ pub struct VerifyOutcome {
     pub in_flight: i64,
     /// The table was marked out of sync, and this run has cleared a mark.
     pub is_unmarked: bool,
+    /// This run has marked the table out of sync.
+    pub is_marked: bool,
+    /// The table is known to have no differences but the intended ones.
+    pub(super) is_as_intended: bool,
+    /// The subscriber's time at the snapshot.
+    pub(super) compared_at: Option<SystemTime>,
     pub error: Option<Stop>,
     /// The error is that the stream does not carry all its rows.
     pub is_gap: bool,

@@ -3,9 +3,10 @@
 //! Arrays of two hold the publisher's item first.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use tokio_postgres::Row;
+use tokio_postgres::{Row, Statement};
 use walbraid_catalog::SchemaTranslator;
 use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
@@ -16,13 +17,13 @@ use walbraid_subscriber::inspect::{Narrowing, Published};
 
 use super::accounting;
 use super::align::ServerPair;
+use super::compare::on_both;
 use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
-use super::side::VerifySide;
 use crate::operator::options::diagnosis::selects;
 use crate::schema::schema_diff::read_translator;
 use crate::servers::published::{explain_publisher_name, read_applied};
-use crate::servers::session::OrStop;
+use crate::servers::session::{OrStop, Session};
 
 /// One row for each column of a table. `b` is the type below all domains and arrays.
 const COLUMNS: &str = "
@@ -37,6 +38,7 @@ SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, t.typname, 
        (SELECT min(rulename::text) FROM pg_rewrite
         WHERE ev_class = c.oid AND ev_enabled IN ('A', 'R')) AS rule,
        a.attidentity = 'a' AS identity, (a.attnum = ANY (k.columns)) IS TRUE AS key,
+       array_position(k.columns, a.attnum) AS key_place,
        (SELECT sum(pg_relation_size(relid))::int8 / 8192
         FROM (SELECT to_regclass($1) UNION SELECT relid FROM pg_partition_tree(to_regclass($1)))
             AS p (relid)) AS pages
@@ -65,7 +67,8 @@ WHERE c.oid = to_regclass($1) AND c.relkind IN ('r', 'p')";
 
 /// PostgreSQL's fast hash function depends on the encoding and the byte order.
 const HASH_PROBE: &str =
-    "SELECT getdatabaseencoding() || ' ' || hashtextextended('walbraid verify' COLLATE \"C\", 0)";
+    "SELECT getdatabaseencoding() || ' ' || hashtextextended('walbraid verify' COLLATE \"C\", 0)
+     AS probe";
 
 pub struct ComparedColumn {
     pub name: String,
@@ -73,6 +76,8 @@ pub struct ComparedColumn {
     values: [String; 2],
     direct: Option<DirectHash>,
     pub(super) is_key: bool,
+    /// Its place in the key's index, if that is the same on both servers.
+    pub(super) key_place: Option<i32>,
     /// The subscriber's type.
     pub(super) type_oid: u32,
     /// The type of a literal that both servers can look up in an index.
@@ -100,7 +105,9 @@ pub struct ComparisonPlan {
     pub(super) oids: [u32; 2],
     /// The table for FROM, with ONLY unless it is partitioned.
     pub(super) relations: [String; 2],
-    filter: String,
+    pub(super) published: Published,
+    /// The condition for the part of the table to compare, which is then read in one query.
+    pub(super) range: Option<String>,
     /// The condition for the rows that no extension has made.
     user_rows: Option<[String; 2]>,
     pub columns: Vec<ComparedColumn>,
@@ -111,8 +118,11 @@ pub struct ComparisonPlan {
     /// A rule of the subscriber's table that fires in replica mode.
     pub(super) rule: Option<String>,
     pub(super) has_key: bool,
+    /// Whether the publisher's table has partitions.
+    pub(super) is_partitioned: bool,
     /// The size on both servers together.
     pub pages: u64,
+    pub(super) side_pages: [u64; 2],
     has_fast_hash: bool,
 }
 
@@ -126,10 +136,19 @@ impl ComparisonPlan {
 
     /// `FROM ... WHERE ...` for the rows to compare.
     pub fn rows(&self, side: usize) -> String {
-        let filter = if side == 0 { &self.filter } else { "true" };
+        self.sample_rows(side, "")
+    }
+
+    /// Like [`Self::rows`], with a TABLESAMPLE clause.
+    pub(super) fn sample_rows(&self, side: usize, sample: &str) -> String {
+        let filter = self
+            .published
+            .row_filter()
+            .filter(|_| side == 0)
+            .unwrap_or("true");
         let user_rows = self.user_rows.as_ref().map_or("true", |both| &both[side]);
         format!(
-            "FROM {} WHERE ({filter}) AND ({user_rows})",
+            "FROM {} {sample} WHERE ({filter}) AND ({user_rows})",
             self.relations[side]
         )
     }
@@ -169,6 +188,9 @@ impl ComparisonPlan {
 
     /// A number from 0 to `mask` that depends only on the key.
     pub(super) fn bucket(&self, side: usize, mask: usize) -> String {
+        if mask == 0 {
+            return "0::int8".to_owned();
+        }
         format!("({} & {mask})", self.key_hash(side))
     }
 
@@ -257,44 +279,95 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
                 .hint("Check \"publisher.publication\" and \"consumer.exclude_tables\"."),
         );
     }
-    let translator = read_translator(publisher, map).await?;
-    let ((source_hash, sources), (target_hash, targets)) = tokio::try_join!(
-        describe(&pair.publisher, &tables, 0),
-        describe(&pair.subscriber, &tables, 1)
-    )?;
-    let mut members = accounting::read_user_rows(pair).await?;
-    let mut outcomes = Vec::new();
-    for ((published, source), target) in tables.iter().zip(sources).zip(targets) {
-        let Table { schema, name, .. } = published.table();
-        if source.is_empty() || target.is_empty() && is_work_table(schema, name) {
-            continue;
+    let planner = TablePlanner::prepare(pair, [publisher, pair.subscriber.main()]).await?;
+    let outcomes = try_join_all(tables.iter().map(|one| planner.plan_table(one))).await?;
+    let mut outcomes = Vec::from_iter(outcomes.into_iter().flatten());
+    for outcome in outcomes.iter_mut().filter(|_| patterns.is_empty()) {
+        if outcome
+            .plan
+            .take_if(|plan| !plan.published.is_mirrored())
+            .is_some()
+        {
+            outcome.status = VerifyStatus::Skipped;
         }
-        let user_rows = members.remove(&TableName::new(schema, name));
+    }
+    Ok(outcomes)
+}
+
+/// Builds the plans of single tables from both servers' catalogs.
+pub(super) struct TablePlanner<'a> {
+    pair: &'a ServerPair<'a>,
+    sessions: [&'a Session; 2],
+    statements: [Statement; 2],
+    translator: SchemaTranslator,
+    user_rows: BTreeMap<TableName, Option<[String; 2]>>,
+    has_fast_hash: bool,
+}
+
+impl<'a> TablePlanner<'a> {
+    pub(super) async fn prepare(
+        pair: &'a ServerPair<'a>,
+        sessions: [&'a Session; 2],
+    ) -> Result<Self, Stop> {
+        let probes = on_both(async |side| sessions[side].fetch_one(HASH_PROBE, &[]).await).await?;
+        let probes = probes.map(|row| row.get::<_, String>("probe"));
+        let statements = on_both(async |side| {
+            sessions[side]
+                .prepare(COLUMNS)
+                .await
+                .or_stop(sessions[side].server())
+        });
+        Ok(Self {
+            pair,
+            sessions,
+            statements: statements.await?,
+            translator: read_translator(sessions[0], pair.config.schema_map()).await?,
+            user_rows: accounting::read_user_rows(pair).await?,
+            has_fast_hash: probes[0] == probes[1],
+        })
+    }
+
+    /// An outcome with a plan or an error. `None` if the table has no rows of the application.
+    pub(super) async fn plan_table(
+        &self,
+        published: &Published,
+    ) -> Result<Option<VerifyOutcome>, Stop> {
+        let catalogs = on_both(async |side| {
+            let sql = self.sessions[side];
+            sql.query(&self.statements[side], &[&quote_table(published, side)])
+                .await
+                .or_stop(sql.server())
+        })
+        .await?;
+        let Table { schema, name, .. } = published.table();
+        if catalogs[0].is_empty() || catalogs[1].is_empty() && is_work_table(schema, name) {
+            return Ok(None);
+        }
+        let user_rows = self.user_rows.get(&TableName::new(schema, name));
         // Each server's extension fills such a table, so only --table compares it.
-        if user_rows == Some(None) && patterns.is_empty() {
-            continue;
+        if user_rows == Some(&None) && self.pair.options.tables.is_empty() {
+            return Ok(None);
         }
         let mut outcome = VerifyOutcome {
             name: quote::readable(schema, name),
             ..VerifyOutcome::default()
         };
+        let catalogs = catalogs.each_ref().map(Vec::as_slice);
         match build(
-            pair,
+            self.pair,
             published,
-            [&source, &target],
-            &translator,
-            source_hash == target_hash,
+            catalogs,
+            &self.translator,
+            self.has_fast_hash,
         ) {
             Err(stop) => outcome.fail(stop),
-            Ok(mut plan) if published.is_mirrored() || !patterns.is_empty() => {
-                plan.user_rows = user_rows.flatten();
+            Ok(mut plan) => {
+                plan.user_rows = user_rows.cloned().flatten();
                 outcome.plan = Some(plan);
             }
-            Ok(_) => outcome.status = VerifyStatus::Skipped,
         }
-        outcomes.push(outcome);
+        Ok(Some(outcome))
     }
-    Ok(outcomes)
 }
 
 /// The table's quoted name on one of the servers.
@@ -303,24 +376,6 @@ fn quote_table(table: &Published, side: usize) -> String {
         0 => table.publisher_sql().into_publisher_names(),
         _ => table.sql(),
     }
-}
-
-/// The server's hash probe, and the rows of [`COLUMNS`] for each table.
-async fn describe(
-    server: &VerifySide,
-    tables: &[Published],
-    side: usize,
-) -> Result<(String, Vec<Vec<Row>>), Stop> {
-    let sql = server.main();
-    let probe = sql.fetch_one(HASH_PROBE, &[]).await?;
-    let statement = sql.prepare(COLUMNS).await.or_stop(sql.server())?;
-    let columns = tables
-        .iter()
-        .map(async |table: &Published| sql.query(&statement, &[&quote_table(table, side)]).await);
-    Ok((
-        probe.get(0),
-        try_join_all(columns).await.or_stop(sql.server())?,
-    ))
 }
 
 fn build(
@@ -368,15 +423,18 @@ fn build(
         own_columns: own_columns.collect(),
         unchecked_columns,
         rule: target.get("rule"),
+        is_partitioned: source.get("partitioned"),
         oids: [source, target].map(|row| row.get("oid")),
         relations: [(0, source), (1, target)].map(|(side, row)| {
             let only = if row.get("partitioned") { "" } else { "ONLY " };
             format!("{only}{}", quote_table(described, side))
         }),
-        filter: described.row_filter().unwrap_or("true").to_owned(),
+        published: described.clone(),
+        range: None,
         user_rows: None,
         has_key: key_width > 0 && columns.iter().filter(|one| one.is_key).count() == key_width,
         pages: pages(source) + pages(target),
+        side_pages: [source, target].map(pages),
         name,
         columns,
         has_fast_hash,
@@ -462,6 +520,9 @@ fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) 
         values: conversion::values(&quote::identifier(name), [&from, &to], may_narrow, zone),
         direct: DirectHash::of(&to).filter(|_| is_alike),
         is_key: source.get("key"),
+        key_place: source
+            .get::<_, Option<i32>>("key_place")
+            .filter(|place| Some(*place) == target.get("key_place")),
         type_oid: target.get("atttypid"),
         search_type: is_searchable.then(|| to.base.to_owned()),
         narrowing: from.narrowing(&to).filter(|_| !is_alike && !may_narrow),

@@ -16,6 +16,7 @@ use tokio_postgres::types::Type;
 use walbraid_schemas::{Stop, quote};
 use walbraid_wire::{ConnectOptions, ENTER_REPLICA_MODE};
 
+use super::plan::ComparisonPlan;
 use crate::operator::{Operator, ProgressDisplay};
 use crate::servers::session::{OrStop, Session};
 
@@ -148,14 +149,22 @@ impl VerifySide {
         read.and(released).or_stop(session.server())
     }
 
-    /// Runs `query` for each range of the table's pages, given as a condition.
+    /// Runs `query` for the plan's range, or else for each range of pages, given as a condition.
     pub(super) async fn scan(
         &self,
-        (oid, name): (u32, &str),
+        plan: &ComparisonPlan,
+        side: usize,
         meter: &PageMeter,
         query: impl Fn(&str) -> String,
-        receive: impl FnMut(&Row),
+        mut receive: impl FnMut(&Row),
     ) -> Result<(), Stop> {
+        if let Some(range) = &plan.range {
+            return self
+                .query_on(self.main(), &query(range), |row| receive(&row))
+                .await;
+        }
+        let oid = plan.oids[side];
+        let name = &plan.name.to_string();
         let sizes = self
             .query(&format!(
             "SELECT coalesce(pg_relation_size(relid), 0) / current_setting('block_size')::int
@@ -212,7 +221,7 @@ impl VerifySide {
 
 /// Counts the pages read from both servers, for the progress bar and the rate limit.
 pub(super) struct PageMeter {
-    operator: &'static dyn Operator,
+    operator: Option<&'static dyn Operator>,
     bar: RefCell<Option<Box<dyn ProgressDisplay>>>,
     done: Cell<u64>,
     total: Cell<u64>,
@@ -221,7 +230,7 @@ pub(super) struct PageMeter {
 }
 
 impl PageMeter {
-    pub(super) fn new(mb_per_second: Option<u64>, operator: &'static dyn Operator) -> Self {
+    pub(super) fn new(mb_per_second: Option<u64>, operator: Option<&'static dyn Operator>) -> Self {
         Self {
             operator,
             bar: RefCell::default(),
@@ -243,8 +252,11 @@ impl PageMeter {
     }
 
     pub(super) fn show(&self, message: &str) {
+        let Some(operator) = self.operator else {
+            return;
+        };
         let mut bar = self.bar.borrow_mut();
-        bar.get_or_insert_with(|| self.operator.start_progress("verify"))
+        bar.get_or_insert_with(|| operator.start_progress("verify"))
             .show(self.done.get(), self.total.get(), message);
     }
 

@@ -11,6 +11,8 @@ use walbraid_admin::command::status::retention::RetentionReport;
 use walbraid_admin::command::status::verdict::StreamVerdict;
 use walbraid_reader::metrics::label::LabelText;
 
+use crate::report::scrub::ScrubMetrics;
+
 type StageLabels = [(&'static str, &'static str); 1];
 type ReaderLabels = [(&'static str, LabelText); 1];
 
@@ -18,6 +20,7 @@ type ReaderLabels = [(&'static str, LabelText); 1];
 #[derive(Default)]
 pub(super) struct StreamMetrics {
     healthy: Gauge,
+    scrub: ScrubMetrics,
     switch_interrupted: Gauge,
     lag_seconds: Family<StageLabels, Gauge<f64, AtomicU64>>,
     retention_used_ratio: Family<ReaderLabels, Gauge<f64, AtomicU64>>,
@@ -25,7 +28,10 @@ pub(super) struct StreamMetrics {
 
 impl StreamMetrics {
     pub(super) fn register(registry: &mut Registry, stream: &str) -> Self {
-        let metrics = Self::default();
+        let metrics = Self {
+            scrub: ScrubMetrics::register(registry, stream),
+            ..Self::default()
+        };
         let registry = registry
             .sub_registry_with_prefix("walbraid_stream")
             .sub_registry_with_label(("stream".into(), stream.to_owned().into()));
@@ -69,6 +75,9 @@ impl StreamMetrics {
         let Some(report) = report else {
             return self.lag_seconds.clear();
         };
+        if let Some(subscriber) = &report.subscriber {
+            self.scrub.update(&subscriber.scrub);
+        }
         for (stage, lag) in report.list_stage_lags() {
             let labels = [("stage", stage)];
             if let Some(lag) = lag {

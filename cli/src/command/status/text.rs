@@ -90,6 +90,17 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
         subscriber.schema_change.iter().for_each(line);
         (subscriber.copies.indexes.iter().take(COPY_LINES_MAX)).for_each(line);
         print_copies(&subscriber.copies);
+        line(format_args!(
+            "rows: {}",
+            subscriber.scrub.describe_comparison()
+        ));
+        for text in subscriber.scrub.describe_omitted() {
+            line(format_args!("  {}", printable(&text)));
+        }
+        line(format_args!(
+            "scrub: {}",
+            printable(&subscriber.scrub.describe_activity())
+        ));
         print_marks(&subscriber.marks, &subscriber.copies);
         print_reports(&subscriber.reports);
         let notes = reports::describe(&subscriber.schema_notes, "");

@@ -75,6 +75,13 @@ pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
         view.problems
             .extend(risks.map(|one| explain("failover", Some(one))));
     }
+    if let Some(SubscriberStatus { scrub, .. }) = &report.subscriber {
+        view.facts.push(("Rows", scrub.describe_comparison()));
+        view.facts.push(("Scrub", scrub.describe_activity()));
+        let omitted = scrub.describe_omitted().join("; ");
+        view.facts
+            .extend((!omitted.is_empty()).then_some(("Not compared", omitted)));
+    }
     view.facts.push(("Retention", report.describe_retention()));
     for warning in report.list_retention_warnings() {
         view.problems.push(explain("retention", Some(warning)));

@@ -236,6 +236,12 @@ impl Published {
         self.is_mirrored
     }
 
+    /// Whether a publication has this statement, such as `DELETE`, for the table or a partition.
+    #[doc(hidden)]
+    pub fn publishes(&self, operation: &str) -> bool {
+        self.operations.contains(&operation)
+    }
+
     /// The name and the published columns.
     pub fn table(&self) -> &Table {
         &self.table

@@ -20,7 +20,10 @@ use crate::store::inventories::Baseline;
 const DELETE_BY_OID: &str = "
 WITH labels AS (
     DELETE FROM walbraid.former_labels_writer
-    WHERE NOT EXISTS (SELECT FROM pg_enum WHERE oid = enum_value))
+    WHERE NOT EXISTS (SELECT FROM pg_enum WHERE oid = enum_value)),
+scrubbed AS (
+    DELETE FROM walbraid.scrub_tables_writer
+    WHERE stream = $1 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = relation))
 DELETE FROM walbraid.found_empty_writer
 WHERE stream = $1 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = relation)";
 

@@ -121,6 +121,8 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_8/copy_causes.sql"),
         include_str!("schema/version_8/postponed_keys.sql"),
         include_str!("schema/version_8/schema_starts.sql"),
+        include_str!("schema/version_8/scrubs.sql"),
+        include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_8/finish.sql"),
     ),
 ];

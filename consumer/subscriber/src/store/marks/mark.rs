@@ -25,6 +25,11 @@ const MIXED_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy a published
 const CLONE_HINT: &str = "Run `walbraid verify`, which clears the mark of each table that it finds \
     equal. If a table differs, run `walbraid verify --repair`.";
 
+/// The hint for a table in which a comparison has found a difference.
+const DIFFERENT_HINT: &str = "`walbraid verify --table SCHEMA.TABLE` lists the rows that differ. \
+    With --repair it corrects them, and DELETEs those that only the subscriber has. To accept the \
+    difference instead, run `walbraid mark-synced SCHEMA.TABLE`.";
+
 /// The hint for a table that has rows which the publisher lacks.
 const WITHHELD_HINT: &str = "`walbraid verify --table SCHEMA.TABLE` lists the subscriber's extra \
     rows. Correct or delete the outdated ones, repeat it with --repair --ignore-extra, and run \
@@ -133,6 +138,8 @@ impl Mark {
     pub fn hint(&self) -> &'static str {
         if self.kind() == MarkCause::UnprovenClone {
             CLONE_HINT
+        } else if self.kind() == MarkCause::Different {
+            DIFFERENT_HINT
         } else if self.kind() == MarkCause::Withheld && self.subject.is_empty() {
             WITHHELD_HINT
         } else if self.kind() == MarkCause::Withheld {

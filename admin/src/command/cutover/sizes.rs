@@ -1,21 +1,23 @@
-//! Finds the tables that walbraid never copied, and that lack rows on the subscriber.
+//! Finds the tables that lack rows on the subscriber.
 //!
 //! Invariant: lag is never taken for a loss. A row counts as missing only if the publisher had it,
-//! unchanged, from before a drain until after the subscriber's count. Sizes and statistics only
-//! choose the tables to count. Extra rows are ignored, because they may be another writer's.
+//! unchanged, from before a drain until after the subscriber's count. Extra rows are ignored,
+//! because they may be another writer's.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use futures_util::future::try_join;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::inspect::Published;
-use walbraid_subscriber::store::{clones, streams, table_sync};
+use walbraid_subscriber::store::table_sync::read_unready_progress;
 
 use super::obstacle::CutoverObstacle;
+use crate::command::verify::sample::{RowBounds, choose_fraction};
 use crate::command::wait;
 use crate::config::Config;
 use crate::operator::Operator;
@@ -24,17 +26,9 @@ use crate::servers::copies::copy_targets;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::subscriber::out_of_sync;
 
-/// Counting starts with the emptiest table, and ends when this many have turned out complete.
-const COMPLETE_TABLES_MAX: usize = 200;
-/// A larger table is counted only if it looks short.
-const SMALL_TABLE_BYTES: f64 = 1e6;
+const PIPELINED_MAX: usize = 16;
 /// A table looks short below this result of [`TablePair::estimate_share`].
 const SHORT_SHARE: f64 = 0.9;
-/// Of a larger table, only a random sample of about this size is read.
-const SAMPLE_BYTES: f64 = 16e6;
-/// The tolerance for the square root of a sample's row count. With at most 291 rows in a page, that
-/// root has a standard deviation of up to 8.5, however the rows are spread.
-const SAMPLE_TOLERANCE: f64 = 60.0;
 
 /// Extensions' tables and unlogged partitions have their own checks.
 const TABLES: &str = "
@@ -70,11 +64,11 @@ pub(super) async fn find_obstacles(
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let (publisher, subscriber) = sessions;
-    let unproven = list_unproven(config, subscriber, tables).await?;
-    if unproven.is_empty() {
+    // A missing row can be a local DELETE on its way to the publisher.
+    if config.consumer_options.may_be_two_way() {
         return Ok(Vec::new());
     }
-    let pairs = read_pairs(sessions, &unproven).await?;
+    let pairs = read_pairs(sessions, &list_complete(config, tables)).await?;
     let suspects = find_suspects(sessions, pairs, operator).await?;
     if suspects.is_empty() {
         return Ok(Vec::new());
@@ -96,7 +90,9 @@ pub(super) async fn find_obstacles(
     }
     if !short.is_empty() {
         let marks = out_of_sync::read(config, subscriber).await?;
-        let marked: HashSet<&TableName> = marks.iter().map(|mark| &mark.table).collect();
+        let copies = read_unready_progress(subscriber, &config.stream).await?;
+        let mut marked: HashSet<&TableName> = marks.iter().map(|mark| &mark.table).collect();
+        marked.extend(copies.iter().map(|copy| &copy.table));
         short.retain(|table| !marked.contains(table));
     }
     short.sort();
@@ -120,32 +116,24 @@ pub(super) fn describe_lock(stop: Stop) -> Result<Vec<CutoverObstacle>, Stop> {
 fn describe_table(table: &TableName) -> CutoverObstacle {
     let name = quote::readable(&table.schema, &table.name);
     let text = format!(
-        "table {name} lacks rows on the subscriber, and walbraid has never copied it. Run \
-         `walbraid verify`, and then `walbraid resync TABLE` for each table that differs."
+        "table {name} lacks rows on the subscriber. Run `walbraid verify`, and then \
+         `walbraid resync TABLE` for each table that differs."
     );
     CutoverObstacle::new(ObstacleKind::Rows, name, text)
 }
 
-/// Clones and reverse streams begin with equal or marked tables. In a two-way stream, a missing row
-/// can be a local DELETE on its way to the publisher.
-async fn list_unproven<'a>(
-    config: &Config,
-    subscriber: &Session,
-    tables: &'a [Published],
-) -> Result<Vec<&'a Published>, Stop> {
-    if config.consumer_options.may_be_two_way()
-        || clones::read(subscriber, &config.stream).await?.is_some()
-        || streams::is_reversal(subscriber, &config.stream).await?
-    {
-        return Ok(Vec::new());
-    }
-    let replicated = copy_targets::select(config, tables.iter().map(name_target));
-    let mut uncopied: HashSet<TableName> = replicated.into_iter().collect();
-    for copy in table_sync::read(subscriber, &config.stream).await? {
-        uncopied.remove(&copy.table);
-    }
-    let is_unproven = |one: &&Published| one.is_mirrored() && uncopied.contains(&name_target(one));
-    Ok(tables.iter().filter(is_unproven).collect())
+/// The tables of which the subscriber should have every published row.
+fn list_complete<'a>(config: &Config, tables: &'a [Published]) -> Vec<&'a Published> {
+    let replicated: HashSet<TableName> =
+        HashSet::from_iter(copy_targets::select(config, tables.iter().map(name_target)));
+    let has_all_rows = |one: &Published| {
+        one.is_mirrored() || one.publishes("INSERT") && one.row_filter().is_none()
+    };
+    Vec::from_iter(
+        tables
+            .iter()
+            .filter(|one| has_all_rows(one) && replicated.contains(&name_target(one))),
+    )
 }
 
 fn name_source(table: &Published) -> TableName {
@@ -192,23 +180,11 @@ async fn find_suspects(
     mut pairs: Vec<TablePair>,
     operator: &dyn Operator,
 ) -> Result<Vec<TablePair>, Stop> {
-    pairs.sort_by(|one, other| one.estimate_share().total_cmp(&other.estimate_share()));
-    let mut suspects = Vec::new();
-    let mut unreadable = Vec::new();
-    let mut complete = 0;
-    for pair in pairs {
-        let looks_short = pair.estimate_share() < SHORT_SHARE;
-        let is_small = pair.source.bytes <= SMALL_TABLE_BYTES;
-        if !pair.source.is_readable || !pair.target.is_readable {
-            unreadable.extend(looks_short.then_some(pair.target.name));
-        } else if complete < COMPLETE_TABLES_MAX && (looks_short || is_small) {
-            if pair.lacks_rows(sessions, "true").await? {
-                suspects.push(pair);
-            } else {
-                complete += 1;
-            }
-        }
-    }
+    let unreadable = pairs.extract_if(.., |pair| {
+        !pair.source.is_readable || !pair.target.is_readable
+    });
+    let unreadable = unreadable.filter(|pair| pair.estimate_share() < SHORT_SHARE);
+    let unreadable = Vec::from_iter(unreadable.map(|pair| pair.target.name));
     if !unreadable.is_empty() {
         operator.report(&format!(
             "warning   these tables look smaller on the subscriber, and walbraid may not count \
@@ -216,7 +192,15 @@ async fn find_suspects(
             copy_targets::list(&unreadable)
         ));
     }
-    Ok(suspects)
+    let count = async |pair: TablePair| {
+        Ok::<_, Stop>(pair.lacks_rows(sessions, "true").await?.then_some(pair))
+    };
+    let counted: Vec<_> = stream::iter(pairs)
+        .map(count)
+        .buffered(PIPELINED_MAX)
+        .try_collect()
+        .await?;
+    Ok(counted.into_iter().flatten().collect())
 }
 
 /// A table on the publisher and on the subscriber.
@@ -283,73 +267,28 @@ impl TableFacts {
         server: &Session,
         condition: &str,
     ) -> Result<Option<RowBounds>, Stop> {
-        let fraction = SAMPLE_BYTES / self.bytes.max(SAMPLE_BYTES);
+        let fraction = choose_fraction(self.bytes);
         let only = if self.is_partitioned { "" } else { "ONLY " };
+        let table = format!(
+            "{only}{}",
+            quote::qualified(&self.name.schema, &self.name.name)
+        );
+        // A table keeps its size after a DELETE, and a sample cannot prove that it is empty.
         let select = format!(
-            "SELECT count(*)::float8 AS seen
-             FROM {only}{} TABLESAMPLE SYSTEM ({}) WHERE {condition}",
-            quote::qualified(&self.name.schema, &self.name.name),
+            "SELECT count(*)::float8 AS seen,
+                 count(*) = 0 AND NOT EXISTS (SELECT FROM {table}) AS is_empty
+             FROM {table} TABLESAMPLE SYSTEM ({}) WHERE {condition}",
             fraction * 100.0
         );
         let rows = match server.query_typed(&select, &[]).await {
             Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => return Ok(None),
             rows => rows.or_stop(server.server())?,
         };
-        Ok(rows
-            .first()
-            .map(|row| RowBounds::of_sample(row.get("seen"), fraction)))
-    }
-}
-
-/// The range in which a table's number of rows lies.
-struct RowBounds {
-    least: f64,
-    most: f64,
-}
-
-impl RowBounds {
-    /// `seen` rows were in a random `fraction` of the pages.
-    fn of_sample(seen: f64, fraction: f64) -> Self {
-        if fraction >= 1.0 {
-            return Self {
-                least: seen,
-                most: seen,
-            };
-        }
-        let extrapolate = |error: f64| (seen.sqrt() + error).max(0.0).powi(2) / fraction;
-        Self {
-            least: extrapolate(-SAMPLE_TOLERANCE).max(seen),
-            most: extrapolate(SAMPLE_TOLERANCE),
-        }
-    }
-
-    fn is_below(&self, other: &Self) -> bool {
-        self.most < other.least
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rows_are_missing_only_beyond_the_error_of_the_samples() {
-        let bound = |(seen, fraction): (u32, f64)| RowBounds::of_sample(f64::from(seen), fraction);
-        for (present, published, expected) in [
-            ((1, 1.0), (101, 1.0), true),
-            ((0, 1.0), (5, 1.0), true),
-            ((5, 1.0), (5, 1.0), false),
-            ((9, 1.0), (5, 1.0), false),
-            ((0, 1.0), (3, 0.001), true),
-            ((100_000, 0.01), (100_000, 0.001), true),
-            ((80_000, 0.001), (100_000, 0.001), false),
-            // A bloated queue has all its rows in a few pages, which a sample hits or misses.
-            ((500, 1.0), (200, 0.001), false),
-            ((0, 0.001), (500, 1.0), false),
-            ((0, 0.001), (200, 0.001), false),
-        ] {
-            let is_short = bound(present).is_below(&bound(published));
-            assert_eq!(is_short, expected, "{present:?} {published:?}");
-        }
+        Ok(rows.first().map(|row| {
+            RowBounds::of_sample(
+                row.get("seen"),
+                if row.get("is_empty") { 1.0 } else { fraction },
+            )
+        }))
     }
 }

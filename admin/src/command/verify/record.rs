@@ -1,0 +1,124 @@
+//! Stores the result of `verify`: it marks and unmarks tables, and notes the comparison's time.
+
+use std::time::SystemTime;
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::out_of_sync::{self, Mark, MarkSnapshot};
+use walbraid_subscriber::store::scrubs::tables::{self, DifferenceKinds};
+use walbraid_subscriber::store::scrubs::{self, OmittedTable};
+
+use super::align::ServerPair;
+use super::outcome::{VerifyOutcome, VerifyStatus};
+use crate::servers::subscriber::out_of_sync::read as read_with_pending;
+
+/// The mark of a table whose rows differ.
+pub(super) fn build_mark(table: &TableName, finder: &str) -> Mark {
+    let reason = format!("{finder} found that its rows differ from the publisher's");
+    Mark::with_cause(table.clone(), MarkCause::Different, reason)
+}
+
+/// Marks the tables that differ, unless another mark explains that. In a two-way stream, a
+/// difference can be a change in flight.
+pub(super) async fn mark_different(
+    pair: &ServerPair<'_>,
+    outcomes: &mut [VerifyOutcome],
+    lsn: Lsn,
+) -> Result<(), Stop> {
+    let is_new = |one: &VerifyOutcome| one.status == VerifyStatus::Different && !one.is_as_intended;
+    if pair.may_be_two_way() || pair.is_in_doubt.get() || !outcomes.iter().any(is_new) {
+        return Ok(());
+    }
+    let sql = &pair.control;
+    let stream = &pair.config.stream;
+    let mut marks = match read_with_pending(pair.config, sql).await {
+        Ok(marks) => marks,
+        // A lock on the publisher must not cost the result.
+        Err(_) => out_of_sync::read(sql, stream).await?,
+    };
+    marks.retain(|mark| mark.kind() != MarkCause::Different);
+    for outcome in outcomes.iter_mut().filter(|one| is_new(one)) {
+        if let Some(plan) = &outcome.plan
+            && marks.iter().all(|mark| mark.table != plan.name)
+        {
+            sql.run("BEGIN; SET LOCAL synchronous_commit = local")
+                .await?;
+            tables::restart_table(sql, stream, &plan.name, DifferenceKinds::NONE).await?;
+            out_of_sync::insert(sql, stream, &build_mark(&plan.name, "verify").seen_at(lsn))
+                .await?;
+            sql.run("COMMIT").await?;
+            outcome.is_marked = true;
+        }
+    }
+    Ok(())
+}
+
+/// Clears the marks that the comparison has refuted. `earlier` was read before it.
+pub(super) async fn clear_marks(
+    pair: &ServerPair<'_>,
+    outcomes: &mut [VerifyOutcome],
+    earlier: &MarkSnapshot,
+) -> Result<(), Stop> {
+    let sql = &pair.control;
+    let stream = &pair.config.stream;
+    let mut marks = out_of_sync::read(sql, stream).await?;
+    marks.retain(|mark| mark.kind() == MarkCause::Different);
+    let mut records = if scrubs::is_available(sql).await? {
+        tables::read(sql, stream).await?
+    } else {
+        Default::default()
+    };
+    records.retain(|_, one| one.accepted != DifferenceKinds::NONE);
+    for outcome in outcomes {
+        let Some(plan) = &outcome.plan else {
+            continue;
+        };
+        // Extra rows can be what a mark is about.
+        if outcome.status == VerifyStatus::Equal && !pair.options.ignore_extra {
+            outcome.is_unmarked = earlier.clear(sql, &plan.name).await?;
+        }
+        if !outcome.is_as_intended || outcome.comparison.is_partial {
+            continue;
+        }
+        let mark = marks.iter().find(|mark| mark.table == plan.name);
+        if mark.is_some() || outcome.is_unmarked || records.contains_key(&plan.oids[1]) {
+            tables::restart_table(sql, stream, &plan.name, DifferenceKinds::NONE).await?;
+        }
+        // A later mark may be about damage after the snapshot.
+        if let Some(mark) = mark.filter(|mark| Some(mark.since) < outcome.compared_at) {
+            out_of_sync::clear(sql, stream, mark).await?;
+            outcome.is_unmarked = true;
+        }
+    }
+    Ok(())
+}
+
+/// Stores the time of a comparison of the whole stream.
+pub(super) async fn store_time(
+    pair: &ServerPair<'_>,
+    outcomes: &[VerifyOutcome],
+    started_at: SystemTime,
+) -> Result<(), Stop> {
+    let skipped = outcomes
+        .iter()
+        .filter(|one| one.status == VerifyStatus::Skipped);
+    let omitted = Vec::from_iter(skipped.map(|one| OmittedTable {
+        table: one.name.clone(),
+        reason: "its publication omits some changes".to_owned(),
+    }));
+    if pair.options.tables.is_empty()
+        && omitted.len() < outcomes.len()
+        && outcomes.iter().all(|one| one.status != VerifyStatus::Error)
+        && scrubs::is_available(&pair.control).await?
+    {
+        scrubs::store_coverage(
+            &pair.control,
+            &pair.config.stream,
+            Some(started_at),
+            &omitted,
+        )
+        .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! One row is damaged on the subscriber, while the publisher writes and migrates.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use walbraid_tests::soak;
+use walbraid_tests::wait::moment;
+
+use super::*;
+use crate::ddl::replicating;
+
+/// Each table's name, the type of `k`, the rest of its definition, and its number of rows.
+const TABLES: [(&str, &str, &str, u32); 7] = [
+    ("small", "text", ", PRIMARY KEY (n))", 50),
+    ("large", "text", ", PRIMARY KEY (n))", 25_000),
+    ("by_text", "text", ", PRIMARY KEY (k))", 25_000),
+    ("by_uuid", "uuid", ", PRIMARY KEY (k))", 25_000),
+    ("by_two", "text", ", PRIMARY KEY (k, n))", 25_000),
+    (
+        "keyless",
+        "text",
+        "); ALTER TABLE keyless REPLICA IDENTITY FULL",
+        2_000,
+    ),
+    (
+        "parted",
+        "text",
+        ", PRIMARY KEY (n)) PARTITION BY HASH (n);
+         CREATE TABLE part0 PARTITION OF parted FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+         CREATE TABLE part1 PARTITION OF parted FOR VALUES WITH (MODULUS 2, REMAINDER 1)",
+        25_000,
+    ),
+];
+
+/// Writes only rows with negative numbers, so that no damage is overwritten.
+async fn write_and_migrate(publisher: &Session, seed: u64, is_done: &Cell<bool>) {
+    let mut random = StdRng::seed_from_u64(seed);
+    for n in (1..).take_while(|_| !is_done.get()) {
+        let (table, key_type, ..) = TABLES.choose(&mut random).unwrap();
+        publisher
+            .run(&format!(
+            "INSERT INTO {table} (n, k) VALUES (-{n}, md5('-{n}')::{key_type});
+             UPDATE small SET v = v + 1 WHERE n < 0; DELETE FROM small WHERE n = 30 - {n} AND n < 0"
+        ))
+            .await;
+        if n % 40 == 0 {
+            let migrations = [
+                format!("ALTER TABLE {table} ADD c{n} int DEFAULT {n}"),
+                format!("ALTER TABLE {table} DROP w, ADD w int DEFAULT {n}"),
+                format!("ALTER TABLE {table} RENAME w TO c{n}; ALTER TABLE {table} ADD w int"),
+                format!("CREATE TABLE t{n} (id int PRIMARY KEY); INSERT INTO t{n} VALUES (1)"),
+                format!("VACUUM FULL {table}"),
+            ];
+            publisher.run(migrations.choose(&mut random).unwrap()).await;
+        }
+        moment(Duration::from_millis(30)).await;
+    }
+}
+
+async fn damage_and_repair(pipeline: &Pipeline, subscriber: &Session, seed: u64) {
+    let mut random = StdRng::seed_from_u64(seed);
+    let (table, key_type, _, rows) = *TABLES.choose(&mut random).unwrap();
+    let n = random.random_range(1..=rows);
+    let copy = if table == "keyless" {
+        "n, k".to_owned()
+    } else {
+        format!("0, md5('0')::{key_type}")
+    };
+    let damages = [
+        format!("DELETE FROM {table} WHERE n = {n}"),
+        format!("UPDATE {table} SET v = v + 1 WHERE n = {n}"),
+        format!("INSERT INTO {table} (n, k) SELECT {copy} FROM {table} WHERE n = {n}"),
+    ];
+    let damage = damages.choose(&mut random).unwrap();
+    eprintln!("seed {seed}: {damage}");
+    subscriber.run(damage).await;
+    await_pass(subscriber).await;
+    assert_eq!(list_marks(subscriber).await, table);
+    // A migration can make a repair fail.
+    until("the table is repaired", PATIENCE, async || {
+        let repair = pipeline
+            .run(&["verify", "--repair", "--yes", "--table", table])
+            .await;
+        (repair.code == 0).then_some(())
+    })
+    .await;
+    assert_eq!(list_marks(subscriber).await, "");
+}
+
+#[tokio::test]
+async fn the_next_pass_names_the_damaged_table_and_no_other() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    let subscriber = bed.subscriber().await;
+    for (table, key_type, rest, rows) in TABLES {
+        bed.both(&format!(
+            "CREATE TABLE {table} (n int, k {key_type}, v int DEFAULT 0, w int {rest};
+             INSERT INTO {table}
+             SELECT n, md5(n::text)::{key_type} FROM generate_series(1, {rows}) n"
+        ))
+        .await;
+    }
+    publisher
+        .run(&format!(
+            "ALTER PUBLICATION {PUBLICATION} SET (publish_via_partition_root)"
+        ))
+        .await;
+    let mut config = replicating(&bed);
+    config.text("snapshot", "mode", "as_needed");
+    config.set("consumer", "scrub_percent", 60);
+    let mut pipeline = bed.pipeline_with(&config).await;
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
+    let is_done = Cell::new(false);
+    let seeds = soak::seeds(20);
+    let damage = async {
+        for seed in seeds.clone() {
+            damage_and_repair(&pipeline, &subscriber, seed).await;
+        }
+        is_done.set(true);
+    };
+    tokio::join!(
+        write_and_migrate(&publisher, *seeds.start(), &is_done),
+        damage
+    );
+    // A false mark could have come and gone between two checks.
+    assert!(pipeline.consumer().count_in_log("the scrub found") <= seeds.count());
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
