@@ -29,7 +29,7 @@ use walbraid_consumer::table_sync::{self, OtherWriters};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::MarkSnapshot;
 use walbraid_subscriber::store::scrubs;
-use walbraid_subscriber::store::scrubs::tables::DifferenceKinds;
+use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use self::align::ServerPair;
 use self::directions::OtherDirections;
@@ -192,16 +192,16 @@ async fn compare_pending(
             };
             match compared {
                 Ok(Some(comparison)) => {
-                    let mut kinds = comparison.list_kinds();
+                    let mut counts = comparison.count_differences();
                     // --ignore-extra does not count these rows.
                     if comparison.rows[1] > comparison.rows[0] {
-                        kinds = kinds | DifferenceKinds::EXTRA;
+                        counts = counts.combine(DifferenceCounts::EXTRA, i64::max);
                     }
-                    table.is_as_intended = kinds == DifferenceKinds::NONE
+                    table.is_as_intended = counts == DifferenceCounts::NONE
                         || RowTolerance::find_inherent(pair, plan, &writers)
                             .await
-                            .kinds
-                            .contains(kinds);
+                            .limits
+                            .contains(counts);
                     table.compared_at = Some(compared_at);
                     table.record(comparison);
                 }

@@ -7,7 +7,7 @@ use walbraid_admin::stream::lifecycle::{self, StreamCommand};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::queries;
-use walbraid_subscriber::store::scrubs::tables::{DifferenceKinds, restart_table};
+use walbraid_subscriber::store::scrubs::tables::{DifferenceCounts, restart_table};
 
 use crate::args;
 use crate::report::output::line;
@@ -36,7 +36,7 @@ pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(
         line("no table is marked out of sync");
     }
     for mark in &marks {
-        restart_table(&subscriber, &stream, &mark.table, DifferenceKinds::ALL).await?;
+        restart_table(&subscriber, &stream, &mark.table, DifferenceCounts::ALL).await?;
         out_of_sync::clear(&subscriber, &stream, mark).await?;
         line(format_args!("cleared {}: {}", mark.table, mark.reason));
     }

@@ -124,6 +124,7 @@ async fn intended_differences_are_named_and_others_are_marked() {
     subscriber
         .run(
             r#"ALTER TABLE sorted ALTER id TYPE text COLLATE "und-x-icu"; UPDATE accepted SET v = 1;
+           DELETE FROM accepted WHERE id = 9;
            ALTER TABLE migrated ADD w int;
            CREATE FUNCTION mask() RETURNS trigger LANGUAGE plpgsql
                AS 'BEGIN NEW.v = -1; RETURN NEW; END';

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::store::scrubs::tables::DifferenceKinds;
+use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use super::align::ServerPair;
 use super::plan::ComparisonPlan;
@@ -112,14 +112,10 @@ pub struct TableComparison {
 }
 
 impl TableComparison {
-    pub(super) fn list_kinds(&self) -> DifferenceKinds {
-        let all = [
-            DifferenceKinds::EXTRA,
-            DifferenceKinds::CHANGED,
-            DifferenceKinds::MISSING,
-        ];
-        let found = (0..all.len()).filter(|at| self.counts[*at] > 0);
-        found.fold(DifferenceKinds::NONE, |kinds, at| kinds | all[at])
+    /// A search that stopped early has no limit for the kinds that it found.
+    pub(super) fn count_differences(&self) -> DifferenceCounts {
+        let factor = if self.is_partial { i64::MAX } else { 1 };
+        DifferenceCounts(self.counts.map(|count| count.saturating_mul(factor)))
     }
 
     /// Whether all differences are known, and are few enough to be compared repeatedly.

@@ -6,7 +6,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::out_of_sync::{self, Mark, MarkSnapshot};
-use walbraid_subscriber::store::scrubs::tables::{self, DifferenceKinds};
+use walbraid_subscriber::store::scrubs::tables::{self, DifferenceCounts};
 use walbraid_subscriber::store::scrubs::{self, OmittedTable};
 
 use super::align::ServerPair;
@@ -44,7 +44,7 @@ pub(super) async fn mark_different(
         {
             sql.run("BEGIN; SET LOCAL synchronous_commit = local")
                 .await?;
-            tables::restart_table(sql, stream, &plan.name, DifferenceKinds::NONE).await?;
+            tables::restart_table(sql, stream, &plan.name, DifferenceCounts::NONE).await?;
             out_of_sync::insert(sql, stream, &build_mark(&plan.name, "verify").seen_at(lsn))
                 .await?;
             sql.run("COMMIT").await?;
@@ -69,7 +69,7 @@ pub(super) async fn clear_marks(
     } else {
         Default::default()
     };
-    records.retain(|_, one| one.accepted != DifferenceKinds::NONE);
+    records.retain(|_, one| one.accepted != DifferenceCounts::NONE);
     for outcome in outcomes {
         let Some(plan) = &outcome.plan else {
             continue;
@@ -83,7 +83,7 @@ pub(super) async fn clear_marks(
         }
         let mark = marks.iter().find(|mark| mark.table == plan.name);
         if mark.is_some() || outcome.is_unmarked || records.contains_key(&plan.oids[1]) {
-            tables::restart_table(sql, stream, &plan.name, DifferenceKinds::NONE).await?;
+            tables::restart_table(sql, stream, &plan.name, DifferenceCounts::NONE).await?;
         }
         // A later mark may be about damage after the snapshot.
         if let Some(mark) = mark.filter(|mark| Some(mark.since) < outcome.compared_at) {

@@ -5,7 +5,7 @@
 use walbraid_consumer::table_sync::{OtherWriter, OtherWriters, is_plain_expression};
 use walbraid_reader::config::Rules;
 use walbraid_schemas::Stop;
-use walbraid_subscriber::store::scrubs::tables::DifferenceKinds;
+use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use super::align::ServerPair;
 use super::plan::ComparisonPlan;
@@ -23,15 +23,15 @@ WHERE $1 = relation OR $1 IN (SELECT relid::oid FROM pg_partition_ancestors(rela
 /// The differences that a table may have.
 #[derive(Clone, Default)]
 pub(super) struct RowTolerance {
-    pub(super) kinds: DifferenceKinds,
+    pub(super) limits: DifferenceCounts,
     /// The cause, as a clause about the table.
     pub(super) reason: String,
 }
 
 impl RowTolerance {
-    fn new(kinds: DifferenceKinds, reason: impl ToString) -> Self {
+    fn new(limits: DifferenceCounts, reason: impl ToString) -> Self {
         let reason = reason.to_string();
-        Self { kinds, reason }
+        Self { limits, reason }
     }
 
     /// The differences that follow from the publication and from other streams.
@@ -48,20 +48,20 @@ impl RowTolerance {
             let is_archive =
                 is_uniform && published.publishes("INSERT") && published.publishes("UPDATE");
             return if is_archive {
-                Self::new(DifferenceKinds::EXTRA, "its publication omits DELETE")
+                Self::new(DifferenceCounts::EXTRA, "its publication omits DELETE")
             } else {
-                Self::new(DifferenceKinds::ALL, "its publication omits some changes")
+                Self::new(DifferenceCounts::ALL, "its publication omits some changes")
             };
         }
         if !published.publishes("TRUNCATE") {
-            return Self::new(DifferenceKinds::EXTRA, "its publication omits TRUNCATE");
+            return Self::new(DifferenceCounts::EXTRA, "its publication omits TRUNCATE");
         }
         let writer = writers.find(&plan.name, &pair.config.consumer_options);
         if let Some(writer) = writer.filter(OtherWriter::is_replicated) {
-            return Self::new(DifferenceKinds::EXTRA, writer);
+            return Self::new(DifferenceCounts::EXTRA, writer);
         }
         if has_rows_outside_filter(pair, plan).await {
-            return Self::new(DifferenceKinds::EXTRA, OtherWriter::OutsideFilter);
+            return Self::new(DifferenceCounts::EXTRA, OtherWriter::OutsideFilter);
         }
         Self::default()
     }
@@ -74,7 +74,7 @@ impl RowTolerance {
     ) -> Result<Self, Stop> {
         let conflicts = &pair.config.consumer_options.conflicts;
         if conflicts.rules_for(&plan.name.schema, &plan.name.name) != Rules::default() {
-            return Ok(Self::new(DifferenceKinds::ALL, OtherWriter::ConflictRules));
+            return Ok(Self::new(DifferenceCounts::ALL, OtherWriter::ConflictRules));
         }
         let code = pair
             .control
@@ -82,7 +82,7 @@ impl RowTolerance {
             .await?;
         if code.is_some() {
             let reason = "an ALWAYS or REPLICA trigger or rule can change it";
-            return Ok(Self::new(DifferenceKinds::ALL, reason));
+            return Ok(Self::new(DifferenceCounts::ALL, reason));
         }
         Ok(Self::find_inherent(pair, plan, writers).await)
     }

@@ -1,7 +1,7 @@
 //! Chooses the next range of a table's keys, and compares it under the open snapshots.
 
 use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::store::scrubs::tables::{DifferenceKinds, ScrubPosition};
+use walbraid_subscriber::store::scrubs::tables::{DifferenceCounts, ScrubPosition};
 
 use crate::command::verify::align::ServerPair;
 use crate::command::verify::compare::{self, on_both};
@@ -132,10 +132,10 @@ pub(super) async fn is_equal(pair: &ServerPair<'_>, plan: &ComparisonPlan) -> Re
 
 /// The differences in a range of keys. `None` if a row only lies in another range, because the
 /// servers order the keys differently.
-pub(super) async fn find_kinds(
+pub(super) async fn count_differences(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
-) -> Result<Option<DifferenceKinds>, Stop> {
+) -> Result<Option<DifferenceCounts>, Stop> {
     let mut found = compare::find_differences(pair, plan).await?;
     let mut counts = [0; 3];
     found.differences.retain(|one| {
@@ -146,14 +146,14 @@ pub(super) async fn find_kinds(
     let remaining = recheck::rows(pair, plan, &found.differences)
         .await?
         .unwrap_or_default();
-    Ok((remaining.len() >= found.differences.len()).then(|| found.list_kinds()))
+    Ok((remaining.len() >= found.differences.len()).then(|| found.count_differences()))
 }
 
 /// The difference that samples of both tables prove.
 pub(super) async fn compare_sizes(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
-) -> Result<DifferenceKinds, Stop> {
+) -> Result<DifferenceCounts, Stop> {
     let bounds = on_both(async |side| {
         let fraction = choose_fraction(plan.side_pages[side] as f64 * PAGE_BYTES);
         let rows = plan.sample_rows(side, &format!("TABLESAMPLE SYSTEM ({})", fraction * 100.0));
@@ -163,11 +163,7 @@ pub(super) async fn compare_sizes(
         Ok(RowBounds::of_sample(counts[0].get("seen"), fraction))
     })
     .await?;
-    Ok(if bounds[1].is_below(&bounds[0]) {
-        DifferenceKinds::MISSING
-    } else if bounds[0].is_below(&bounds[1]) {
-        DifferenceKinds::EXTRA
-    } else {
-        DifferenceKinds::NONE
-    })
+    let has_extra = bounds[0].is_below(&bounds[1]);
+    let lacks_rows = bounds[1].is_below(&bounds[0]);
+    Ok(DifferenceCounts([has_extra.into(), 0, lacks_rows.into()]))
 }

@@ -282,7 +282,7 @@ impl<'a> ScrubSlice<'a> {
             match table.mark_change {
                 _ if !is_stored => table.record = Default::default(),
                 Some(MarkChange::Add(lsn)) => {
-                    out_of_sync::insert(sql, stream, &mark.seen_at(lsn)).await?
+                    out_of_sync::insert(sql, stream, &mark.seen_at(lsn)).await?;
                 }
                 Some(MarkChange::Clear) => out_of_sync::clear(sql, stream, &mark).await?,
                 None => {}

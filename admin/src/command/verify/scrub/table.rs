@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use walbraid_consumer::table_sync::OtherWriters;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-use walbraid_subscriber::store::scrubs::tables::{DifferenceKinds, ScrubTableRecord};
+use walbraid_subscriber::store::scrubs::tables::{DifferenceCounts, ScrubTableRecord};
 
 use super::guard::STATEMENT_TIME_MAX;
 use super::range::{self, OrderedKey};
@@ -106,47 +106,55 @@ impl ScrubbedTable {
                 .map_or("true", |one| &one.condition)
                 .to_owned(),
         );
+        if range.is_none() {
+            self.record.position = Default::default();
+        }
         let is_sampled = range.is_none() && (plan.pages > WHOLE_PAGES_MAX || effort.is_slow);
-        let mut kinds = if is_sampled {
+        let mut counts = if is_sampled {
             range::compare_sizes(pair, &plan).await?
         } else if range::is_equal(pair, &plan).await? {
-            DifferenceKinds::NONE
+            DifferenceCounts::NONE
         } else {
-            DifferenceKinds::ALL
+            DifferenceCounts::ALL
         };
-        if kinds != DifferenceKinds::NONE {
+        if counts != DifferenceCounts::NONE {
             if context.lsn.is_none() {
                 return Ok(PartOutcome::Different);
             }
             let tolerance = RowTolerance::find_possible(pair, &plan, writers).await?;
-            let tolerated = tolerance.kinds | self.record.accepted;
-            if tolerance.kinds == DifferenceKinds::ALL {
+            let tolerated = tolerance.limits.combine(self.record.accepted, i64::max);
+            if tolerance.limits == DifferenceCounts::ALL {
                 return Ok(self.leave_out(context, format!("it differs, but {}", tolerance.reason)));
             } else if compare::was_rewritten(pair, &plan).await? {
                 return Ok(PartOutcome::Postponed);
             } else if range.is_some() {
-                let found = range::find_kinds(pair, &plan).await?;
+                let found = range::count_differences(pair, &plan).await?;
                 effort.is_unordered = found.is_none();
                 let Some(found) = found else {
                     return Ok(PartOutcome::Postponed);
                 };
-                kinds = found;
-            } else if !is_sampled && tolerated != DifferenceKinds::NONE {
-                kinds = compare::find_differences(pair, &plan).await?.list_kinds();
+                counts = found;
+            } else if !is_sampled && tolerated != DifferenceCounts::NONE {
+                counts = compare::find_differences(pair, &plan)
+                    .await?
+                    .count_differences();
             }
-            if !tolerated.contains(kinds) {
+            counts = counts.combine(self.record.position.seen, i64::saturating_add);
+            if !tolerated.contains(counts) {
                 return Ok(if self.is_marked {
                     self.leave_out(context, MARKED)
                 } else {
                     PartOutcome::Different
                 });
             }
-            self.record.position.seen = self.record.position.seen | kinds;
-            self.record.note = Some(if tolerance.kinds.contains(self.record.position.seen) {
+            self.record.position.seen = counts;
+            self.record.note = Some(if tolerance.limits.contains(counts) {
                 format!("its extra rows are ignored, because {}", tolerance.reason)
             } else {
                 "it has a difference that mark-synced has accepted".to_owned()
             });
+        } else if is_sampled && !effort.is_slow {
+            self.record.accepted = DifferenceCounts::NONE;
         }
         effort.failures = 0;
         let position = &mut self.record.position;
@@ -164,16 +172,19 @@ impl ScrubbedTable {
         })
     }
 
-    /// All rows were compared. An accepted difference ends once the table no longer has it.
+    /// All rows were compared. An accepted difference may not grow, except by more extra rows.
     pub(super) fn finish_comparison(&mut self, context: SliceContext<'_>) -> PartOutcome {
         let record = &mut self.record;
         let position = std::mem::take(&mut record.position);
         record.pass = context.pass;
         record.compared_at = position.started_at;
-        record.accepted = record.accepted & position.seen;
+        let allowed = position
+            .seen
+            .combine(DifferenceCounts([i64::MAX, 1, 1]), i64::saturating_mul);
+        record.accepted = record.accepted.combine(allowed, i64::min);
         record
             .note
-            .take_if(|_| position.seen == DifferenceKinds::NONE);
+            .take_if(|_| position.seen == DifferenceCounts::NONE);
         self.mark_change = self.is_marked.then_some(MarkChange::Clear);
         PartOutcome::Finished
     }

@@ -4,7 +4,6 @@
 //! then not stored, so it can neither restore a cleared mark nor clear a new one.
 
 use std::collections::HashMap;
-use std::ops::{BitAnd, BitOr};
 use std::time::SystemTime;
 
 use tokio_postgres::Statement;
@@ -14,35 +13,26 @@ use walbraid_wire::Sql;
 
 use crate::database::encoding::{escaped, legible};
 
-/// A set of the ways in which rows can differ.
+/// The numbers of extra, changed and missing rows, or limits for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DifferenceKinds(i16);
+pub struct DifferenceCounts(pub [i64; 3]);
 
-impl DifferenceKinds {
-    pub const NONE: Self = Self(0);
-    pub const EXTRA: Self = Self(1);
-    pub const CHANGED: Self = Self(2);
-    pub const MISSING: Self = Self(4);
-    pub const ALL: Self = Self(7);
+impl DifferenceCounts {
+    pub const NONE: Self = Self([0; 3]);
+    pub const EXTRA: Self = Self([i64::MAX, 0, 0]);
+    pub const ALL: Self = Self([i64::MAX; 3]);
 
     pub fn contains(self, other: Self) -> bool {
-        self & other == other
+        self.combine(other, i64::max) == self
     }
-}
 
-impl BitOr for DifferenceKinds {
-    type Output = Self;
-
-    fn bitor(self, other: Self) -> Self {
-        Self(self.0 | other.0)
+    #[must_use]
+    pub fn combine(self, other: Self, operation: fn(i64, i64) -> i64) -> Self {
+        Self([0, 1, 2].map(|kind| operation(self.0[kind], other.0[kind])))
     }
-}
 
-impl BitAnd for DifferenceKinds {
-    type Output = Self;
-
-    fn bitand(self, other: Self) -> Self {
-        Self(self.0 & other.0)
+    fn from_column(counts: Vec<i64>) -> Self {
+        Self(counts.try_into().unwrap_or_default())
     }
 }
 
@@ -58,7 +48,7 @@ pub struct ScrubPosition {
     pub end_key: Vec<String>,
     pub rows: i64,
     /// The tolerated differences so far.
-    pub seen: DifferenceKinds,
+    pub seen: DifferenceCounts,
 }
 
 /// The scrub's state for one table.
@@ -72,7 +62,7 @@ pub struct ScrubTableRecord {
     /// The start of its last comparison, if that covered all rows.
     pub compared_at: Option<SystemTime>,
     pub position: ScrubPosition,
-    pub accepted: DifferenceKinds,
+    pub accepted: DifferenceCounts,
     /// Why its last comparison does not show that it is equal.
     pub note: Option<String>,
 }
@@ -93,9 +83,9 @@ pub async fn read(sql: &Sql, stream: &str) -> Result<HashMap<u32, ScrubTableReco
                 last_key: row.try_get("last_key")?,
                 end_key: row.try_get("end_key")?,
                 rows: row.try_get("rows")?,
-                seen: DifferenceKinds(row.try_get("seen")?),
+                seen: DifferenceCounts::from_column(row.try_get("seen")?),
             },
-            accepted: DifferenceKinds(row.try_get("accepted")?),
+            accepted: DifferenceCounts::from_column(row.try_get("accepted")?),
             note: row.try_get("note")?,
         };
         records.insert(row.try_get("relation")?, record);
@@ -151,8 +141,8 @@ impl<'a> ScrubTableWriter<'a> {
             &position.last_key as _,
             &position.end_key as _,
             &position.rows as _,
-            &position.seen.0 as _,
-            &record.accepted.0 as _,
+            &position.seen.0.as_slice() as _,
+            &record.accepted.0.as_slice() as _,
             &note as _,
         ];
         Ok(self.sql.execute(&self.statement, &values).await? == 1)
@@ -164,7 +154,7 @@ pub async fn restart_table(
     sql: &Sql,
     stream: &str,
     table: &TableName,
-    accepted: DifferenceKinds,
+    accepted: DifferenceCounts,
 ) -> Result<(), Failure> {
     let insert = "
         INSERT INTO walbraid.scrub_tables_writer AS t (stream, relation, accepted)
@@ -172,11 +162,11 @@ pub async fn restart_table(
         WHERE nspname = $2::text::name AND relname = $3::text::name
         ON CONFLICT (stream, relation) DO UPDATE
         SET revision = t.revision + 1, accepted = $4, pass = 0, turn_at = NULL, started_at = NULL,
-            last_key = '{}', end_key = '{}', rows = 0, seen = 0, note = NULL";
+            last_key = '{}', end_key = '{}', rows = 0, seen = '{0,0,0}', note = NULL";
     if super::is_available(sql).await? {
         let schema = escaped(sql.server_encoding(), &table.schema);
         let name = escaped(sql.server_encoding(), &table.name);
-        sql.execute(insert, &[&stream, &schema, &name, &accepted.0])
+        sql.execute(insert, &[&stream, &schema, &name, &accepted.0.as_slice()])
             .await?;
     }
     Ok(())

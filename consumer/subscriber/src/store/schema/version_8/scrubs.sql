@@ -30,14 +30,14 @@ CREATE TABLE walbraid.scrub_tables (
     last_key    text[]   NOT NULL DEFAULT '{}',
     end_key     text[]   NOT NULL DEFAULT '{}',
     rows        bigint   NOT NULL DEFAULT 0,
-    seen        smallint NOT NULL DEFAULT 0,
-    accepted    smallint NOT NULL DEFAULT 0,
+    seen        bigint[] NOT NULL DEFAULT '{0,0,0}',
+    accepted    bigint[] NOT NULL DEFAULT '{0,0,0}',
     note        text,
     PRIMARY KEY (stream, relation)
 );
 
 COMMENT ON COLUMN walbraid.scrub_tables.accepted IS
-    'the differences that the user accepts: 1 for extra, 2 for changed and 4 for missing rows';
+    'the numbers of extra, changed and missing rows that the user accepts';
 
 -- Keys are row values, so scrub_tables gets only the readers of walbraid.parked.
 DO $$
