@@ -21,6 +21,8 @@ const SNAPSHOT_CEILING_S: f64 = 5.0;
 const DDL_CEILING: Duration = Duration::from_secs(1);
 const DETECTION_CEILING: Duration = Duration::from_secs(900);
 const TABLES: u32 = 10_000;
+/// The time between two migrations or polls.
+const INTERVAL: Duration = Duration::from_secs(1);
 
 const SNAPSHOT_AGE: &str = "SELECT coalesce(max(extract(epoch FROM now() - xact_start)), 0)
                             FROM pg_stat_activity WHERE application_name = 'walbraid verify'";
@@ -111,7 +113,7 @@ async fn measure_locks(bed: &Bed, written: &mut u64) -> bool {
             "CREATE INDEX CONCURRENTLY ON indexed (id)",
         ];
         for command in commands.iter().cycle() {
-            sleep(Duration::from_secs(1)).await;
+            sleep(INTERVAL).await;
             let began = Instant::now();
             session.run(command).await;
             ddl = ddl.max(began.elapsed());
@@ -137,7 +139,7 @@ async fn await_row(subscriber: &Session, select: &str, limit: Duration) -> Optio
         if !subscriber.rows(select).await.is_empty() {
             return Some(began.elapsed());
         }
-        sleep(Duration::from_secs(1)).await;
+        sleep(INTERVAL).await;
     }
     None
 }

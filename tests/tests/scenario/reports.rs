@@ -85,6 +85,7 @@ async fn verify_lists_what_differs_and_counts_the_rest() {
         "different: 1 of 20 tables, and 1 could not be compared (at LSN ",
         &format!("different public.{PREFIX}_7: "),
         "          extra   id=\"9\"",
+        &format!("marked    public.{PREFIX}_7: "),
         &format!("error     public.{PREFIX}_2: "),
         "equal     the rest: 18 tables, 2 rows",
         "Fix rows with ",

@@ -27,6 +27,8 @@ use crate::servers::session::{OrStop, Session};
 use crate::servers::subscriber::out_of_sync;
 
 const PIPELINED_MAX: usize = 16;
+/// A server's large tables share this many samples, and each gets at least one.
+const SAMPLES: usize = 64;
 /// A table looks short below this result of [`TablePair::estimate_share`].
 const SHORT_SHARE: f64 = 0.9;
 
@@ -237,6 +239,8 @@ impl TablePair {
 struct TableFacts {
     name: TableName,
     bytes: f64,
+    /// The fraction of its pages to count.
+    fraction: f64,
     estimated_rows: f64,
     is_partitioned: bool,
     is_readable: bool,
@@ -246,14 +250,20 @@ struct TableFacts {
 impl TableFacts {
     async fn read(server: &Session, names: &[TableName]) -> Result<HashMap<TableName, Self>, Stop> {
         let rows = copy_targets::query(server, TABLES, names).await?;
-        let tables = rows.iter().map(Self::from_row);
+        let large = rows
+            .iter()
+            .filter(|row| choose_fraction(row.get("bytes")) < 1.0)
+            .count();
+        let samples = (SAMPLES / large.max(1)).max(1) as f64;
+        let tables = rows.iter().map(|row| Self::from_row(row, samples));
         Ok(tables.map(|table| (table.name.clone(), table)).collect())
     }
 
-    fn from_row(row: &Row) -> Self {
+    fn from_row(row: &Row, samples: f64) -> Self {
         Self {
             name: TableName::new(row.get::<_, &str>("schema"), row.get::<_, &str>("name")),
             bytes: row.get("bytes"),
+            fraction: choose_fraction(row.get::<_, f64>("bytes") / samples),
             estimated_rows: row.get("estimated_rows"),
             is_partitioned: row.get("is_partitioned"),
             is_readable: row.get("is_readable"),
@@ -267,7 +277,7 @@ impl TableFacts {
         server: &Session,
         condition: &str,
     ) -> Result<Option<RowBounds>, Stop> {
-        let fraction = choose_fraction(self.bytes);
+        let fraction = self.fraction;
         let only = if self.is_partitioned { "" } else { "ONLY " };
         let table = format!(
             "{only}{}",

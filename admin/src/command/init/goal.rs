@@ -75,9 +75,9 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
         keys.extend([
             ("subscriber.url", options.subscriber.as_str()),
             ("consumer.on_error", "wait"),
-            ("consumer.scrub_percent", "2"),
             ("snapshot.mode", "initial"),
         ]);
+        draft.set_number("consumer.scrub_percent", 2);
         keys.extend((!options.no_ddl).then_some(("ddl.grants", "replicate")));
         keys.extend((!options.no_sequences).then_some(("sequences.mode", "replicate")));
         if !options.owners.is_empty() {

@@ -10,7 +10,6 @@ use walbraid_subscriber::out_of_sync;
 use walbraid_subscriber::store::scrubs::{self, ScrubRecord};
 
 use crate::config::Config;
-use crate::servers::copies::copy_targets::count;
 use crate::servers::session::Session;
 use crate::text::time::rfc3339;
 
@@ -45,15 +44,13 @@ impl ScrubReport {
 
     /// Such as "last compared at 2026-05-01T10:00:00Z, except for 2 tables".
     pub fn describe_comparison(&self) -> String {
-        match (
-            self.record.compared_at.map(rfc3339),
-            self.record.omitted.len(),
-        ) {
-            (None, _) => "never compared as a whole".to_owned(),
-            (Some(time), 0) => format!("last compared at {time}"),
-            (Some(time), omitted) => {
-                format!("last compared at {time}, except for {}", count(omitted))
-            }
+        let Some(time) = self.record.compared_at.map(rfc3339) else {
+            return "never compared as a whole".to_owned();
+        };
+        match self.record.omitted.len() {
+            0 => format!("last compared at {time}"),
+            1 => format!("last compared at {time}, except for 1 table"),
+            count => format!("last compared at {time}, except for {count} tables"),
         }
     }
 

@@ -225,8 +225,13 @@ mod tests {
             .iter()
             .flat_map(|asking| asking.split(|letter| !matches!(letter, 'a'..='z' | '_')))
             .filter(|word| word.starts_with("walbraid_"));
-        // The producer, the export and the status page have their own.
-        let others = ["walbraid_producer_", "walbraid_export_", "walbraid_stream_"];
+        // The producer, the export, the status page and the scrub have their own.
+        let others = [
+            "walbraid_producer_",
+            "walbraid_export_",
+            "walbraid_stream_",
+            "walbraid_scrub_",
+        ];
         for name in words.filter(|word| !others.iter().any(|other| word.starts_with(other))) {
             assert!(
                 text.contains(&format!("\n{name}{{")),

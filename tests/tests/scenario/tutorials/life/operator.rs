@@ -56,6 +56,13 @@ impl SiteOperator {
     }
 
     pub(super) fn begin_step(&mut self, name: &str) {
+        for (key, process) in &self.processes {
+            assert_eq!(
+                process.count_in_log("the scrub found"),
+                0,
+                "{key:?} raised a false alarm"
+            );
+        }
         let line = format!("=== {} s: {name}", self.started.elapsed().as_secs());
         eprintln!("{line}");
         self.steps.push(line);
@@ -83,7 +90,16 @@ impl SiteOperator {
 
     pub(super) fn start_processes(&mut self, file: &str, commands: &[&'static str]) {
         for &command in commands {
-            let mut process = Process::start(&self.reader.locate(file), &[command]);
+            let path = self.reader.locate(file);
+            let mut arguments = vec![command];
+            // With init's share of time, the scrub would rarely meet a step.
+            if std::fs::read_to_string(&path)
+                .unwrap()
+                .contains("scrub_percent = 2\n")
+            {
+                arguments.push("--set=consumer.scrub_percent=20");
+            }
+            let mut process = Process::start(&path, &arguments);
             process.expect_in_log("");
             let former = self.processes.insert((file.to_owned(), command), process);
             assert!(former.is_none(), "{command} of {file} runs already");

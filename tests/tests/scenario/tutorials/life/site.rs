@@ -435,6 +435,7 @@ impl LivingSite {
         if self.is_replica_fed {
             self.await_health(REPLICA_FILE).await;
             let replica = self.replica.subscriber().await;
+            assert!(replica.holds("SELECT pass > 2 FROM walbraid.scrubs").await);
             for table in shop::list_tables(&server).await {
                 let select = format!("SELECT * FROM {table} ORDER BY id");
                 assert_eq!(
