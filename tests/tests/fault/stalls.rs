@@ -6,24 +6,9 @@ mod long {
     use serde_json::Value;
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::log::event;
-    use walbraid_tests::process::Process;
+    use walbraid_tests::process::{Process, await_route};
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::{PATIENCE, moment, until};
-
-    /// Waits until a route of the process responds with the status, and returns the body.
-    async fn await_route(process: &Process, route: &str, status: u16) -> String {
-        process.wait_for_log(event("metrics_served")).await;
-        let log = process.log().join("\n");
-        let (_, url) = log.split_once("metrics are served at ").unwrap();
-        let url = format!("{}{route}", url.split_once("/metrics").unwrap().0);
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
-        until(&url, PATIENCE, async || {
-            let response = client.get(&url).send().await.ok()?;
-            let is_expected = response.status().as_u16() == status;
-            response.text().await.ok().filter(|_| is_expected)
-        })
-        .await
-    }
 
     /// Waits until the stage is more than 5 s behind and fails `--strict`, and returns the report.
     async fn await_lag(pipeline: &Pipeline, stage: &str) -> Value {

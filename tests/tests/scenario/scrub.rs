@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::log::event;
+use walbraid_tests::process::await_route;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -189,6 +190,7 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_cutover() {
         .await;
     let mut config = bed.config();
     config.set("consumer", "scrub_percent", 80);
+    config.text("metrics", "listen", "127.0.0.1:0");
     let mut pipeline = bed.set_up(&config).await;
     let subscriber = bed.subscriber().await;
     // This is the position of an earlier process. Only a resumed pass has its start time.
@@ -207,6 +209,20 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_cutover() {
         .consumer()
         .expect_in_log(event("table_out_of_sync"));
     until_true(&subscriber, "SELECT true FROM walbraid.out_of_sync").await;
+    let different = format!(
+        "\nwalbraid_scrub_tables_different{{stream=\"{}\"}} 1",
+        bed.name
+    );
+    let metrics = until("the metrics show the mark", PATIENCE, async || {
+        let text = await_route(pipeline.consumer(), "/metrics", 200).await;
+        text.contains(&different).then_some(text)
+    })
+    .await;
+    let alerts = include_str!("../../../compose/monitoring/alerts.yaml");
+    let words = alerts.split(|letter| !matches!(letter, 'a'..='z' | '_'));
+    for name in words.filter(|word| word.starts_with("walbraid_scrub_")) {
+        assert!(metrics.contains(&format!("\n{name}{{")), "{name}");
+    }
     assert!(
         subscriber
             .holds("SELECT compared_at = '2020-01-01' FROM walbraid.scrubs")

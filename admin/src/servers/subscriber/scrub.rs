@@ -11,6 +11,7 @@ use walbraid_subscriber::store::scrubs::{self, ScrubRecord};
 
 use crate::config::Config;
 use crate::servers::session::Session;
+use crate::text::count_of;
 use crate::text::time::rfc3339;
 
 /// A scrub that has not advanced for this long is described as stalled.
@@ -49,8 +50,10 @@ impl ScrubReport {
         };
         match self.record.omitted.len() {
             0 => format!("last compared at {time}"),
-            1 => format!("last compared at {time}, except for 1 table"),
-            count => format!("last compared at {time}, except for {count} tables"),
+            count => format!(
+                "last compared at {time}, except for {}",
+                count_of(count, "table")
+            ),
         }
     }
 
