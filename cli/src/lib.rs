@@ -58,9 +58,14 @@ pub fn main() -> ExitCode {
     // The clients of `status` write nothing and join no group, so they need not be closed.
     let closes_clients = !matches!(command, CliCommand::Status(_));
     let code = execute(&runtime, command, &shared, format);
-    // A request to an unreachable Kafka may still be waiting; nobody needs its answer.
-    let patience_ms = if closes_clients { LEFT_BEHIND_MS } else { 0 };
-    runtime.shutdown_timeout(Duration::from_millis(patience_ms));
+    if closes_clients {
+        // A request to an unreachable Kafka may still be waiting; nobody needs its answer.
+        runtime.shutdown_timeout(Duration::from_millis(LEFT_BEHIND_MS));
+    } else {
+        // A shutdown that does not wait detaches the threads while they exit, and glibc's
+        // pthread_detach can then read a stack that has been unmapped.
+        std::mem::forget(runtime);
+    }
     code
 }
 
