@@ -289,8 +289,10 @@ mod long {
         assert_has(&all.stdout, &["marked table public.merged"]);
         pipeline.catch_up().await;
         let marks = "(SELECT table_name, cause FROM walbraid.out_of_sync)";
-        assert_eq!(list_rows(&subscriber, marks).await, "(merged,withheld)");
+        let both = "(merged,different) (merged,withheld)";
+        assert_eq!(list_rows(&subscriber, marks).await, both);
         pipeline.run(&repair).await.expect(0);
+        assert_eq!(list_rows(&subscriber, marks).await, "(merged,withheld)");
         let apply = ["schema", "apply", "--allow-drop", "--yes"];
         pipeline.run(&apply).await.expect(0);
         assert!(
