@@ -460,7 +460,8 @@ impl<'a> ExportWriter<'a> {
         };
         tracing::info!(
             event = "export_ends_unrecorded",
-            "a mirror would get marks, because not all event topics were read: {cause}"
+            "stopped without recording the end of each event topic, which only a move to another \
+             Kafka cluster needs: {cause}"
         );
     }
 
