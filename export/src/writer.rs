@@ -460,8 +460,7 @@ impl<'a> ExportWriter<'a> {
         };
         tracing::info!(
             event = "export_ends_unrecorded",
-            "stopped without recording the end of each event topic, which only a move to another \
-             Kafka cluster needs: {cause}"
+            "a mirror would get marks, because not all event topics were read: {cause}"
         );
     }
 

@@ -319,7 +319,6 @@ TABLE: dict[str, tuple[str, ...]] = {
         "operations/upgrading": "capture.rs",
         "reference/privileges": "recipes/by_hand",
         "start/events": "tutorials.rs export.rs",
-        "start/live-migration": "tutorials/switch",
         "start/major-upgrade": "tutorials/major_upgrade",
         "start/migration": "tutorials.rs tutorials/extensions",
         "start/replica": "tutorials.rs tutorials/extensions",

@@ -47,23 +47,12 @@ pub(crate) fn start(format: LogFormat) {
             .fmt_fields(EscapedFields)
             .finish()
             .with(LastErrorLayer)
-            .with(
-                asked
-                    .is_empty()
-                    .then(|| RepeatFilter::start(false))
-                    .flatten(),
-            )
+            .with(asked.is_empty().then(RepeatFilter::start).flatten())
             .init(),
         LogFormat::Text => builder
             .fmt_fields(EscapedFields)
             .finish()
             .with(LastErrorLayer)
-            .with(
-                asked
-                    .is_empty()
-                    .then(|| RepeatFilter::start(true))
-                    .flatten(),
-            )
             .init(),
         LogFormat::Json => builder
             .with_writer(|| JsonStderr)

@@ -27,11 +27,6 @@ const COUNTED_EVENTS: [(&str, &str); 11] = [
     ("lane_taken", "lanes taken"),
 ];
 
-/// A file omits only this many kinds from the start of that list, which are those of copies.
-const COPY_KINDS: usize = 3;
-/// A file gets this many repeats of each.
-const FILE_REPEATS_MAX: usize = 4;
-
 /// A line is shown if none of its kind was logged for this long. It is also the longest time until
 /// a count is shown.
 const REPEAT_WINDOW: Duration = Duration::from_secs(60);
@@ -42,8 +37,6 @@ const POLL: Duration = Duration::from_secs(1);
 /// Each map is by the place in [`COUNTED_EVENTS`].
 #[derive(Default)]
 struct RepeatCounts {
-    is_file: bool,
-    repeats: BTreeMap<usize, usize>,
     last_logged: BTreeMap<usize, Instant>,
     omitted: BTreeMap<usize, usize>,
     /// When the first and the last of those lines were omitted.
@@ -55,11 +48,6 @@ impl RepeatCounts {
     fn admit(&mut self, kind: usize, now: Instant) -> bool {
         let last = self.last_logged.insert(kind, now);
         let is_repeat = last.is_some_and(|last| now.duration_since(last) < REPEAT_WINDOW);
-        let repeats = self.repeats.entry(kind).or_default();
-        *repeats = if is_repeat { *repeats + 1 } else { 0 };
-        if self.is_file && (kind >= COPY_KINDS || *repeats <= FILE_REPEATS_MAX) {
-            return true;
-        }
         if is_repeat {
             *self.omitted.entry(kind).or_default() += 1;
             self.period = Some((self.period.map_or(now, |(first, _)| first), now));
@@ -85,9 +73,8 @@ pub(super) struct RepeatFilter(Arc<Mutex<RepeatCounts>>);
 
 impl RepeatFilter {
     /// Starts the thread that logs the counts. Without it, there is no filter.
-    pub(super) fn start(is_file: bool) -> Option<Self> {
+    pub(super) fn start() -> Option<Self> {
         let filter = Self::default();
-        filter.lock_counts().is_file = is_file;
         let shared = filter.clone();
         let thread = std::thread::Builder::new().name("log summary".to_owned());
         thread.spawn(move || shared.log_counts()).ok()?;

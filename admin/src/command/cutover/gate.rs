@@ -5,10 +5,10 @@
 
 mod logins;
 
+use walbraid_schemas::Stop;
 use walbraid_schemas::quote::identifier;
-use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::streams::copies::list_others;
-use walbraid_subscriber::store::{schema, streams, write_watches};
+use walbraid_subscriber::store::{schema, streams};
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::roles;
@@ -54,10 +54,6 @@ SELECT datname::text,
     ARRAY(SELECT extname::text FROM pg_extension
           WHERE extname IN ('pgagent', 'pg_partman', 'timescaledb') ORDER BY 1)
 FROM pg_database d WHERE datname = current_database()";
-
-/// The replication origins that are neither walbraid's nor a subscription's. They have no database.
-const FOREIGN_ORIGINS: &str = "SELECT roname FROM pg_replication_origin
-    WHERE roname !~ '^(walbraid_[0-9]+_|pg_[0-9]+(_[0-9]+)?$)' ORDER BY 1";
 
 /// The roles of `$3` that may use one of the listed tables, also after SET ROLE.
 const TABLE_USERS: &str = "
@@ -203,24 +199,7 @@ pub(crate) async fn check_watch(config: &Config) -> Vec<CutoverObstacle> {
         );
         CutoverObstacle::new(ObstacleKind::LateWrites, "watch", text)
     };
-    let checked = async {
-        write_watch::check_writes(config).await?;
-        Box::pin(refuse_unwatched_origin(config)).await
-    };
-    Vec::from_iter(checked.await.err().map(describe))
-}
-
-/// The watch omits all transactions that have an origin.
-async fn refuse_unwatched_origin(config: &Config) -> Result<(), Stop> {
-    let old = session::subscriber(config, "walbraid cutover").await?;
-    if write_watches::read(&old, &config.stream).await?.is_some()
-        && let Some(origin) = old.fetch_all(FOREIGN_ORIGINS, &[]).await?.first()
-    {
-        let name: &str = origin.get("roname");
-        let message = format!("writes with replication origin \"{name}\" are not watched");
-        return Err(Stop::new(StopKind::SubscriberShape, message));
-    }
-    Ok(())
+    Vec::from_iter(write_watch::check_writes(config).await.err().map(describe))
 }
 
 /// Lets the clients write to the subscriber after a safe cutover or promotion.
@@ -314,15 +293,6 @@ async fn find_other_writers(
             "subscription {quoted} would go on writing to the closed publisher. Run ALTER \
              SUBSCRIPTION {quoted} DISABLE there. After the switch, subscribe on the new server \
              with a new copy of its rows, or the changes in between are lost."
-        );
-        add(name, text);
-    }
-    for origin in publisher.fetch_all(FOREIGN_ORIGINS, &[]).await? {
-        let name: &str = origin.get("roname");
-        let text = format!(
-            "a tool with replication origin \"{name}\" could write to the closed publisher, and \
-             only a comparison would find that. Stop it, and accept this. Do the same without \
-             stopping it if it writes to another database."
         );
         add(name, text);
     }

@@ -5,7 +5,6 @@
 //! command can tell them from those that the user has deactivated.
 
 mod plan;
-pub(super) mod runs;
 
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::paused_jobs;
@@ -23,11 +22,6 @@ use crate::servers::write_gate::read_closure;
 
 const OTHER_SCHEDULER: &str = "SELECT quote_ident(datname) AS database FROM pg_stat_activity
     WHERE starts_with(backend_type, 'pg_cron') AND datname <> current_database() LIMIT 1";
-
-/// Before version 1.5, pg_cron always uses GMT. A role that may not read the setting gets NULL.
-const TIME_ZONE: &str = "SELECT CASE WHEN extversion ~ '^1[.][0-4]($|[^0-9])' THEN 'GMT' ELSE (
-    SELECT regexp_replace(setting, '^(Etc/)?(UTC|GMT)$', 'GMT', 'i') FROM pg_settings
-    WHERE name = 'cron.timezone') END AS zone FROM pg_extension WHERE extname = 'pg_cron'";
 
 pub(super) struct JobMover<'a> {
     pub(super) config: &'a Config,
@@ -47,9 +41,6 @@ impl JobMover<'_> {
             ));
         }
         let mut plan = self.read_plan().await?;
-        if !plan.moves.is_empty() {
-            plan.obstacles.extend(self.compare_time_zones().await?);
-        }
         // pg_cron refuses a job whose role may not connect, so `finish` creates those.
         if !is_rehearsal && read_closure(self.subscriber).await?.is_none() {
             self.create_counterparts(&mut plan.moves).await?;
@@ -59,28 +50,6 @@ impl JobMover<'_> {
                 .report(&format!("note      these pg_cron jobs will move: {ids}"));
         }
         Ok(plan.obstacles)
-    }
-
-    async fn compare_time_zones(&self) -> Result<Option<CutoverObstacle>, Stop> {
-        let old: Option<String> = self.publisher.fetch_one(TIME_ZONE, &[]).await?.get("zone");
-        let new: Option<String> = self.subscriber.fetch_one(TIME_ZONE, &[]).await?.get("zone");
-        let text = match old.zip(new) {
-            Some((old, new)) if old.eq_ignore_ascii_case(&new) => return Ok(None),
-            Some((old, new)) => format!(
-                "pg_cron's jobs would run in time zone {new} instead of {old}. Set cron.timezone \
-                 on the subscriber, and restart it."
-            ),
-            None => {
-                "walbraid's role may not read cron.timezone, which decides when jobs run. Compare \
-                SHOW cron.timezone on both servers as an administrator, and accept this."
-                    .to_owned()
-            }
-        };
-        Ok(Some(CutoverObstacle::new(
-            ObstacleKind::Job,
-            "timezone",
-            text,
-        )))
     }
 
     /// Stops the jobs' writes, unless a job is going to refuse the cutover anyway. Returns whether
@@ -161,9 +130,6 @@ impl JobMover<'_> {
             ));
         }
         moves.retain(|one| paused.contains(&one.source.id));
-        if !moves.is_empty() {
-            runs::end_runs(self.publisher).await?;
-        }
         Ok(moves)
     }
 }

@@ -19,7 +19,6 @@ use walbraid_subscriber::store::{queries, streams};
 use self::open::{OpenWriter, WriterWatch};
 use self::topic::TopicWatch;
 use crate::config::Config;
-use crate::config::draft::reverse_name;
 use crate::servers::published::read_published;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::subscriber::progress::request_heartbeat;
@@ -109,18 +108,9 @@ pub(super) async fn find_late(
     let is_all_in_topic = texts.is_empty() && in_slot.is_none();
     let (mut written, mut tables) = (None, Some(BTreeSet::new()));
     if in_topic_until > drained {
-        let way_back = streams::find_if_installed(publisher, &reverse_name(&config.stream)).await;
-        let way_back = way_back
-            .ok()
-            .flatten()
-            .map(|found| found.0.incarnation.to_string());
         let is_late = |piece: &Piece| {
-            // The name of each of a stream's origins has its incarnation.
-            let origin = piece.part.origin.as_ref().zip(way_back.as_ref());
             let applied = progress.get(&piece.lane).copied().unwrap_or_default();
             piece.part.commit_lsn >= applied.max(drained)
-                && !origin
-                    .is_some_and(|(origin, incarnation)| origin.name.contains(incarnation.as_str()))
         };
         let mut topic = TopicWatch::open(config, subscriber, Start::After(drained)).await?;
         (written, tables) = topic
@@ -130,9 +120,8 @@ pub(super) async fn find_late(
     let written = written.map(|what| {
         format!(
             "the old server took a write that the subscriber lacks: {what}. Stop the application \
-             that still uses it. List such writes with `walbraid tail --lsn {drained} --until \
-             {in_topic_until}`, and repeat them on the subscriber, unless they have an origin of \
-             walbraid."
+             that still uses it. List such writes with `walbraid tail --lsn {drained}`, and repeat \
+             them on the subscriber."
         )
     });
     texts.extend(written.or(in_slot));
