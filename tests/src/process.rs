@@ -382,6 +382,21 @@ pub(crate) fn is_loud(line: &str) -> bool {
         || line.contains("panicked at")
 }
 
+/// Waits until a route of the process responds with the status, and returns the body.
+pub async fn await_route(process: &Process, route: &str, status: u16) -> String {
+    process.wait_for_log(event("metrics_served")).await;
+    let log = process.log().join("\n");
+    let (_, url) = log.split_once("metrics are served at ").unwrap();
+    let url = format!("{}{route}", url.split_once("/metrics").unwrap().0);
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    until(&url, PATIENCE, async || {
+        let response = client.get(&url).send().await.ok()?;
+        let is_expected = response.status().as_u16() == status;
+        response.text().await.ok().filter(|_| is_expected)
+    })
+    .await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -402,19 +417,4 @@ mod tests {
         );
         check("", false);
     }
-}
-
-/// Waits until a route of the process responds with the status, and returns the body.
-pub async fn await_route(process: &Process, route: &str, status: u16) -> String {
-    process.wait_for_log(event("metrics_served")).await;
-    let log = process.log().join("\n");
-    let (_, url) = log.split_once("metrics are served at ").unwrap();
-    let url = format!("{}{route}", url.split_once("/metrics").unwrap().0);
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    until(&url, PATIENCE, async || {
-        let response = client.get(&url).send().await.ok()?;
-        let is_expected = response.status().as_u16() == status;
-        response.text().await.ok().filter(|_| is_expected)
-    })
-    .await
 }
