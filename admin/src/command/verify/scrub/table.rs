@@ -30,7 +30,7 @@ pub(super) const MARKED: &str = "it is marked out of sync";
 const ONLY_SIZE: &str = "only its size is compared, because it is large and has no key of \
     built-in types that both servers order alike";
 
-/// What a process has learned about the cost of a table in this pass.
+/// A table's range size and failures in the current pass. They are not stored.
 #[derive(Default)]
 pub(super) struct TableEffort {
     range_rows: Option<i64>,
@@ -178,9 +178,10 @@ impl ScrubbedTable {
         let position = std::mem::take(&mut record.position);
         record.pass = context.pass;
         record.compared_at = position.started_at;
-        let allowed = position
-            .seen
-            .combine(DifferenceCounts([i64::MAX, 1, 1]), i64::saturating_mul);
+        let mut allowed = position.seen;
+        if allowed.0[compare::DifferenceKind::Extra as usize] > 0 {
+            allowed = allowed.combine(DifferenceCounts::EXTRA, i64::max);
+        }
         record.accepted = record.accepted.combine(allowed, i64::min);
         record
             .note
