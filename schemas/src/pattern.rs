@@ -28,7 +28,7 @@ pub enum PatternError {
     #[error("a name is empty")]
     EmptyName,
     /// There are more names than the setting accepts.
-    #[error("it has too many dots")]
+    #[error("it has too many dots; put a name with a dot in double quotes")]
     TooManyNames,
 }
 

@@ -13,7 +13,7 @@ use crate::machine::{self, Reading};
 use crate::summary::Samples;
 use crate::{latency, small};
 
-const INIT_PERCENT: u32 = 2;
+const INIT_PERCENT: u32 = 3;
 const ROUND_SECONDS: u64 = 120;
 const CPU_CEILING_PERCENT: f64 = 3.0;
 const P99_EXCESS_MAX_MS: f64 = 5.0;
@@ -39,9 +39,11 @@ pub(crate) async fn run(part: &str, rounds: u32) -> Option<bool> {
 }
 
 async fn start_stream(bed: &Bed, percent: u32) -> Pipeline {
-    let pipeline = bed
-        .pipeline_with(bed.config().set("consumer", "scrub_percent", percent))
-        .await;
+    let mut config = bed.config();
+    config.set("consumer", "scrub_percent", percent);
+    // With `auto`, the rounds would also differ in their numbers of workers.
+    config.set("consumer", "workers", 1);
+    let pipeline = bed.pipeline_with(&config).await;
     pipeline.catch_up().await;
     pipeline
 }
@@ -63,7 +65,9 @@ async fn measure_round(bed: &Bed, percent: u32, written: &mut u64) -> [f64; 3] {
     pipeline.run(&["teardown"]).await.expect(0);
     let share = |side: usize| 100.0 * usage.named[side].1 / usage.elapsed.as_secs_f64();
     let figures = [share(0), share(1), latencies.quantile(0.99)];
+    let quantiles = [0.5, 0.95, 0.98, 0.995, 0.999].map(|share| latencies.quantile(share));
     println!("scrub at {percent}%: publisher's and subscriber's CPU %, p99 ms: {figures:.2?}");
+    println!("  p50, p95, p98, p99.5 and p99.9 in ms: {quantiles:.1?}");
     figures
 }
 

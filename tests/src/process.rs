@@ -382,12 +382,17 @@ pub(crate) fn is_loud(line: &str) -> bool {
         || line.contains("panicked at")
 }
 
-/// Waits until a route of the process responds with the status, and returns the body.
-pub async fn await_route(process: &Process, route: &str, status: u16) -> String {
+/// Waits for the process's listener, and returns its URL without a final slash.
+pub async fn await_listener(process: &Process) -> String {
     process.wait_for_log(event("metrics_served")).await;
     let log = process.log().join("\n");
     let (_, url) = log.split_once("metrics are served at ").unwrap();
-    let url = format!("{}{route}", url.split_once("/metrics").unwrap().0);
+    url.split_once("/metrics").unwrap().0.to_owned()
+}
+
+/// Waits until a route of the process responds with the status, and returns the body.
+pub async fn await_route(process: &Process, route: &str, status: u16) -> String {
+    let url = await_listener(process).await + route;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     until(&url, PATIENCE, async || {
         let response = client.get(&url).send().await.ok()?;

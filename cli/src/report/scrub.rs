@@ -6,6 +6,8 @@ use std::time::UNIX_EPOCH;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use walbraid_admin::servers::subscriber::scrub::ScrubReport;
+use walbraid_schemas::mark_cause::MarkCause;
+use walbraid_subscriber::out_of_sync::Mark;
 
 #[derive(Clone, Default)]
 pub(crate) struct ScrubMetrics {
@@ -39,7 +41,7 @@ impl ScrubMetrics {
         metrics
     }
 
-    pub(crate) fn update(&self, report: &ScrubReport) {
+    pub(crate) fn update(&self, report: &ScrubReport, marks: &[Mark]) {
         let record = &report.record;
         let time = record
             .compared_at
@@ -48,7 +50,10 @@ impl ScrubMetrics {
         self.pass_share.set(record.pass_share);
         self.stalled_seconds
             .set(record.stalled_seconds.unwrap_or_default());
-        self.different_tables.set(report.different_tables as f64);
+        let different = marks
+            .iter()
+            .filter(|one| one.kind() == MarkCause::Different);
+        self.different_tables.set(different.count() as f64);
         self.omitted_tables.set(record.omitted.len() as f64);
     }
 }

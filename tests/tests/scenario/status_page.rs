@@ -4,18 +4,13 @@ mod browser;
 mod stream;
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::log::event;
-use walbraid_tests::process::Process;
+use walbraid_tests::process::{Process, await_listener};
 use walbraid_tests::trouble::TARGET;
 
 use self::browser::Browser;
 
 async fn open_page(process: &Process) -> Browser {
-    process.wait_for_log(event("metrics_served")).await;
-    let log = process.log().join("\n");
-    let (_, url) = log.split_once("metrics are served at ").unwrap();
-    let (url, _) = url.split_once("metrics").unwrap();
-    Browser::open(url).await
+    Browser::open(&(await_listener(process).await + "/")).await
 }
 
 #[tokio::test]
@@ -105,11 +100,8 @@ mod long {
         let pipeline = bed.set_up(&config).await;
         let process = Process::start(&pipeline.config, &["run"]);
         pipeline.run(&["wait"]).await.expect(0);
-        let log = process.log().join("\n");
-        let (_, url) = log.split_once("metrics are served at ").unwrap();
-        let (url, _) = url.split_once("metrics").unwrap();
         let row = "<td>running</td><td>1,234</td><td>1,234</td><td>0</td><td>0</td>";
-        let page = Browser::open(url).await.wait_for(&[row]).await;
+        let page = open_page(&process).await.wait_for(&[row]).await;
         assert!(!page.contains("Lanes"), "{page}");
         process.terminate().await;
     }

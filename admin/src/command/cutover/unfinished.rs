@@ -3,10 +3,10 @@
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::{self, Deferred};
-use walbraid_schemas::finding::{Finding, Standing};
+use walbraid_schemas::finding::Finding;
 use walbraid_schemas::mark_cause::MarkCause;
 use walbraid_schemas::{Stop, quote};
-use walbraid_subscriber::out_of_sync::read as read_marks;
+use walbraid_subscriber::out_of_sync::Mark;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
@@ -27,7 +27,7 @@ pub(super) async fn obstacles(
     scope: &CutoverScope<'_>,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let statements = table_sync::deferred(subscriber, &config.stream).await?;
-    let marks = out_of_sync::findings(config, subscriber).await;
+    let survey = out_of_sync::survey_marks(config, subscriber).await;
     let describe = |one: &Deferred| {
         let remedy = match one.index {
             Some(_) => "Run `walbraid wait` while a consumer runs.",
@@ -37,23 +37,19 @@ pub(super) async fn obstacles(
     };
     let mut found = Vec::from_iter(statements.iter().map(describe));
     found.extend(find_invalid_indexes(subscriber, &scope.on_subscriber).await?);
-    let mut marks = Vec::from_iter(marks.iter().filter_map(mark));
-    // One waiver covers a difference, whichever command has found it.
-    let stored = read_marks(subscriber, &config.stream).await?;
-    for one in stored
-        .iter()
-        .filter(|one| one.kind() == MarkCause::Different)
-    {
-        let label = one.table.to_string();
-        if marks.iter().filter(|other| other.name == label).count() == 1 {
-            marks.retain(|other| other.name != label);
-        }
-        let name = quote::readable(&one.table.schema, &one.table.name);
-        let text = describe_difference(&name);
-        found.push(CutoverObstacle::new(ObstacleKind::Rows, name, text));
-    }
-    found.extend(marks);
+    found.extend(survey.problems.iter().map(describe_finding));
+    found.extend(survey.marks.iter().map(describe_mark));
     Ok(found)
+}
+
+fn describe_mark(mark: &Mark) -> CutoverObstacle {
+    if mark.kind() != MarkCause::Different {
+        return describe_finding(&out_of_sync::describe_mark(mark));
+    }
+    // One waiver covers a difference, whichever command has found it.
+    let name = quote::readable(&mark.table.schema, &mark.table.name);
+    let text = describe_difference(&name);
+    CutoverObstacle::new(ObstacleKind::Rows, name, text)
 }
 
 pub(super) fn describe_difference(table: &str) -> String {
@@ -92,16 +88,9 @@ fn invalid_index(row: &Row) -> CutoverObstacle {
     CutoverObstacle::new(ObstacleKind::Index, name, text)
 }
 
-fn mark(finding: &Finding) -> Option<CutoverObstacle> {
-    if matches!(finding.standing, Standing::Good(_)) {
-        return None;
-    }
+fn describe_finding(finding: &Finding) -> CutoverObstacle {
     let (message, _, hint) = finding.parts();
     let table = finding.group.as_ref().map(|group| group.object.clone());
     let text = format!("{message}. {}", hint.unwrap_or_default());
-    Some(CutoverObstacle::new(
-        ObstacleKind::Mark,
-        table.unwrap_or_default(),
-        text,
-    ))
+    CutoverObstacle::new(ObstacleKind::Mark, table.unwrap_or_default(), text)
 }

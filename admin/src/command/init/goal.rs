@@ -77,7 +77,7 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
             ("consumer.on_error", "wait"),
             ("snapshot.mode", "initial"),
         ]);
-        draft.set_number("consumer.scrub_percent", 2);
+        draft.set_number("consumer.scrub_percent", 3);
         keys.extend((!options.no_ddl).then_some(("ddl.grants", "replicate")));
         keys.extend((!options.no_sequences).then_some(("sequences.mode", "replicate")));
         if !options.owners.is_empty() {

@@ -140,35 +140,33 @@ pub(super) async fn was_rewritten(
     Ok(sides.await?.contains(&true))
 }
 
-/// For each server, the number of rows and the sum of their hashes in each bucket.
+/// For one server, the number of rows and the sum of their hashes in each bucket.
 pub(super) async fn sum_buckets(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
+    side: usize,
     buckets: usize,
-) -> Result<[Vec<(i64, i64)>; 2], Stop> {
-    on_both(async |side| {
-        let mut sums = vec![(0_i64, 0_i64); buckets];
-        let (bucket, hash) = (plan.bucket(side, buckets - 1), plan.row_hash(side));
-        let (rows, narrowable) = (plan.rows(side), plan.narrowable(side));
-        let query = |range: &str| {
-            format!(
-                "SELECT {bucket}, count(*), concat(sum({hash})), {narrowable}
-                 {rows} AND {range} GROUP BY 1, 4"
-            )
-        };
-        let add = |row: &Row| {
-            let (count, sum) = &mut sums[row.get::<_, i64>(0) as usize];
-            *count += row.get::<_, i64>(1);
-            *sum = sum.wrapping_add(row.get::<_, &str>(2).parse::<i128>().unwrap_or(0) as i64);
-            // The bucket must differ even if the subscriber has the converted value.
-            *sum = sum.wrapping_add(plan.is_narrowed(row, 3).into());
-        };
-        pair.sides()[side]
-            .scan(plan, side, &pair.meter, query, add)
-            .await?;
-        Ok(sums)
-    })
-    .await
+) -> Result<Vec<(i64, i64)>, Stop> {
+    let mut sums = vec![(0_i64, 0_i64); buckets];
+    let (bucket, hash) = (plan.bucket(side, buckets - 1), plan.row_hash(side));
+    let (rows, narrowable) = (plan.rows(side), plan.narrowable(side));
+    let query = |range: &str| {
+        format!(
+            "SELECT {bucket}, count(*), concat(sum({hash})), {narrowable}
+             {rows} AND {range} GROUP BY 1, 4"
+        )
+    };
+    let add = |row: &Row| {
+        let (count, sum) = &mut sums[row.get::<_, i64>(0) as usize];
+        *count += row.get::<_, i64>(1);
+        *sum = sum.wrapping_add(row.get::<_, &str>(2).parse::<i128>().unwrap_or(0) as i64);
+        // The bucket must differ even if the subscriber has the converted value.
+        *sum = sum.wrapping_add(plan.is_narrowed(row, 3).into());
+    };
+    pair.sides()[side]
+        .scan(plan, side, &pair.meter, query, add)
+        .await?;
+    Ok(sums)
 }
 
 /// Finds the rows that differ, ordered by kind, but does not read their keys.
@@ -177,7 +175,7 @@ pub(super) async fn find_differences(
     plan: &ComparisonPlan,
 ) -> Result<TableComparison, Stop> {
     let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
-    let sums = sum_buckets(pair, plan, buckets).await?;
+    let sums = on_both(async |side| sum_buckets(pair, plan, side, buckets).await).await?;
     let mut found = TableComparison {
         rows: sums
             .each_ref()

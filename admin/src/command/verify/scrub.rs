@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use walbraid_schemas::Stop;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_subscriber::store::scrubs::{self, ScrubRecord, SliceEnd};
 use walbraid_subscriber::store::table_sync::read_unready_progress;
 
@@ -44,7 +45,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// Compares rows until the future is dropped. `consumer.scrub_percent` must be above zero.
-pub async fn scrub_rows(config: &Config, show: impl Fn(&ScrubReport)) -> Infallible {
+pub async fn scrub_rows(config: &Config, show: impl Fn(&ScrubReport, &[Mark])) -> Infallible {
     let mut monitor = ScrubMonitor {
         config,
         memory: ScrubMemory::default(),
@@ -52,8 +53,8 @@ pub async fn scrub_rows(config: &Config, show: impl Fn(&ScrubReport)) -> Infalli
         delay: Duration::ZERO,
     };
     loop {
-        match timeout(2 * LEASE, Box::pin(monitor.run_round())).await {
-            Ok(Ok(report)) => show(&report),
+        match timeout(2 * LEASE, Box::pin(monitor.run_round(&show))).await {
+            Ok(Ok(())) => {}
             // The consumer itself reports a subscriber that it cannot use.
             Ok(Err(stop)) => tracing::debug!("could not scrub: {stop}"),
             Err(_) => tracing::debug!("could not scrub: no answer"),
@@ -86,7 +87,7 @@ struct ScrubMonitor<'a> {
 }
 
 impl ScrubMonitor<'_> {
-    async fn run_round(&mut self) -> Result<ScrubReport, Stop> {
+    async fn run_round(&mut self, show: impl Fn(&ScrubReport, &[Mark])) -> Result<(), Stop> {
         let config = self.config;
         let began = Instant::now();
         let subscriber = session::subscriber(config, "walbraid verify").await?;
@@ -109,7 +110,9 @@ impl ScrubMonitor<'_> {
             scrubs::release_slice(&subscriber, &config.stream, end, pause).await?;
             self.due_at = Instant::now() + pause;
         }
-        ScrubReport::read(config, &subscriber).await
+        let marks = out_of_sync::read(&subscriber, &config.stream).await?;
+        show(&ScrubReport::read(config, &subscriber).await?, &marks);
+        Ok(())
     }
 
     async fn run_slice(

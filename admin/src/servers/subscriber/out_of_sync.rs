@@ -41,9 +41,17 @@ pub(crate) async fn publisher_inventory(config: &Config) -> Result<OnPublisher<I
     inventory.map(OnPublisher::new)
 }
 
-/// One finding for each mark.
-pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Finding> {
-    let mut findings = Vec::new();
+/// The marks that are stored or on their way, as far as they could be read.
+#[derive(Default)]
+pub(crate) struct MarkSurvey {
+    pub(crate) marks: Vec<Mark>,
+    /// The reasons why marks may be missing.
+    pub(crate) problems: Vec<Finding>,
+}
+
+pub(crate) async fn survey_marks(config: &Config, subscriber: &Session) -> MarkSurvey {
+    let mut survey = MarkSurvey::default();
+    let problems = &mut survey.problems;
     // The publisher's present changes are not due on a delayed subscriber.
     let inventory = match config.sides.publisher && !config.consumer_options.is_delayed() {
         true => inventory(config).await.map(Some),
@@ -51,20 +59,29 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
     };
     let inventory = inventory.unwrap_or_else(|stop| {
         let message = format!("recent changes not checked: {}", stop.message);
-        findings.push(Finding::warning(SUBJECT, message, ""));
+        problems.push(Finding::warning(SUBJECT, message, ""));
         None
     });
-    let finding = |mark: &Mark| {
-        let summary = format!("tables are out of sync ({})", mark.cause);
-        Finding::warning(SUBJECT, mark.to_string(), mark.hint())
-            .grouped(SUBJECT, &summary, mark.table.to_string())
-            .with_check(CheckId::TableMark)
-    };
     match collect(config, subscriber, inventory, Duration::ZERO).await {
-        Ok(Some(marks)) => findings.extend(marks.iter().map(finding)),
-        Ok(None) => findings.push(Finding::warning(SUBJECT, UNAVAILABLE, UPGRADE_HINT)),
-        Err(failure) => findings.push(Finding::error(SUBJECT, failure.into_stop())),
+        Ok(Some(marks)) => survey.marks = marks,
+        Ok(None) => problems.push(Finding::warning(SUBJECT, UNAVAILABLE, UPGRADE_HINT)),
+        Err(failure) => problems.push(Finding::error(SUBJECT, failure.into_stop())),
     }
+    survey
+}
+
+pub(crate) fn describe_mark(mark: &Mark) -> Finding {
+    let summary = format!("tables are out of sync ({})", mark.cause);
+    Finding::warning(SUBJECT, mark.to_string(), mark.hint())
+        .grouped(SUBJECT, &summary, mark.table.to_string())
+        .with_check(CheckId::TableMark)
+}
+
+/// One finding for each mark.
+pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Finding> {
+    let survey = survey_marks(config, subscriber).await;
+    let mut findings = survey.problems;
+    findings.extend(survey.marks.iter().map(describe_mark));
     if findings.is_empty() {
         findings.push(Finding::good(SUBJECT, "no table is marked"));
     }

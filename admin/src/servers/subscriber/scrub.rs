@@ -5,8 +5,6 @@ use std::time::Duration;
 use indicatif::HumanDuration;
 use serde_json::{Value, json};
 use walbraid_schemas::Stop;
-use walbraid_schemas::mark_cause::MarkCause;
-use walbraid_subscriber::out_of_sync;
 use walbraid_subscriber::store::scrubs::{self, ScrubRecord};
 
 use crate::config::Config;
@@ -21,8 +19,6 @@ const OMITTED_LINES_MAX: usize = 10;
 /// The state of a stream's comparisons.
 pub struct ScrubReport {
     pub record: ScrubRecord,
-    /// The number of tables that a comparison has marked.
-    pub different_tables: usize,
     percent: u32,
 }
 
@@ -32,13 +28,8 @@ impl ScrubReport {
         record
             .stalled_seconds
             .take_if(|_| config.scrub_percent == 0);
-        let marks = out_of_sync::read(subscriber, &config.stream).await?;
         Ok(Self {
             record,
-            different_tables: marks
-                .iter()
-                .filter(|one| one.kind() == MarkCause::Different)
-                .count(),
             percent: config.scrub_percent,
         })
     }

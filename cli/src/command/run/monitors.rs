@@ -25,7 +25,7 @@ pub(super) async fn watch_beside<T>(
     let scrub = scrub_metrics.map(|metrics| {
         let config = config.clone();
         spawn_monitor(stop.clone(), async move || {
-            scrub_rows(&config, |report| metrics.update(report)).await
+            scrub_rows(&config, |report, marks| metrics.update(report, marks)).await
         })
     });
     let monitor = drift::is_watched(&config).then(|| {

@@ -76,7 +76,7 @@ impl StreamMetrics {
             return self.lag_seconds.clear();
         };
         if let Some(subscriber) = &report.subscriber {
-            self.scrub.update(&subscriber.scrub);
+            self.scrub.update(&subscriber.scrub, &subscriber.marks);
         }
         for (stage, lag) in report.list_stage_lags() {
             let labels = [("stage", stage)];

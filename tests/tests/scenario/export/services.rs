@@ -2,7 +2,7 @@
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
-use walbraid_tests::process::Process;
+use walbraid_tests::process::{Process, await_listener};
 use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -15,12 +15,9 @@ fn name_topic(bed: &Bed, name: String) -> Topic {
 
 /// The body of a successful response from the process's listener.
 async fn fetch(process: &Process, path: &str) -> String {
-    process.wait_for_log(event("metrics_served")).await;
-    let log = process.log().join("\n");
-    let (_, url) = log.split_once("metrics are served at ").unwrap();
-    let (url, _) = url.split_once("metrics").unwrap();
+    let url = await_listener(process).await;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let response = client.get(format!("{url}{path}")).send().await.unwrap();
+    let response = client.get(format!("{url}/{path}")).send().await.unwrap();
     response.error_for_status().unwrap().text().await.unwrap()
 }
 

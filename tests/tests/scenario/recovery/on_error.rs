@@ -1,12 +1,9 @@
 //! A lane that meets an error: what its row and metrics say, and `consumer.on_error = "wait"`.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::log::{LogPattern, event};
-use walbraid_tests::process::Process;
+use walbraid_tests::process::{Process, await_route};
 use walbraid_tests::session::Session;
 use walbraid_tests::trouble::{LANE, TARGET};
 use walbraid_tests::wait::{PATIENCE, until};
@@ -51,16 +48,10 @@ async fn eventually(session: &Session, sql: &str) {
 
 /// Waits until the process serves this value of a gauge of lane 0.
 pub(crate) async fn await_gauge(process: &Process, name: &str, value: u8) {
-    process.wait_for_log(event("metrics_served")).await;
-    let log = process.log().join("\n");
-    let (_, url) = log.split_once("metrics are served at http://").unwrap();
-    let (address, _) = url.split_once('/').unwrap();
     let series = format!("walbraid_consumer_{name}{{");
     let ending = format!("lane=\"0\"}} {value}");
     until(&format!("{name} is {value}"), PATIENCE, async || {
-        let (mut socket, mut text) = (TcpStream::connect(address).ok()?, String::new());
-        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
-        socket.read_to_string(&mut text).ok()?;
+        let text = await_route(process, "/metrics", 200).await;
         let is_it = |line: &str| line.starts_with(&series) && line.ends_with(&ending);
         text.lines().any(is_it).then_some(())
     })

@@ -124,10 +124,11 @@ impl<'a> OrderedKey<'a> {
     }
 }
 
-/// Whether both servers have the same rows in the plan's range.
+/// Whether both servers have the same rows in the plan's range. They are read one after the other,
+/// so that the scrub takes at most one core even if they share a host.
 pub(super) async fn is_equal(pair: &ServerPair<'_>, plan: &ComparisonPlan) -> Result<bool, Stop> {
-    let sums = compare::sum_buckets(pair, plan, 1).await?;
-    Ok(sums[0] == sums[1])
+    let published = compare::sum_buckets(pair, plan, 0, 1).await?;
+    Ok(published == compare::sum_buckets(pair, plan, 1, 1).await?)
 }
 
 /// The differences in a range of keys. `None` if a row only lies in another range, because the

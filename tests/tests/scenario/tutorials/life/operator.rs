@@ -95,7 +95,7 @@ impl SiteOperator {
             // With init's share of time, the scrub would rarely meet a step.
             if std::fs::read_to_string(&path)
                 .unwrap()
-                .contains("scrub_percent = 2\n")
+                .contains("scrub_percent = ")
             {
                 arguments.push("--set=consumer.scrub_percent=20");
             }
