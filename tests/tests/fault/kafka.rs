@@ -71,8 +71,11 @@ async fn nothing_is_confirmed_that_kafka_has_not_acknowledged() {
     bed.assert_equal().await;
     // None where Kafka was back before it was missed.
     pipeline.producer().recovers(CARRYING, 0..=1).await;
-    pipeline.consumer().tells(LOG, 1..=1);
-    pipeline.consumer().recovers(GROUP, 0..=1).await;
+    // The consumer has two clients. After a clean shutdown, only one of them may get an error.
+    let consumer = pipeline.consumer();
+    assert!(consumer.has_told(LOG) || consumer.has_told(GROUP));
+    consumer.tells(LOG, 0..=1);
+    consumer.recovers(GROUP, 0..=1).await;
     pipeline.terminate().await;
 }
 
