@@ -3,6 +3,7 @@
 mod closure;
 mod drivers;
 mod faults;
+mod live;
 mod processes;
 
 use std::time::Duration;
