@@ -70,10 +70,8 @@ class ServerPair:
 
     def start(self, name: str) -> None:
         command = [self.programs / "postgres", "-D", self.stack.home / name]
-        # pg_cron logs in with the password that the tests give their roles.
-        environment = {"PATH": os.defpath, "LC_ALL": "C.UTF-8", "PGPASSWORD": "secret"}
         process = processes.start(self.stack, name, command, user=self.user,
-                                  environment=environment)
+                                  environment={"PATH": os.defpath, "LC_ALL": "C.UTF-8"})
         processes.wait_until_ready(self.stack, name, process,
                                    lambda: postgres.ready(self.stack.ports[name]), postgres.READY_S)
 

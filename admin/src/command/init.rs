@@ -1,7 +1,6 @@
 //! The configuration and each server's SQL that `walbraid init` writes, and the undo of that SQL.
 
 pub mod debezium;
-pub mod files;
 pub mod goal;
 pub mod grants;
 pub(crate) mod publication;

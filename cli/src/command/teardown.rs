@@ -4,7 +4,6 @@
 
 use std::path::Path;
 
-use walbraid_admin::command::clean_up::MigrationCleanUp;
 use walbraid_admin::command::teardown::report::TeardownReport;
 use walbraid_admin::command::teardown::{self, OnLoss};
 use walbraid_admin::config::Config;
@@ -27,22 +26,9 @@ pub(crate) async fn run(config: &Config, file: &Path, options: &TeardownArgs) ->
     };
     let mut report = TeardownReport::default();
     let has_subscriber = !options.export_only && config.lone_export().is_none();
-    let mut clean_up = has_subscriber
-        .then(|| MigrationCleanUp::prepare(config, file))
-        .flatten();
-    report.has_scripts = clean_up.is_some();
-    let mut outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
-    if let Some(clean_up) = clean_up.as_mut().filter(|_| outcome.is_ok()) {
-        outcome = Box::pin(clean_up.remove_former_exports(&mut report)).await;
-    }
+    let outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
     print(&report);
     outcome?;
-    if let Some(clean_up) = clean_up {
-        line("-- To remove the roles, publications and replica identities, run as administrators:");
-        for command in clean_up.list_commands() {
-            line(format_args!("--   {command}"));
-        }
-    }
     if report.keeps_export {
         continue_export(has_subscriber, file);
         return Ok(());

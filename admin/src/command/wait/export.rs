@@ -10,10 +10,8 @@ use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
-use super::backlog_meter::BacklogMeter;
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
-use crate::operator::{Operator, ProgressDisplay};
 use crate::servers::copies::copy_targets::{count, list};
 use crate::servers::startup::refusal;
 use crate::servers::subscriber::{out_of_sync, progress};
@@ -39,8 +37,6 @@ pub struct ExportWait<'a> {
     has_state: bool,
     /// The error of an exporter that has exited, while another one is in the group.
     outdated_stop: Option<ExportStop>,
-    display: Option<Box<dyn ProgressDisplay>>,
-    backlog: BacklogMeter,
 }
 
 impl<'a> ExportWait<'a> {
@@ -59,16 +55,7 @@ impl<'a> ExportWait<'a> {
             status: ExportStatus::default(),
             has_state: false,
             outdated_stop: None,
-            display: None,
-            backlog: BacklogMeter::start(),
         }
-    }
-
-    /// Shows the progress to the operator.
-    #[must_use]
-    pub fn watched_by(mut self, operator: &dyn Operator) -> Self {
-        self.display = Some(operator.start_progress("export"));
-        self
     }
 
     /// Waits, and then warns of marked tables and returns their number. If the stream has a
@@ -84,7 +71,6 @@ impl<'a> ExportWait<'a> {
             },
             None => self.await_export().await?,
         }
-        self.display = None;
         for (_, mark) in describe_marks(&self.status) {
             tracing::warn!(
                 event = "export_incomplete",
@@ -129,7 +115,6 @@ impl<'a> ExportWait<'a> {
             if self.is_reached() && (catalogs.is_empty() || catalogs.iter().any(has_followed)) {
                 return Ok(Some(()));
             }
-            self.show_progress();
             let is_check_due = Instant::now() >= check_at;
             if is_check_due
                 && self
@@ -159,21 +144,6 @@ impl<'a> ExportWait<'a> {
             Ok(None)
         })
         .await
-    }
-
-    fn show_progress(&mut self) {
-        let Some(display) = self.display.as_deref() else {
-            return;
-        };
-        let tables = &self.status.tables;
-        let done = tables.iter().filter(|one| one.copied_rows.is_none());
-        let done = done.count() as u64;
-        let total = tables.len() as u64;
-        if done < total {
-            display.show(done, total, &format!("{done}/{total} tables"));
-        } else if let Some(reached) = self.status.exported_lsn {
-            self.backlog.show(display, reached, self.lsn);
-        }
     }
 
     async fn list_awaited_tables(&self) -> Result<HashSet<TableName>, Stop> {

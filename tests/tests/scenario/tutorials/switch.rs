@@ -3,7 +3,6 @@
 mod closure;
 mod drivers;
 mod faults;
-mod live;
 mod processes;
 
 use std::time::Duration;

@@ -20,7 +20,7 @@ SELECT pid, pg_get_userbyid(a.usesysid)::text AS role, application_name,
     extract(epoch FROM clock_timestamp() - xact_start)::float8 AS seconds,
     (query ~* '(^|;)[[:space:]]*listen[[:space:]]') IS TRUE AS listens,
     pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted AND pid IS NOT NULL)
-        AND (application_name ~ '^walbraid( |$)') IS NOT TRUE AS has_lock
+        AS has_lock
 FROM pg_stat_activity a JOIN ({sessions}) s USING (pid) ORDER BY xact_start, pid";
 
 const PREPARED: &str = "SELECT quote_literal(gid) AS name FROM pg_prepared_xacts
