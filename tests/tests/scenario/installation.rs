@@ -76,6 +76,7 @@ mod long {
     use std::net::TcpListener;
 
     use tokio::process::Command;
+    use walbraid_tests::clients::run_module;
     use walbraid_tests::wait::{PATIENCE, until};
     use walbraid_tests::workspace::{root, walbraid};
 
@@ -115,6 +116,12 @@ mod long {
                 tree.join("usr/share").join(file).metadata().unwrap().len() > 100,
                 "{file}"
             );
+        }
+
+        for name in ["run", "status"] {
+            let unit = tree.join(format!("lib/systemd/system/walbraid-{name}@.service"));
+            let rating = run_module("stack.systemd", &[unit.to_str().unwrap()]).await;
+            assert!(rating.trim().parse::<f64>().unwrap() <= 2.5, "{rating}");
         }
 
         let bed = Bed::new().await;
