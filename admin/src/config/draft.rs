@@ -164,8 +164,7 @@ impl ConfigDraft {
         reverse.set("publisher.url", read("subscriber.url"));
         reverse.set("subscriber.url", read("publisher.url"));
         for key in NAMES {
-            let names = read(key);
-            let first = names.split(',').next().unwrap_or_default();
+            let first = self.get_list(key).into_iter().next().unwrap_or_default();
             reverse.set(key, reverse_name(first.trim()));
         }
         if read("snapshot.mode") == "initial" {

@@ -19,8 +19,22 @@ pub(crate) enum ConfigValue {
     Integer(i64),
 }
 
-/// The items of a list that is given as one text. In the schema map, a quoted name may have commas.
+/// The items of a list that is given as one text, in TOML or only with commas.
+/// In the schema map, a quoted name may have commas.
 pub(super) fn split_items(key: &str, text: &str) -> Vec<String> {
+    if let Ok(items) = text
+        .trim()
+        .parse::<toml::Value>()
+        .and_then(toml::Value::try_into)
+    {
+        return items;
+    }
+    // A shell removes the quotes of ["a","b"].
+    let text = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+        .filter(|rest| !rest.contains(']'))
+        .unwrap_or(text);
     let (has_quotes, mut is_quoted) = (key == "subscriber.schemas", false);
     let items = text.split(|character: char| {
         is_quoted ^= has_quotes && character == '"';
@@ -174,6 +188,14 @@ fn wanted(kind: ConfigKeyKind) -> String {
 mod tests {
     use super::*;
     use crate::config::key::{self, KeyPresence};
+
+    #[test]
+    fn a_list_in_one_text_may_have_brackets() {
+        for text in ["a, b", "[a,b]", r#"["a", 'b']"#] {
+            assert_eq!(split_items("ddl.trusted_roles", text), ["a", "b"], "{text}");
+        }
+        assert_eq!(split_items("ddl.trusted_roles", "['a,b']"), ["a,b"]);
+    }
 
     #[test]
     fn every_default_is_right() {
