@@ -1,6 +1,7 @@
 //! The commands, one module for each. A command returns its result, and prints nothing.
 
 pub mod check;
+pub mod clean_up;
 pub mod cutover;
 pub mod doctor;
 pub mod init;

@@ -454,13 +454,13 @@ impl<'a> ExportWriter<'a> {
             self.commit().await.map(|()| omitted)
         };
         let cause = match tokio::time::timeout(limit, recording).await {
-            Ok(Ok(0)) => return,
+            Ok(Ok(omitted)) => return tracing::debug!(omitted, "recorded the topics' ends"),
             Ok(Err(failure)) => failure.into_stop().message,
             _ => "\"consumer.shutdown_timeout_ms\" is too short for that".to_owned(),
         };
         tracing::info!(
             event = "export_ends_unrecorded",
-            "a mirror would get marks, because not all event topics were read: {cause}"
+            "stopped without recording the ends of the event topics: {cause}"
         );
     }
 

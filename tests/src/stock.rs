@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::bed::Bed;
 use crate::clients::{Client, install_from_conda};
@@ -34,10 +34,14 @@ impl StockBed {
         let settings = json!({
             "shared_preload_libraries": "pg_cron",
             "cron.database_name": stock.bed.name,
-            "cron.use_background_workers": "on",
         });
-        stock.service.call(json!(["restart_with", settings])).await;
+        stock.restart_with(settings).await;
         stock
+    }
+
+    /// Restarts both servers with these further settings.
+    pub async fn restart_with(&self, settings: Value) {
+        self.service.call(json!(["restart_with", settings])).await;
     }
 
     /// conda-forge's servers, with pgvector.

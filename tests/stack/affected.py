@@ -78,6 +78,7 @@ _COMMANDS = {
 TABLE: dict[str, tuple[str, ...]] = {
     **{f"admin/src/command/{name}": tests for name, tests in _COMMANDS.items()},
     **{f"cli/src/command/{name}": tests for name, tests in _COMMANDS.items()},
+    "admin/src/command/clean_up": _scenarios("tutorials.rs tutorials/switch"),
     "admin/src/command/cutover/obstacle": _scenarios("cutover promotion"),
     "admin/src/command/cutover/sequence_writer":
         _scenarios("cutover promotion sequences/migrations"),
@@ -319,6 +320,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "operations/upgrading": "capture.rs",
         "reference/privileges": "recipes/by_hand",
         "start/events": "tutorials.rs export.rs",
+        "start/live-migration": "tutorials/switch",
         "start/major-upgrade": "tutorials/major_upgrade",
         "start/migration": "tutorials.rs tutorials/extensions",
         "start/replica": "tutorials.rs tutorials/extensions",
@@ -339,7 +341,8 @@ TABLE: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("tests/drivers", "tests/stack/drivers.py"),
                     _scenarios("tutorials/switch/drivers")),
     **dict.fromkeys(("tests/src/stock", "tests/stack/stock.py"),
-                    _scenarios("tutorials/extensions")),
+                    _scenarios("tutorials/extensions tutorials/switch/drivers")),
+    "tests/stack/systemd.py": _scenarios("installation"),
     "tests/stack/django_history.py": _scenarios("schema_map/migrations"),
     "tests/src/site": _faults("site"),
     "tests/interop": _scenarios("log"),

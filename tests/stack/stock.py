@@ -13,7 +13,17 @@ import subprocess
 import sys
 from pathlib import Path
 
-from . import clients, layout, packages, ports, postgres, processes, replacement, service
+from . import (
+    certificates,
+    clients,
+    layout,
+    packages,
+    ports,
+    postgres,
+    processes,
+    replacement,
+    service,
+)
 
 NAMES = ("publisher", "subscriber")
 IMMEDIATE_STOP_S = 5
@@ -24,7 +34,9 @@ VERSIONS_SCRIPT = "/usr/share/postgresql-common/supported-versions"
 EXTENSIONS = {"pg_cron": "cron", "pg_partman": "partman", "postgis": "postgis-3",
               "pg_repack": "repack"}
 
-SETTINGS = {"listen_addresses": "127.0.0.1", "unix_socket_directories": "", "wal_level": "logical"}
+# Debian's own clusters have TLS too, and lib/pq requires it by default.
+SETTINGS = {"listen_addresses": "127.0.0.1", "unix_socket_directories": "", "wal_level": "logical",
+            "ssl": "on"}
 HBA = """\
 host  all  postgres  127.0.0.1/32  trust
 host  all  all       127.0.0.1/32  scram-sha-256
@@ -57,6 +69,7 @@ class ServerPair:
         self.user = postgres.system_user()
         self.stack.make_home(self.user.uid)
         ports.choose(self.stack, NAMES)
+        certificates.make(self.stack)
 
     def create(self, name: str) -> None:
         data = self.stack.home / name
@@ -65,13 +78,19 @@ class ServerPair:
         replacement.run_as_owner(
             self.stack, self.programs / "initdb", "-D", data, "-U", postgres.SUPERUSER,
             "--encoding=UTF8", "--locale=C.UTF-8", "--no-sync")
+        for file in ("server.crt", "server.key"):
+            shutil.copy(self.stack.directory / "tls" / file, data)
+            os.chown(data / file, self.user.uid, self.user.gid)
+            (data / file).chmod(0o600)
         (data / "pg_hba.conf").write_text(HBA, encoding="ascii")
         postgres.append_settings(data, {**SETTINGS, "port": self.stack.ports[name]})
 
     def start(self, name: str) -> None:
         command = [self.programs / "postgres", "-D", self.stack.home / name]
+        # pg_cron logs in with the password that the tests give their roles.
+        environment = {"PATH": os.defpath, "LC_ALL": "C.UTF-8", "PGPASSWORD": "secret"}
         process = processes.start(self.stack, name, command, user=self.user,
-                                  environment={"PATH": os.defpath, "LC_ALL": "C.UTF-8"})
+                                  environment=environment)
         processes.wait_until_ready(self.stack, name, process,
                                    lambda: postgres.ready(self.stack.ports[name]), postgres.READY_S)
 

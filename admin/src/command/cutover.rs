@@ -232,6 +232,7 @@ impl<'a> CutoverProcedure<'a> {
             return Ok(());
         }
         let (unreplicated, _) = Box::pin(self.prepare(found, PreparationMode::Cutover)).await?;
+        found.extend(Box::pin(jobs::runs::end_runs(&self.publisher)).await?);
         self.drain(found).await?;
         self.recheck_unreplicated(&unreplicated, found).await?;
         if let Some(reverse) = self.reverse.as_ref().filter(|_| self.is_clear(found)) {

@@ -1,6 +1,7 @@
 //! The configuration and each server's SQL that `walbraid init` writes, and the undo of that SQL.
 
 pub mod debezium;
+pub mod files;
 pub mod goal;
 pub mod grants;
 pub(crate) mod publication;

@@ -156,7 +156,7 @@ async fn set_up(
             before::report_warning(operator, &warning);
         }
     }
-    let mut made = SetupProgress::new(operator);
+    let mut made = SetupProgress::new(operator).quiet_if(options.is_reversal);
     match options.from_clone {
         Some(given) if !setup.is_stream_ready().await? => {
             Box::pin(setup.join_as_clone(given, &mut made)).await?;
@@ -524,6 +524,7 @@ struct SetupProgress {
     operator: &'static dyn Operator,
     nothing: bool,
     slot_stands: bool,
+    is_quiet: bool,
     /// The option that a repeated run needs.
     option: Option<&'static str>,
 }
@@ -534,15 +535,21 @@ impl SetupProgress {
             operator,
             nothing: true,
             slot_stands: false,
+            is_quiet: false,
             option: None,
         }
     }
 
+    /// A cutover names each stream that it creates, but not that stream's parts.
+    fn quiet_if(self, is_quiet: bool) -> Self {
+        Self { is_quiet, ..self }
+    }
+
     fn say(&mut self, made: bool, what: &str) {
-        self.operator.report(&format!(
-            "{:<7} {what}",
-            if made { "created" } else { "found" }
-        ));
+        if !self.is_quiet {
+            let verb = if made { "created" } else { "found" };
+            self.operator.report(&format!("{verb:<7} {what}"));
+        }
         self.nothing &= !made;
     }
 

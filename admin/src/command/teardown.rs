@@ -16,6 +16,7 @@ mod clone;
 mod consumers;
 mod ending;
 mod export;
+mod identities;
 mod kept_export;
 mod ownership;
 mod producers;
@@ -191,6 +192,14 @@ async fn remove_from(
                 unapplied::mark_tables(config, &subscriber).await?;
             }
         }
+        if ready
+            && !options.without_slot
+            && (config.init.is_migration
+                || report.has_scripts
+                || options.cause != TeardownCause::Command)
+        {
+            identities::carry_records(config, &subscriber, report).await;
+        }
         if !sharing.is_last() {
             sharing.leave(&subscriber, &stream).await?;
         }
@@ -212,6 +221,9 @@ async fn remove_from(
         Box::pin(write_watch::end_watch(config, &subscriber)).await?;
         if ready && options.cause == TeardownCause::Command {
             Box::pin(readers::note_readers(config, &subscriber, &stream, report)).await?;
+        }
+        if ready {
+            report.note_group(&config.consumer.group_id());
         }
         warn_of_missing_keys(&subscriber, &stream).await?;
         jobs::warn_of_paused(&subscriber, &stream.name).await?;
@@ -318,10 +330,7 @@ async fn remove_shared(
         if whose == TopicOwnership::Own {
             registry.purge_table_subjects(&subjects).await;
         }
-        let named = subjects
-            .into_iter()
-            .map(|name| format!("subject \"{name}\""));
-        report.removed.extend(named);
+        report.note_subjects(&subjects);
     }
     let topic_name = format!("topic \"{}\"", stream.topic);
     if whose == TopicOwnership::Foreign {

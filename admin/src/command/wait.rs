@@ -3,22 +3,25 @@
 //!
 //! `subscriber` and `export` do the waiting. This module reports their progress.
 
+mod backlog_meter;
 mod copies;
 pub mod export;
 mod progress_meter;
 mod subscriber;
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
+use self::backlog_meter::BacklogMeter;
 use self::progress_meter::ProgressMeter;
+use self::subscriber::WaitObserver;
 pub(crate) use self::subscriber::drain;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::servers::copies::copy_progress::CopyProgress;
 use crate::servers::session::{self, OrStop};
 use crate::servers::subscriber::delay::{LIFT_DELAY_HINT, describe_delay};
 
@@ -51,20 +54,29 @@ pub async fn wait(
             describe_delay(config.consumer_options.delay)
         );
     }
-    let (mut meter, bar) = (ProgressMeter::default(), operator.start_progress("wait"));
-    let mut show = |progress: &CopyProgress| {
-        let (percent, message) = meter.update(progress);
-        if meter.has_seen_work() {
-            bar.show(percent, 100, &message);
-        }
+    let bar = operator.start_progress("wait");
+    let meter = RefCell::new(ProgressMeter::default());
+    let mut backlog = BacklogMeter::start();
+    let observer = WaitObserver {
+        on_copies: &mut |progress| {
+            let (percent, message) = meter.borrow_mut().update(progress);
+            if meter.borrow().has_seen_work() {
+                bar.show(percent, 100, &message);
+            }
+        },
+        on_position: &mut |reached, target| {
+            if !meter.borrow().has_seen_work() {
+                backlog.show(&*bar, reached, target);
+            }
+        },
     };
-    let (lsn, copies) = Box::pin(subscriber::catch_up(config, lsn, timeout, &mut show)).await?;
+    let (lsn, copies) = Box::pin(subscriber::catch_up(config, lsn, timeout, observer)).await?;
     drop(bar);
     for failure in copies.failed_statements() {
         tracing::warn!(event = "table_copy_failed", "{failure}");
     }
     let outcome = CopyOutcome {
-        was_awaited: meter.has_seen_work(),
+        was_awaited: meter.borrow().has_seen_work(),
         failed_statements: copies.failed_statements().count(),
     };
     Ok((lsn, outcome))

@@ -1,5 +1,7 @@
 //! Reads what `init` was asked for from its comment in the configuration.
 
+use std::path::PathBuf;
+
 use serde::Deserialize;
 
 /// The start of the comment. The rest of its line is JSON.
@@ -16,6 +18,8 @@ pub(crate) struct InitRecord {
     pub(crate) is_migration: bool,
     pub(crate) is_reversible: bool,
     pub(crate) is_clone: bool,
+    /// The configuration of the stream that this one reverses.
+    pub(crate) reverse_of: Option<PathBuf>,
 }
 
 /// Only `init` refuses a bad comment.

@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use walbraid_admin::command::init::files::FirstConfig;
 use walbraid_admin::command::init::request::{SCHEMA_MAP_KEY, SqlRequest, read_schema_map};
 use walbraid_admin::command::init::{debezium, goal, grants, script};
 use walbraid_admin::config::{self, Config, ConfigViolations, ServerSides};
@@ -21,9 +22,6 @@ use walbraid_wire::Environment;
 use crate::args::GlobalArgs;
 use crate::report::hint::{locate_script, shell_word};
 use crate::report::output::{block, line};
-
-/// A stream can be reversed again and again. This many configurations are followed to the first.
-const REVERSALS_MAX: usize = 100;
 
 /// Runs init.
 pub(crate) async fn run(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
@@ -108,19 +106,16 @@ fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
 /// Prints one server's script for the configuration as it is now. The servers of a reverse stream
 /// have the scripts of the stream that it replaced.
 fn print_sql(shared: &GlobalArgs, options: &InitArgs, mut server: SqlServer) -> Result<(), Stop> {
-    let mut path = shared.file();
-    let mut recorded = read_request(&path)?;
-    for _ in 0..REVERSALS_MAX {
-        let Some(forward) = recorded.as_mut().and_then(|one| one.reverse_of.take()) else {
-            break;
-        };
-        (recorded, path, server) = (read_request(&forward)?, forward, server.reverse());
+    let first = FirstConfig::find(&shared.file())?;
+    let recorded = first.request;
+    if first.is_reversed {
+        server = server.reverse();
     }
     let needs = match server {
         SqlServer::Publisher => ServerSides::PUBLISHER,
         SqlServer::Subscriber => ServerSides::SUBSCRIBER,
     };
-    let config = load_config(&path, shared, needs)?;
+    let config = load_config(&first.path, shared, needs)?;
     if recorded.is_none() && options.schemas.is_empty() && options.goals.is_empty() {
         let covered = match config.schema_map().is_empty() {
             true => "schema \"public\"",
@@ -164,12 +159,6 @@ fn load_config(path: &Path, shared: &GlobalArgs, needs: ServerSides) -> Result<C
         let message = format!("configuration \"{}\" is not valid", invalid.file());
         refuse(&message, &invalid).hint("\"walbraid help configuration\" describes every key.")
     })
-}
-
-fn read_request(path: &Path) -> Result<Option<SqlRequest>, Stop> {
-    // A pipe cannot be read twice.
-    let text = path.is_file().then(|| fs::read_to_string(path).ok());
-    SqlRequest::from_comment(&text.flatten().unwrap_or_default())
 }
 
 fn refuse(message: &str, invalid: &ConfigViolations) -> Stop {

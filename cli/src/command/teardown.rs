@@ -2,8 +2,10 @@
 //!
 //! The report is valid SQL: each line is a comment, apart from the statements for a superuser.
 
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
+use walbraid_admin::command::clean_up::{MigrationCleanUp, note_departure};
 use walbraid_admin::command::teardown::report::TeardownReport;
 use walbraid_admin::command::teardown::{self, OnLoss};
 use walbraid_admin::config::Config;
@@ -26,9 +28,23 @@ pub(crate) async fn run(config: &Config, file: &Path, options: &TeardownArgs) ->
     };
     let mut report = TeardownReport::default();
     let has_subscriber = !options.export_only && config.lone_export().is_none();
-    let outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
+    let mut clean_up = has_subscriber
+        .then(|| MigrationCleanUp::prepare(config, file))
+        .flatten();
+    report.has_scripts = clean_up.is_some();
+    let mut outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
+    if let Some(clean_up) = clean_up.as_mut().filter(|_| outcome.is_ok()) {
+        outcome = Box::pin(clean_up.remove_former_exports(&mut report)).await;
+        Box::pin(note_departure(config, &mut report)).await;
+    }
     print(&report);
     outcome?;
+    if let Some(clean_up) = clean_up {
+        line("-- To remove the roles, publications and replica identities, run as administrators:");
+        for command in clean_up.list_commands() {
+            line(format_args!("--   {command}"));
+        }
+    }
     if report.keeps_export {
         continue_export(has_subscriber, file);
         return Ok(());
@@ -75,9 +91,12 @@ fn print(report: &TeardownReport) {
     for what in &report.kept {
         advice(format_args!("-- kept {what}"));
     }
-    if let Some(statements) = report.for_superuser {
+    // A person needs only the scripts, but a pipe may lead to psql.
+    let is_needless = report.has_scripts && io::stdout().is_terminal();
+    if let Some(statements) = report.for_superuser.filter(|_| !is_needless) {
         block(format_args!(
-            "-- Run this as an administrator, in the publisher's database:\n\
+            "-- The undo includes this. To remove only the capture, run it as an administrator \
+             in the publisher's database:\n\
              BEGIN READ WRITE;\n{statements}\nCOMMIT;"
         ));
     }

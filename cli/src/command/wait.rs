@@ -31,7 +31,8 @@ pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(),
             Some(lsn) => lsn,
             None => publisher_lsn(config).await?,
         };
-        let waiting = ExportWait::new(config, export, lsn, options.lsn.is_none());
+        let waiting =
+            ExportWait::new(config, export, lsn, options.lsn.is_none()).watched_by(&Terminal);
         let caveat = match Box::pin(waiting.run(deadline)).await? {
             0 => String::new(),
             marked => format!(", but the events of {} may be incomplete", count(marked)),

@@ -41,18 +41,20 @@ pub(crate) fn start(format: LogFormat) {
         // Where a line cannot be written, nor can it be said that it cannot: that would be a panic.
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal());
+    let count_repeats = || asked.is_empty().then(RepeatFilter::start).flatten();
     match format {
         LogFormat::Text if io::stderr().is_terminal() => builder
             .with_writer(|| SharedTerminal)
             .fmt_fields(EscapedFields)
             .finish()
             .with(LastErrorLayer)
-            .with(asked.is_empty().then(RepeatFilter::start).flatten())
+            .with(count_repeats())
             .init(),
         LogFormat::Text => builder
             .fmt_fields(EscapedFields)
             .finish()
             .with(LastErrorLayer)
+            .with(count_repeats())
             .init(),
         LogFormat::Json => builder
             .with_writer(|| JsonStderr)

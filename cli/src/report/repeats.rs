@@ -1,10 +1,12 @@
-//! Keeps the lines that are logged for each table, index or lane from flooding a terminal.
+//! Keeps the lines that are logged for each table, index or lane from flooding the output.
 //!
 //! The first line of each kind is shown. Those that soon follow it are counted, and one line later
-//! gives the counts. Warnings and errors are always shown.
+//! gives the counts. Warnings and errors are always shown. A file loses only the lines of many
+//! table copies.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io::{self, IsTerminal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -17,15 +19,20 @@ const COUNTED_EVENTS: [(&str, &str); 11] = [
     ("table_read_started", "snapshots taken"),
     ("table_copy_started", "copies started"),
     ("table_ready", "tables ready"),
-    ("table_in_sync", "marks cleared"),
-    ("table_skipped", "tables skipped"),
     ("index_build_started", "index builds started"),
     ("index_built", "indexes built"),
+    ("table_in_sync", "marks cleared"),
+    ("table_skipped", "tables skipped"),
     ("ddl_applied", "migrations applied"),
     ("tables_reloaded", "reloads of table definitions"),
     ("lane_assigned", "lanes assigned"),
     ("lane_taken", "lanes taken"),
 ];
+
+/// A file omits only this many kinds from the start of that list, which are those of copies.
+const COPY_KINDS: usize = 6;
+/// A file gets this many repeats of each.
+const FILE_REPEATS_MAX: usize = 2;
 
 /// A line is shown if none of its kind was logged for this long. It is also the longest time until
 /// a count is shown.
@@ -37,6 +44,8 @@ const POLL: Duration = Duration::from_secs(1);
 /// Each map is by the place in [`COUNTED_EVENTS`].
 #[derive(Default)]
 struct RepeatCounts {
+    is_file: bool,
+    repeats: BTreeMap<usize, usize>,
     last_logged: BTreeMap<usize, Instant>,
     omitted: BTreeMap<usize, usize>,
     /// When the first and the last of those lines were omitted.
@@ -48,6 +57,11 @@ impl RepeatCounts {
     fn admit(&mut self, kind: usize, now: Instant) -> bool {
         let last = self.last_logged.insert(kind, now);
         let is_repeat = last.is_some_and(|last| now.duration_since(last) < REPEAT_WINDOW);
+        let repeats = self.repeats.entry(kind).or_default();
+        *repeats = if is_repeat { *repeats + 1 } else { 0 };
+        if self.is_file && (kind >= COPY_KINDS || *repeats <= FILE_REPEATS_MAX) {
+            return true;
+        }
         if is_repeat {
             *self.omitted.entry(kind).or_default() += 1;
             self.period = Some((self.period.map_or(now, |(first, _)| first), now));
@@ -75,6 +89,7 @@ impl RepeatFilter {
     /// Starts the thread that logs the counts. Without it, there is no filter.
     pub(super) fn start() -> Option<Self> {
         let filter = Self::default();
+        filter.lock_counts().is_file = !io::stderr().is_terminal();
         let shared = filter.clone();
         let thread = std::thread::Builder::new().name("log summary".to_owned());
         thread.spawn(move || shared.log_counts()).ok()?;
@@ -141,5 +156,17 @@ mod tests {
         assert!((20..=80).all(|seconds| !counts.admit(1, at(seconds))));
         assert_eq!(counts.take_summary(at(80)).unwrap(), "copies started: 61");
         assert!(counts.admit(1, at(140)));
+    }
+
+    #[test]
+    fn a_file_omits_only_the_lines_of_many_copies() {
+        for (kind, expected) in [(0, 3), (COPY_KINDS - 1, 3), (COPY_KINDS, 10)] {
+            let mut counts = RepeatCounts {
+                is_file: true,
+                ..RepeatCounts::default()
+            };
+            let shown = (0..10).filter(|_| counts.admit(kind, Instant::now()));
+            assert_eq!(shown.count(), expected, "{}", COUNTED_EVENTS[kind].0);
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Reports steps on standard output, and shows questions and progress on standard error.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -11,6 +13,8 @@ use super::log::EscapedStderr;
 use super::{hint, output};
 
 const BAR_TEMPLATE: &str = "{prefix} [{bar:20}] {percent:>3}% {wide_msg}";
+const FIRST_LINE_S: u64 = 15;
+const LINE_INTERVAL_MAX_S: u64 = 600;
 
 /// The standard streams of this process.
 pub(crate) struct Terminal;
@@ -32,14 +36,16 @@ impl Operator for Terminal {
     }
 
     fn start_progress(&self, label: &'static str) -> Box<dyn ProgressDisplay> {
+        if !io::stderr().is_terminal() {
+            return Box::new(ProgressLog {
+                label,
+                began: Instant::now(),
+                due_s: AtomicU64::new(FIRST_LINE_S),
+            });
+        }
         let style = ProgressStyle::with_template(BAR_TEMPLATE);
         let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
-        let bar = if io::stderr().is_terminal() {
-            ProgressBar::new(1)
-        } else {
-            ProgressBar::hidden()
-        };
-        let bar = bar.with_style(style.progress_chars("=> "));
+        let bar = ProgressBar::new(1).with_style(style.progress_chars("=> "));
         Box::new(TerminalBar(bar.with_prefix(label)))
     }
 
@@ -76,5 +82,26 @@ impl ProgressDisplay for TerminalBar {
 impl Drop for TerminalBar {
     fn drop(&mut self) {
         self.0.finish_and_clear();
+    }
+}
+
+/// Logs the progress at growing intervals.
+struct ProgressLog {
+    label: &'static str,
+    began: Instant,
+    due_s: AtomicU64,
+}
+
+impl ProgressDisplay for ProgressLog {
+    fn show(&self, done: u64, total: u64, message: &str) {
+        let elapsed_s = self.began.elapsed().as_secs();
+        if elapsed_s >= self.due_s.load(Ordering::Relaxed) {
+            self.due_s.store(
+                elapsed_s + elapsed_s.min(LINE_INTERVAL_MAX_S),
+                Ordering::Relaxed,
+            );
+            let percent = 100 * done / total.max(done).max(1);
+            tracing::info!(event = "progress", "{}: {percent}%, {message}", self.label);
+        }
     }
 }

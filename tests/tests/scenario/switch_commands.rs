@@ -158,6 +158,13 @@ mod long {
         assert_has(&output, &["marked    public.t, public.u as", "resync"]);
         assert!(old.try_rows("SELECT").await.is_err());
         let old = bed.publisher().await;
+        // The reverse stream's rows reach the old server too, but are no late writes.
+        let back = switch.pipeline.config.with_extension("reverse.toml");
+        let mut reverse = Process::start(&back, &["run"]);
+        reverse.expect_in_log("");
+        let new = bed.subscriber().await;
+        new.run("INSERT INTO untouched VALUES (1)").await;
+        run(&back, &["wait"]).await.expect(0);
         // Changes that remain in the slot would count as writes to unknown tables.
         let end = old.value("SELECT pg_current_wal_lsn()").await;
         bed.until_confirmed(&end).await;
@@ -166,9 +173,6 @@ mod long {
         switch.pipeline.run(&finish).await.expect(0);
         assert_eq!(switch.pipeline.consumer.take().unwrap().end().await, 0);
 
-        let back = switch.pipeline.config.with_extension("reverse.toml");
-        let mut reverse = Process::start(&back, &["run"]);
-        reverse.expect_in_log("");
         let refusal = run(&back, &["cutover", "--check"]).await.expect(8).stdout;
         assert_has(&refusal, &["mark:public.t]", "mark:public.u]"]);
         assert!(!refusal.contains("mark:public.untouched"), "{refusal}");

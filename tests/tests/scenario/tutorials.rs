@@ -2,6 +2,7 @@
 //!
 //! Applications run beside each tutorial and its clean-up, and must not notice them.
 
+mod blocked_job;
 mod bystanders;
 mod extensions;
 mod life;
@@ -138,12 +139,7 @@ async fn migrate(provider: Option<Provider>, options: &str) {
     reader.finish().await;
     bystanders.finish().await;
     if provider.is_none() {
-        // Only the server on which walbraid has set an identity knows the former one.
-        let dump = async |url| {
-            let dump = reader.programs.dump(url, "--schema-only").await;
-            let lines = dump.lines().filter(|one| !one.ends_with("IDENTITY FULL;"));
-            Vec::from_iter(lines.map(str::to_owned))
-        };
+        let dump = async |url| reader.programs.dump(url, "--schema-only").await;
         assert_eq!(dump(&old).await, dump(&new).await);
     }
     assert_no_leftovers(&reader).await;

@@ -22,7 +22,10 @@ pub(super) use self::plan::ExportMove;
 use super::obstacle::{CutoverObstacle, add_new};
 use super::unreplicated::UnreplicatedData;
 use super::{CutoverProcedure, exposure, is_clear, readers};
+use crate::config::Config;
+use crate::servers::copies::copy_targets::list;
 use crate::servers::session::OrStop;
+use crate::stream::export::{describe_marks, read_status};
 
 const STREAM_STAYS: &str = "note      until you tear this stream down, a later write on the old \
     server reaches the new one, and is exported from there without its logical messages";
@@ -43,10 +46,28 @@ impl CutoverProcedure<'_> {
             self.operator.report(LSN_RESTARTS);
         }
         for former in continuing {
+            self.report_marks(former).await;
             let finding = exposure::find_obstacles(former, &self.publisher, &self.subscriber);
             found.extend(Box::pin(finding).await?);
         }
         Ok(found)
+    }
+
+    /// The marks move with the export. Its rehearsal reports a state that cannot be read.
+    async fn report_marks(&self, former: &Config) {
+        if let Some(export) = &former.export
+            && let Ok(Some(status)) = read_status(export).await
+        {
+            let marked = Vec::from_iter(describe_marks(&status).map(|(table, _)| table));
+            if !marked.is_empty() {
+                self.operator.report(&format!(
+                    "warning   the events of {} may be incomplete. The status of export \"{}\" \
+                     shows the remedy.",
+                    list(&marked),
+                    export.events.topic_prefix
+                ));
+            }
+        }
     }
 
     /// Finds what would keep an export from moving. Changes nothing.

@@ -8,7 +8,7 @@ mod logins;
 use walbraid_schemas::Stop;
 use walbraid_schemas::quote::identifier;
 use walbraid_subscriber::store::streams::copies::list_others;
-use walbraid_subscriber::store::{schema, streams};
+use walbraid_subscriber::store::{schema, streams, write_watches};
 
 use super::obstacle::{CutoverObstacle, describe_refusal};
 use super::roles;
@@ -295,6 +295,14 @@ async fn find_other_writers(
              with a new copy of its rows, or the changes in between are lost."
         );
         add(name, text);
+    }
+    for name in write_watches::list_foreign_origins(publisher).await? {
+        let text = format!(
+            "a tool with replication origin \"{name}\" could go on writing to the closed \
+             publisher. Stop it, unless it writes to another database. Then accept this, or drop \
+             the origin."
+        );
+        add(&name, text);
     }
     for name in list_incoming_streams(config, publisher).await {
         let text = format!(

@@ -5,6 +5,8 @@
 //! command can tell them from those that the user has deactivated.
 
 mod plan;
+pub(super) mod runs;
+mod time_zone;
 
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::paused_jobs;
@@ -41,6 +43,8 @@ impl JobMover<'_> {
             ));
         }
         let mut plan = self.read_plan().await?;
+        let zones = time_zone::compare_zones(self.publisher, self.subscriber, &plan.moves);
+        plan.obstacles.extend(zones.await?);
         // pg_cron refuses a job whose role may not connect, so `finish` creates those.
         if !is_rehearsal && read_closure(self.subscriber).await?.is_none() {
             self.create_counterparts(&mut plan.moves).await?;
@@ -57,7 +61,12 @@ impl JobMover<'_> {
     pub(super) async fn pause(&self, accepted: &[ObstacleWaiver]) -> Result<bool, Stop> {
         let plan = self.read_plan().await?;
         let is_clear = plan.obstacles.iter().all(|one| one.is_waived(accepted));
-        Ok(is_clear && !self.pause_moves(plan.moves).await?.is_empty())
+        let has_paused = is_clear && !self.pause_moves(plan.moves).await?.is_empty();
+        // The caller must learn of the pause. It looks for the runs again before its last drain.
+        if has_paused && let Err(stop) = runs::end_runs(self.publisher).await {
+            tracing::debug!("could not end pg_cron's runs: {stop}");
+        }
+        Ok(has_paused)
     }
 
     /// Lets the jobs run on the subscriber, which must be open. Can be repeated. The cutover cannot
@@ -79,6 +88,7 @@ impl JobMover<'_> {
         self.create_counterparts(&mut plan.moves).await?;
         let moves = self.pause_moves(plan.moves).await?;
         if !moves.is_empty() {
+            plan.obstacles.extend(runs::end_runs(self.publisher).await?);
             let ids = Vec::from_iter(moves.iter().filter_map(|one| one.target));
             jobs::set_active(self.subscriber, &ids, true).await?;
             paused_jobs::write(self.subscriber, &self.config.stream, &[]).await?;

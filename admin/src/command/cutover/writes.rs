@@ -5,6 +5,7 @@
 pub(super) mod open;
 pub(super) mod topic;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use walbraid_producer::inspect;
 use walbraid_reader::log::transactions::{Piece, Start};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::database::origin::is_of_incarnation;
 use walbraid_subscriber::hold;
 use walbraid_subscriber::inspect::Published;
 use walbraid_subscriber::store::{queries, streams};
@@ -19,6 +21,7 @@ use walbraid_subscriber::store::{queries, streams};
 use self::open::{OpenWriter, WriterWatch};
 use self::topic::TopicWatch;
 use crate::config::Config;
+use crate::config::draft::reverse_name;
 use crate::servers::published::read_published;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::subscriber::progress::request_heartbeat;
@@ -107,10 +110,18 @@ pub(super) async fn find_late(
         examine_slot(config, (publisher, subscriber), applied, limit).await?;
     let is_all_in_topic = texts.is_empty() && in_slot.is_none();
     let (mut written, mut tables) = (None, Some(BTreeSet::new()));
+    let has_returned_rows = Cell::new(false);
     if in_topic_until > drained {
+        // A role that may not read the reverse stream counts its rows too.
+        let way_back = streams::find_if_installed(publisher, &reverse_name(&config.stream)).await;
+        let way_back = way_back.ok().flatten().map(|(one, _)| one.incarnation);
         let is_late = |piece: &Piece| {
+            let origin = piece.part.origin.as_ref().zip(way_back);
+            let is_returned =
+                origin.is_some_and(|(one, way_back)| is_of_incarnation(&one.name, way_back));
+            has_returned_rows.update(|was| was || is_returned);
             let applied = progress.get(&piece.lane).copied().unwrap_or_default();
-            piece.part.commit_lsn >= applied.max(drained)
+            !is_returned && piece.part.commit_lsn >= applied.max(drained)
         };
         let mut topic = TopicWatch::open(config, subscriber, Start::After(drained)).await?;
         (written, tables) = topic
@@ -118,10 +129,15 @@ pub(super) async fn find_late(
             .await?;
     }
     let written = written.map(|what| {
+        let caveat = if has_returned_rows.get() {
+            " Omit the reverse stream's transactions, whose origin --json shows."
+        } else {
+            ""
+        };
         format!(
             "the old server took a write that the subscriber lacks: {what}. Stop the application \
-             that still uses it. List such writes with `walbraid tail --lsn {drained}`, and repeat \
-             them on the subscriber."
+             that still uses it. List such writes with `walbraid tail --lsn {drained} --until \
+             {in_topic_until}`, and repeat them on the subscriber.{caveat}"
         )
     });
     texts.extend(written.or(in_slot));

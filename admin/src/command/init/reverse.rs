@@ -6,13 +6,13 @@
 //! the database on the way back, which a restored dump of the publisher would otherwise run into.
 
 use walbraid_schemas::Stop;
-use walbraid_schemas::quote::{identifier, qualified};
+use walbraid_schemas::quote::{identifier, literal, qualified};
 
 use super::request::SqlRequest;
 use super::{publication, write_gate};
 use crate::config::Config;
 use crate::servers::publisher::scope::REVERSE_SCHEMA;
-use crate::servers::script::dollar_quote;
+use crate::servers::script::{do_block, dollar_quote};
 
 /// The configuration of the reverse stream.
 pub(crate) fn configure(config: &Config) -> Result<Config, Stop> {
@@ -24,11 +24,27 @@ pub(crate) fn name_function(reverse: &Config) -> String {
     qualified(REVERSE_SCHEMA, &reverse.stream) + "()"
 }
 
+/// Asks [`publish_roots`] to take effect in this transaction.
+pub(crate) const REQUEST_ROOTS: &str = "SET LOCAL walbraid.publishes_roots = on;\n";
+
+/// A statement that publishes partitioned tables by their roots, after [`REQUEST_ROOTS`].
+pub(crate) fn publish_roots(reverse: &Config) -> String {
+    let name = literal(&reverse.producer.publisher.publications.concat());
+    do_block(&format!(
+        "IF current_setting('walbraid.publishes_roots', true) = 'on'
+    AND EXISTS (SELECT FROM pg_publication WHERE pubname = {name} AND NOT pubviaroot)
+THEN
+    EXECUTE format('ALTER PUBLICATION %I SET (publish_via_partition_root)', {name});
+END IF;"
+    ))
+}
+
 /// The statements that create the function.
 pub(super) fn create_function(reverse: &Config, request: &SqlRequest) -> String {
     let user = reverse.producer.publisher.connect.user();
     let name = reverse.producer.publisher.publications.first();
     let statements = publication::statements(reverse, request, name)
+        + &publish_roots(reverse)
         + &write_gate::create_function(user, "true")
         + &publication::install_capture(reverse, user);
     let body = format!(" BEGIN EXECUTE {}; END ", dollar_quote(&statements));

@@ -73,7 +73,7 @@ pub fn with_prompts(server: SqlServer, config: &Config, request: &SqlRequest, sq
     frame(server, config, &before, sql) + &after
 }
 
-pub(super) fn connection(server: SqlServer, config: &Config) -> &ConnectOptions {
+pub(crate) fn connection(server: SqlServer, config: &Config) -> &ConnectOptions {
     match server {
         SqlServer::Publisher => &config.producer.publisher.connect,
         SqlServer::Subscriber => &config.consumer.subscriber.connect,

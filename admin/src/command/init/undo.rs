@@ -158,6 +158,10 @@ impl ScriptScopes {
         if let (SqlServer::Subscriber, Some(reverse)) = (server, reverse) {
             first.extend(["\nDROP FUNCTION IF EXISTS ", &name_function(reverse), ";"]);
         }
+        if config.init.is_migration && reverse.is_none() && matches!(server, SqlServer::Subscriber)
+        {
+            last += &keyless::restore_identities();
+        }
         if self.is_on_clone() {
             first.extend(["\n", &inheritance::drop_removal()]);
             if reverse.is_none() {

@@ -97,7 +97,7 @@ impl SourceSetup<'_> {
             let message = "--copy and --create-schema need a subscriber";
             return Err(Stop::new(StopKind::Usage, message).hint("Set \"subscriber.url\"."));
         }
-        let mut made = SetupProgress::new(operator);
+        let mut made = SetupProgress::new(operator).quiet_if(options.is_reversal);
         let mut entry = self.describe_founder(roster_id(export));
         entry.group = Some(export.group());
         if options.is_reversal {

@@ -13,7 +13,8 @@ use crate::servers::session::OrStop;
 use crate::servers::subscriber::locale::LocaleComparison;
 
 const CARRY_HINT: &str = "`walbraid cutover` refuses while they have data. Carry it over as \
-    `walbraid help switch` shows, or accept its loss then.";
+    `walbraid help switch` shows, or accept its loss with `--accept unlogged` or \
+    `--accept large-objects`.";
 
 impl SetupRun<'_> {
     /// Refuses a new migration that only another database could save, and warns of the rest. The

@@ -111,7 +111,7 @@ pub(crate) async fn finish(
             identity: session::identify(config).await?,
             has_cloned_rows: OnceCell::new(),
         };
-        let mut made = SetupProgress::new(operator);
+        let mut made = SetupProgress::new(operator).quiet_if(true);
         Box::pin(setup.start_at(stream, start, &mut made)).await?;
     }
     let options = resume::producer_options(config);
@@ -131,7 +131,7 @@ pub(crate) async fn finish_export(
         publisher: &publisher,
         identity: &identity,
     };
-    let mut made = SetupProgress::new(operator);
+    let mut made = SetupProgress::new(operator).quiet_if(true);
     if topic::inspect(&config.producer.kafka).await?.is_none() {
         source.create_topic(async { Ok(()) }, &mut made).await?;
     }

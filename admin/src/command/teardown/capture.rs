@@ -35,6 +35,13 @@ pub(super) async fn remove(
         report.kept.push(kept);
     } else if let Some(refusal) = run_script(publisher, &REMOVAL).await? {
         let kept = format!("{CAPTURE_NAME}: this role may not remove it");
+        if report.has_scripts {
+            report.for_superuser = Some(&REMOVAL);
+            report
+                .kept
+                .push(format!("{kept}, but teardown's script does"));
+            return Ok(());
+        }
         if is_switch {
             report.kept.push(format!(
                 "{kept}; an administrator can, with the output of \"walbraid init --print-sql \

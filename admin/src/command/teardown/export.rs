@@ -119,6 +119,7 @@ impl<'a> ExportTeardown<'a> {
                 report.removed.push("the export's state".to_owned());
             }
             report.note_topic(&export.state_topic(), removal);
+            report.note_group(&export.group());
             let prefix = &export.events.topic_prefix;
             let subjects = if config.has_registry() {
                 " and their subjects"

@@ -11,6 +11,7 @@ use crate::servers::publisher::keyless;
 use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::{OrStop, Session};
 
+const SUBJECT_LINES_MAX: usize = 8;
 pub(super) const NO_DELETION: &str = "Kafka does not allow deleting the stream's topics";
 
 /// The outcome of a teardown. Each entry completes "removed ..." or "kept ...".
@@ -18,6 +19,8 @@ pub(super) const NO_DELETION: &str = "Kafka does not allow deleting the stream's
 pub struct TeardownReport {
     pub removed: Vec<String>,
     pub kept: Vec<String>,
+    /// Whether the caller writes the scripts that undo init's, and advises them itself.
+    pub has_scripts: bool,
     /// Whether the export continues as a stream without a subscriber.
     pub keeps_export: bool,
     /// The servers that a switch had closed to writes.
@@ -34,6 +37,9 @@ impl TeardownReport {
         config: &Config,
         publisher: Option<&Session>,
     ) -> Result<(), Stop> {
+        if self.has_scripts {
+            return Ok(());
+        }
         let mut publications = config.producer.publisher.publications.clone();
         let mut consequence = "a published table without a replica identity".to_owned();
         if let Some(publisher) = publisher {
@@ -68,6 +74,22 @@ impl TeardownReport {
         Ok(())
     }
 
+    /// Deleting a group needs an ACL that walbraid does not ask for.
+    pub(super) fn note_group(&mut self, name: &str) {
+        self.kept.push(format!(
+            "consumer group \"{name}\", which Kafka deletes once its offsets have expired"
+        ));
+    }
+
+    pub(super) fn note_subjects(&mut self, subjects: &[String]) {
+        if subjects.len() > SUBJECT_LINES_MAX {
+            self.removed.push(format!("subjects {}", list(subjects)));
+        } else {
+            self.removed
+                .extend(subjects.iter().map(|name| format!("subject \"{name}\"")));
+        }
+    }
+
     /// Names a topic as removed or as kept.
     pub(super) fn note_topic(&mut self, name: &str, removal: TopicRemoval) {
         match removal {
@@ -80,8 +102,10 @@ impl TeardownReport {
     /// Names what stays on the subscriber once the stream is gone.
     pub(super) fn note_subscriber(&mut self) {
         let tables = "the replicated tables and their rows on the subscriber";
-        self.kept
-            .extend([tables.to_owned(), describe_role("subscriber")]);
+        self.kept.push(tables.to_owned());
+        if !self.has_scripts {
+            self.kept.push(describe_role("subscriber"));
+        }
     }
 }
 

@@ -10,8 +10,10 @@ use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::lanes::reason::Reason;
 
+use super::backlog_meter::BacklogMeter;
 use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
+use crate::operator::{Operator, ProgressDisplay};
 use crate::servers::copies::copy_targets::{count, list};
 use crate::servers::startup::refusal;
 use crate::servers::subscriber::{out_of_sync, progress};
@@ -22,6 +24,8 @@ use crate::stream::stream_state::{find_notice, poll};
 
 const POLL: Duration = Duration::from_millis(20);
 const CREATION_POLL: Duration = Duration::from_millis(250);
+
+const WARNED_MARKS_MAX: usize = 10;
 
 /// One wait for the export.
 pub struct ExportWait<'a> {
@@ -37,6 +41,8 @@ pub struct ExportWait<'a> {
     has_state: bool,
     /// The error of an exporter that has exited, while another one is in the group.
     outdated_stop: Option<ExportStop>,
+    display: Option<Box<dyn ProgressDisplay>>,
+    backlog: BacklogMeter,
 }
 
 impl<'a> ExportWait<'a> {
@@ -55,23 +61,25 @@ impl<'a> ExportWait<'a> {
             status: ExportStatus::default(),
             has_state: false,
             outdated_stop: None,
+            display: None,
+            backlog: BacklogMeter::start(),
         }
+    }
+
+    /// Shows the progress to the operator.
+    #[must_use]
+    pub fn watched_by(mut self, operator: &dyn Operator) -> Self {
+        self.display = Some(operator.start_progress("export"));
+        self
     }
 
     /// Waits, and then warns of marked tables and returns their number. If the stream has a
     /// subscriber, the caller must have requested a heartbeat for the position.
     pub async fn run(mut self, deadline: Option<Instant>) -> Result<usize, Stop> {
-        if self.config.lone_export().is_some() {
-            progress::wake_producer(self.config, APPLICATION).await;
-        }
-        match deadline {
-            Some(deadline) => match timeout_at(deadline, self.await_export()).await {
-                Ok(reached) => reached?,
-                Err(_) => return Err(self.describe_timeout().await),
-            },
-            None => self.await_export().await?,
-        }
-        for (_, mark) in describe_marks(&self.status) {
+        self.await_until(deadline).await?;
+        self.display = None;
+        let marked = describe_marks(&self.status).count();
+        for (_, mark) in describe_marks(&self.status).take(WARNED_MARKS_MAX) {
             tracing::warn!(
                 event = "export_incomplete",
                 hint = mark.hint,
@@ -79,7 +87,29 @@ impl<'a> ExportWait<'a> {
                 mark.message
             );
         }
-        Ok(describe_marks(&self.status).count())
+        if marked > WARNED_MARKS_MAX {
+            tracing::warn!(
+                event = "export_incomplete",
+                hint = "\"walbraid check\" lists them all.",
+                "the events of {} in all may be incomplete",
+                count(marked)
+            );
+        }
+        Ok(marked)
+    }
+
+    /// Like [`Self::run`], without the warnings.
+    pub(crate) async fn await_until(&mut self, deadline: Option<Instant>) -> Result<(), Stop> {
+        if self.config.lone_export().is_some() {
+            progress::wake_producer(self.config, APPLICATION).await;
+        }
+        match deadline {
+            Some(deadline) => match timeout_at(deadline, self.await_export()).await {
+                Ok(reached) => reached,
+                Err(_) => Err(self.describe_timeout().await),
+            },
+            None => self.await_export().await,
+        }
     }
 
     async fn await_export(&mut self) -> Result<(), Stop> {
@@ -115,6 +145,7 @@ impl<'a> ExportWait<'a> {
             if self.is_reached() && (catalogs.is_empty() || catalogs.iter().any(has_followed)) {
                 return Ok(Some(()));
             }
+            self.show_progress();
             let is_check_due = Instant::now() >= check_at;
             if is_check_due
                 && self
@@ -144,6 +175,21 @@ impl<'a> ExportWait<'a> {
             Ok(None)
         })
         .await
+    }
+
+    fn show_progress(&mut self) {
+        let Some(display) = self.display.as_deref() else {
+            return;
+        };
+        let tables = &self.status.tables;
+        let done = tables.iter().filter(|one| one.copied_rows.is_none());
+        let done = done.count() as u64;
+        let total = tables.len() as u64;
+        if done < total {
+            display.show(done, total, &format!("{done}/{total} tables"));
+        } else if let Some(reached) = self.status.exported_lsn {
+            self.backlog.show(display, reached, self.lsn);
+        }
     }
 
     async fn list_awaited_tables(&self) -> Result<HashSet<TableName>, Stop> {

@@ -40,13 +40,20 @@ const RECONNECT: Duration = Duration::from_millis(500);
 /// How old the lane's row can be: a stop that it shows meanwhile is from before the call.
 const ROW_AGE_MS: u64 = 1_500;
 
+/// Receives the progress of a wait.
+pub(super) struct WaitObserver<'a> {
+    pub(super) on_copies: &'a mut dyn FnMut(&CopyProgress),
+    /// Gets the position of the slowest lane, and then the awaited one.
+    pub(super) on_position: &'a mut dyn FnMut(Lsn, Lsn),
+}
+
 /// Waits for `lsn`, by default the publisher's present position. Returns that position and the
-/// finished copies. `on_progress` is called whenever the copies were read.
+/// finished copies.
 pub(super) async fn catch_up(
     config: &Config,
     lsn: Option<Lsn>,
     limit: Option<Duration>,
-    on_progress: &mut dyn FnMut(&CopyProgress),
+    observer: WaitObserver<'_>,
 ) -> Result<(Lsn, CopyProgress), Stop> {
     let (began, limit) = (Instant::now(), limit.unwrap_or(Duration::MAX));
     let seconds = limit.as_secs_f64();
@@ -58,7 +65,7 @@ pub(super) async fn catch_up(
     };
     let (wait, subscriber) = begun?;
     let left = limit.saturating_sub(began.elapsed());
-    match timeout(left, wait.run(subscriber, on_progress)).await {
+    match timeout(left, wait.run(subscriber, observer)).await {
         Ok(copies) => Ok((wait.target.lsn, copies?)),
         Err(_) => Err(wait.explain_timeout(seconds).await),
     }
@@ -168,10 +175,10 @@ impl<'a> SubscriberWait<'a> {
     async fn run(
         &self,
         subscriber: Session,
-        on_progress: &mut dyn FnMut(&CopyProgress),
+        observer: WaitObserver<'_>,
     ) -> Result<CopyProgress, Stop> {
         let (config, began, mut open) = (self.config, Instant::now(), Some(subscriber));
-        let mut copies = CopyWait::new(config, self.inventory.as_ref(), on_progress);
+        let mut copies = CopyWait::new(config, self.inventory.as_ref(), observer.on_copies);
         let mut old_stops = OldStops::default();
         let mut log_due = began + Duration::from_millis(OLD_STOP_MS);
         let mut may_be_asleep =
@@ -183,6 +190,8 @@ impl<'a> SubscriberWait<'a> {
                 if let Some(finished) = copies.poll(&subscriber, is_reached).await? {
                     return Ok(Some(finished));
                 }
+                let slowest = state.lanes.iter().map(LaneStatus::reached_lsn).min();
+                (observer.on_position)(slowest.unwrap_or_default(), self.target.lsn);
                 if !is_reached && std::mem::take(&mut may_be_asleep) {
                     warn_of_idle_producer();
                 }

@@ -16,7 +16,11 @@ const ACCESS: &str = "
 SELECT has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
         AND NOT row_security_active(c.oid) AS is_readable,
     has_column_privilege(c.oid, 'active', 'UPDATE') AS is_switchable,
-    EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'pg_cron scheduler')
+    (EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'pg_cron scheduler')
+        -- The scheduler fails to start in a closed database, and retries until that is open.
+        OR EXISTS (SELECT FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
+            WHERE datname = current_database() AND setrole = 0
+                AND 'default_transaction_read_only=on' = ANY (setconfig)))
         AND NOT EXISTS (SELECT FROM pg_settings
             WHERE name = 'cron.launch_active_jobs' AND setting = 'off') AS is_running,
     ARRAY(SELECT rolname::text FROM pg_roles r
@@ -187,7 +191,7 @@ pub(crate) async fn warn_of_paused(subscriber: &Session, stream: &str) -> Result
     Ok(())
 }
 
-/// pg_cron cancels a run whose job is deactivated.
+/// A run can outlive its job's deactivation, because pg_cron may only close its connection.
 pub(crate) async fn set_active(server: &Session, ids: &[i64], is_active: bool) -> Result<(), Stop> {
     let change = async {
         update_active(server, ids, is_active).await?;

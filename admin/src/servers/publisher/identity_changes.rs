@@ -28,12 +28,23 @@ pub(super) const COMMENTED_TABLES: &str = "SELECT typrelid, NULL::oid, NULL::jso
     JOIN pg_description ON (classoid, objoid) = (t.tableoid, t.oid) WHERE typrelid <> 0";
 
 /// A block that changes the tables in the variable `pending`. Each of its elements has a table's
-/// OID, its name, the statements, and a notice.
+/// OID, its name, the statements, and the start of the notice that counts such changes.
 pub(super) fn change_pending() -> String {
-    mark_fixed_part(&locks::change_tables(
+    let changes = locks::change_tables(
         "SELECT (one ->> 0)::oid, one ->> 1, one FROM jsonb_array_elements(pending) one",
         TableLock::Exclusive,
-        "EXECUTE next_table.change ->> 2;
-        RAISE NOTICE '%', next_table.change ->> 3;",
+        "EXECUTE next_table.change ->> 2;",
+    );
+    mark_fixed_part(&format!(
+        "{changes}
+DECLARE done record;
+BEGIN
+FOR done IN SELECT item ->> 3 AS what, array_agg(item ->> 1) AS names
+    FROM jsonb_array_elements(pending) item GROUP BY 1
+LOOP
+    RAISE NOTICE '% % table(s), such as %', done.what, cardinality(done.names),
+        array_to_string(done.names[1:5], ', ');
+END LOOP;
+END;"
     ))
 }

@@ -92,6 +92,12 @@ FOR one IN {} LOOP
     IF one.has_hidden_column THEN
         remedies := remedies || format('-- %s needs a primary key without a generated column',
             to_json(one.name::text));
+    ELSIF one.set_identity IS NOT NULL AND {sets_full} AND {is_left}
+        AND pg_has_role(one.relowner, 'USAGE') AND EXISTS (SELECT FROM pg_depend
+            WHERE classid = 'pg_class'::regclass AND objid = one.name AND deptype = 'e')
+    THEN
+        -- Only the administrator's function may change this table of an extension.
+        EXECUTE one.set_identity;
     ELSIF one.set_identity IS NOT NULL AND {is_left} THEN
         remedies := remedies
             || format('ALTER TABLE %s REPLICA IDENTITY %s;', one.name, one.identity);
@@ -116,7 +122,7 @@ END;",
 fn list_pending(publications: &[String]) -> String {
     format!(
         "SELECT jsonb_agg(jsonb_build_array(name::oid, name::text, set_identity,
-    format('set a replica identity on table %s, which has no key', name)))
+    'set a replica identity in place of a key on'))
 INTO pending FROM ({}) t WHERE {IS_PENDING};",
         describe_published(publications)
     )
@@ -295,16 +301,20 @@ pub(crate) fn restore_identities() -> String {
         to_regclass(format('%I.%I', schemaname, tablename)) id
     WHERE pubupdate OR pubdelete);";
     locks::procedure(&format!(
-        "DECLARE one record; needed oid[]; pending jsonb[];
+        "DECLARE one record; needed oid[]; pending jsonb[]; kept text[];
 BEGIN
 {}
 FOR one IN {} LOOP
     IF one.needs_replacement AND one.name = ANY (needed) THEN
-        RAISE WARNING 'table % keeps its replica identity, because it is published', one.name;
+        kept := kept || one.name::text;
     ELSE
         pending := pending || jsonb_build_array(one.name::oid, one.name::text, one.set_former);
     END IF;
 END LOOP;
+IF kept IS NOT NULL THEN
+    RAISE NOTICE 'another publication still needs the replica identity of % table(s), such as %',
+        cardinality(kept), array_to_string(kept[1:5], ', ');
+END IF;
 {}
 END;",
         locks::give_way(listing, SCHEMA_CHANGES),

@@ -141,8 +141,8 @@ published (id, root, publication) AS ({}\n    UNION ALL {COMMENTED_TABLES})\n{}"
 BEGIN
 {NO_JIT}
 SELECT jsonb_agg(jsonb_build_array(name::oid, name::text, change, CASE WHEN is_kept
-        THEN 'set REPLICA IDENTITY FULL on exported table '
-        ELSE 'ended whole rows for table ' END || name::text))
+        THEN 'set REPLICA IDENTITY FULL for the export of'
+        ELSE 'ended whole rows for' END))
         FILTER (WHERE change IS NOT NULL AND is_owned),
     jsonb_object_agg(name::oid::text, true) FILTER (WHERE change IS NOT NULL AND is_owned),
     array_agg(name::text) FILTER (WHERE change IS NOT NULL AND NOT is_owned)

@@ -9,6 +9,9 @@ WITH object (class, id, space, owner, acl, is_table) AS (
         coalesce(proacl, acldefault('f', proowner)), false
     FROM pg_proc WHERE prosecdef AND provolatile = 'v'
         AND prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
+        -- A pooler's auth_query only looks up passwords.
+        AND NOT (prosrc ~* 'pg_shadow|pg_authid'
+            AND prosrc !~* 'insert|update|delete|merge|truncate|execute|perform|call')
 ), application_object AS (
     SELECT o.* FROM object o JOIN pg_namespace n ON n.oid = space
     WHERE id >= 16384 AND nspname !~ '^walbraid(_ddl|_gate|_reverse|_setup)?$' AND NOT EXISTS (

@@ -27,6 +27,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Start", "start", "concepts"),
     page!("Start", "start", "replica"),
     page!("Start", "start", "migration"),
+    page!("Start", "start", "live-migration"),
     page!("Start", "start", "major-upgrade"),
     page!("Start", "start", "events"),
     page!("Start", "start", "managed-postgresql"),

@@ -35,9 +35,9 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 use walbraid_reader::error::{Cause, Failure, in_time};
-use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::quote::literal;
+use walbraid_schemas::{Incarnation, RECREATE_STREAM};
 use walbraid_wire::Connection;
 
 use self::privileges::OriginPrivileges;
@@ -55,6 +55,12 @@ const ROW_ANCHOR: &str = "$1::text || '_' || tableoid::text";
 /// The values of `anchor_system_identifier` and `anchor_xmin`.
 const SYSTEM_IDENTIFIER: &str = "walbraid.read_system_identifier()";
 const VERSION_XMIN: &str = "(SELECT xmin::text::int8 FROM walbraid.version)";
+
+/// Whether the origin with this name belongs to the stream with this incarnation.
+#[doc(hidden)]
+pub fn is_of_incarnation(name: &str, incarnation: Incarnation) -> bool {
+    name.contains(&format!("_{incarnation}_"))
+}
 
 /// What an origin's name is made of, but for the worker.
 #[derive(Clone, Debug, Eq, PartialEq)]

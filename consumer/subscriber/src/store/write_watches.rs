@@ -94,12 +94,21 @@ pub async fn record_error(client: &Client, stream: &str, error: &str) -> Result<
     Ok(())
 }
 
+/// The server's replication origins that are neither walbraid's nor a subscription's.
+pub async fn list_foreign_origins(client: &Client) -> Result<Vec<String>, Failure> {
+    let select = "SELECT ARRAY(SELECT roname FROM pg_catalog.pg_replication_origin
+        WHERE roname !~ '^(walbraid_[0-9]+_|pg_[0-9]+(_[0-9]+)?$)' ORDER BY 1) AS names";
+    Ok(client.query_one(select, &[]).await?.try_get("names")?)
+}
+
 /// Reads the slot without moving it. The result can end before `end_lsn`.
 pub async fn find_writes(
     client: &Client,
     watch: &WatchRecord,
     end_lsn: PgLsn,
 ) -> Result<ForeignWrites, Failure> {
+    let has_tool = !list_foreign_origins(client).await?.is_empty();
+    let only_local = if has_tool { "off" } else { "on" };
     let select = include_str!("write_watches/changes.sql");
     let row = client
         .query_one(
@@ -110,6 +119,7 @@ pub async fn find_writes(
                 &end_lsn,
                 &CHANGES_MAX,
                 &CLAIM_PREFIX,
+                &only_local,
             ],
         )
         .await?;

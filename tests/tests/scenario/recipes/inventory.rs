@@ -12,7 +12,8 @@ use super::{archive, by_hand, node, restore};
 pub(super) type RecipeName = (&'static str, &'static str);
 
 /// `crate::tutorials` runs every shell block of these pages beside an application.
-const TUTORIALS: [&str; 4] = [
+const TUTORIALS: [&str; 5] = [
+    "docs/start/live-migration.md",
     "docs/start/events.md",
     "docs/start/major-upgrade.md",
     "docs/start/migration.md",

@@ -10,8 +10,9 @@ use walbraid_tests::wait::{PATIENCE, until};
 use super::reader::TutorialReader;
 use crate::ddl_commands::as_role;
 
-const CRON: &str = "CREATE EXTENSION pg_cron; GRANT USAGE ON SCHEMA cron TO app";
+pub(super) const CRON: &str = "CREATE EXTENSION pg_cron; GRANT USAGE ON SCHEMA cron TO app";
 const POSTGIS: &str = "CREATE EXTENSION postgis";
+const GEOCODER: &str = "CREATE EXTENSION postgis_tiger_geocoder CASCADE";
 const REPACK: &str = "CREATE EXTENSION pg_repack";
 const PARTMAN: &str = "CREATE SCHEMA partman; CREATE EXTENSION pg_partman SCHEMA partman;
                        GRANT ALL ON SCHEMA partman TO app";
@@ -26,7 +27,8 @@ const ADD_PLACE: &str =
 const BILLING: &str = "
     CREATE TABLE charges (id int PRIMARY KEY, port text);
     SELECT cron.schedule('bill', '* * * * *',
-        $$UPDATE charges SET port = current_setting('port') WHERE port IS NULL$$)";
+        $$SELECT pg_advisory_xact_lock(7);
+        UPDATE charges SET port = current_setting('port') WHERE port IS NULL$$)";
 
 const JOBS: &str = "
     SELECT jobname, schedule, command, username, database, active,
@@ -151,7 +153,10 @@ async fn assert_jobs_moved(jobs: &JobRows, source: &str, target: &str) {
     // A scheduler that is terminated like a client may stay down until its server restarts.
     let schedulers =
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pg_cron scheduler'";
-    assert_eq!(read_value(target, schedulers).await, "1");
+    until("the scheduler runs", PATIENCE, async || {
+        (read_value(target, schedulers).await == "1").then_some(())
+    })
+    .await;
 }
 
 /// The lines of a dump, with each table's rows sorted. Two documented differences are left out:
@@ -200,10 +205,12 @@ async fn assert_owners_unchanged(reader: &TutorialReader) {
 }
 
 mod long {
+    use serde_json::json;
     use walbraid_tests::stock::StockBed;
 
     use super::*;
     use crate::ddl_commands::assert_has;
+    use crate::tutorials::blocked_job::BlockedJob;
     use crate::tutorials::bystanders::Bystanders;
     use crate::tutorials::{WORK, assert_no_leftovers, await_exit, switch};
 
@@ -213,12 +220,13 @@ mod long {
         let mut reader = TutorialReader::open_on_stock("migration.md", stock).await;
         let old = reader.bed.publisher_url.clone();
         let new = reader.bed.subscriber_url.clone();
-        let extensions = [CRON, POSTGIS, PARTMAN, REPACK].join(";");
+        let extensions = [CRON, POSTGIS, GEOCODER, PARTMAN, REPACK].join(";");
         run_as(&old, "admin", &extensions).await;
         let forgotten = "GRANT ALL ON ALL TABLES IN SCHEMA partman TO app";
         run_as(&old, "admin", forgotten).await;
         create_places(&old).await;
         create_partition_set(&old, "readings").await;
+        let job = BlockedJob::block(&reader).await;
         run_as(&old, "app", BILLING).await;
         let jobs = read_jobs(&old).await;
         let mut bystanders = Bystanders::start(&reader).await;
@@ -235,8 +243,10 @@ mod long {
         let runs = "SELECT count(*) FROM cron.job_run_details";
         assert_eq!(read_value(&new, runs).await, "0");
         bystanders.pause().await;
+        job.await_run().await;
         let switched = reader.follow_until("cutover --verify --reverse").await;
         assert_has(&switched.stdout, &["It is safe to switch"]);
+        job.assert_ended().await;
         assert_jobs_moved(&jobs, &old, &new).await;
         run_as(&new, "app", "INSERT INTO charges VALUES (1)").await;
         await_exit(&mut reader).await;
@@ -389,11 +399,24 @@ mod long {
         }
     }
 
+    /// Debian's pg_cron lacks the setting, so a role can have its own value.
+    async fn refuse_other_time_zone(reader: &TutorialReader) {
+        let new = reader.bed.subscriber().await;
+        new.run("ALTER ROLE walbraid SET cron.timezone = 'Asia/Tokyo'")
+            .await;
+        let refused = reader.type_command("walbraid cutover --check").await;
+        let expected = ["Asia/Tokyo instead of GMT", "[--accept job:timezone]"];
+        assert_has(&refused.expect(8).stdout, &expected);
+        new.run("ALTER ROLE walbraid RESET cron.timezone").await;
+    }
+
     #[tokio::test]
     async fn scheduled_jobs_move_with_a_switch_and_the_switch_back() {
         const SWITCH: &str = "walbraid cutover --switch --set cutover.switch_command=true \
             --set cutover.pause_limit=60s";
         let stock = StockBed::with_cron().await;
+        let workers = json!({"cron.use_background_workers": "on"});
+        stock.restart_with(workers).await;
         let mut reader = TutorialReader::open_on_stock("migration.md", stock).await;
         let old = reader.bed.publisher_url.clone();
         let new = reader.bed.subscriber_url.clone();
@@ -430,6 +453,8 @@ mod long {
         );
         run_as(&new, "admin", &deactivate("vacuum")).await;
 
+        refuse_other_time_zone(&reader).await;
+
         let writer = reader.open_application(&old).await;
         writer.run("BEGIN").await;
         writer.run(WORK).await;
@@ -459,6 +484,8 @@ mod long {
         switch::await_exit(&mut reader).await;
         assert_jobs_moved(&jobs, &old, &new).await;
 
+        // The closed server's scheduler does not come up again.
+        reader.bed.stock().restart_with(json!({})).await;
         reader.start("walbraid --config walbraid.reverse.toml run");
         let reschedule = "SELECT cron.schedule('later', '4 0 30 2 *', 'SELECT 4');
                           SELECT cron.schedule('it''s named', '5 0 30 2 *', 'SELECT 5')";

@@ -57,6 +57,13 @@ impl TutorialBed {
             Self::Cloned(cluster) => cluster,
         }
     }
+
+    pub(super) fn stock(&self) -> &StockBed {
+        match self {
+            Self::Separate(_) | Self::Cloned(_) => panic!("this tutorial has no stock servers"),
+            Self::Stock(stock) => stock,
+        }
+    }
 }
 
 impl Deref for TutorialBed {

@@ -169,7 +169,7 @@ mod long {
         let report = reader.follow_until("cutover --verify").await.stdout;
         assert_has(&report, &["not compared: the owner postgres", "schema ext"]);
 
-        let warning = reader.follow_until("subscriber --undo").await.stderr;
+        let warning = reader.follow_until("undo.db2").await.stderr;
         assert_has(&warning, &["owner of schema ext", "REASSIGN OWNED"]);
         new.run("REASSIGN OWNED BY walbraid TO admin").await;
         let undo = "walbraid init --print-sql subscriber --undo |

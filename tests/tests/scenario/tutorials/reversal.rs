@@ -373,4 +373,40 @@ mod long {
         bed.assert_equal().await;
         pipeline.terminate().await;
     }
+
+    #[tokio::test]
+    async fn a_table_that_only_the_new_server_partitions_has_a_way_back() {
+        const TABLE: &str = "CREATE TABLE receipts (id int PRIMARY KEY, cents int)";
+        let mut reader = TutorialReader::open("migration.md", None).await;
+        let old = reader.open_application(&reader.bed.publisher_url).await;
+        old.run(TABLE).await;
+        old.run("INSERT INTO receipts VALUES (1, 0), (2, 0)").await;
+        reader.follow_until("walbraid.subscriber.sql").await;
+        let new = reader.open_application(&reader.bed.subscriber_url).await;
+        new.run(&format!(
+            "{TABLE} PARTITION BY RANGE (id);
+             CREATE TABLE receipts_1 PARTITION OF receipts FOR VALUES FROM (0) TO (10)"
+        ))
+        .await;
+        reader.follow_until("walbraid wait").await;
+        let accepted = "--accept schema:public.receipts --accept schema:public.receipts_1";
+        let cutover = format!("{REVERSE} {accepted}");
+        reader.type_command(&cutover).await.expect(0);
+        await_exit(&mut reader).await;
+
+        reader.start("walbraid --config walbraid.reverse.toml run");
+        reader.background.as_mut().unwrap().expect_in_log("");
+        new.run(
+            "CREATE TABLE receipts_2 PARTITION OF receipts FOR VALUES FROM (10) TO (20);
+             UPDATE receipts SET id = 11 WHERE id = 1; DELETE FROM receipts WHERE id = 2",
+        )
+        .await;
+        let wait = "walbraid --config walbraid.reverse.toml wait";
+        reader.type_command(wait).await.expect(0);
+        assert_eq!(
+            old.value("SELECT array_agg(id) FROM receipts").await,
+            "{11}"
+        );
+        reader.background.take().unwrap().terminate().await;
+    }
 }

@@ -3,6 +3,7 @@
 mod closure;
 mod drivers;
 mod faults;
+mod live;
 mod processes;
 
 use std::time::Duration;
@@ -131,6 +132,7 @@ mod long {
         clients.assert_received(&server, 2).await;
         assert!(!is_open(&new).await);
         assert!(!returned.stderr.contains("capture_not_removed"));
+        assert!(!returned.stdout.contains("--undo"), "{}", returned.stdout);
         let missing = reader.type_command("walbraid status").await.expect(37);
         assert_has(&missing.stderr, &["closed the subscriber to writes"]);
 

@@ -88,7 +88,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin/src/command",
-        "check doctor init setup status teardown verify wait < cutover schema < promote resync",
+        "check doctor init setup status teardown verify wait < clean_up < cutover schema \
+         < promote resync",
     ),
     ("cli/src", "args < report < command < demo"),
     (

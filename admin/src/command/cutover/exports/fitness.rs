@@ -13,7 +13,9 @@ use super::handover::{await_export, is_live, record_baseline};
 use crate::command::check::access::rehearse_kafka;
 use crate::command::cutover::reverse::publication::{ASK_ADMINISTRATOR, ReversePublication};
 use crate::command::cutover::{APPLICATION, CutoverProcedure};
+use crate::command::init::{files, grants, script};
 use crate::config::Config;
+use crate::operator::options::SqlServer;
 use crate::servers::copies::copy_targets::{list, require_readable};
 use crate::servers::publisher::capture::{self, CaptureDefect};
 use crate::servers::publisher::whole_rows::WholeRowRule;
@@ -215,7 +217,8 @@ impl ExportMove {
             let names = list(&differing);
             let message = format!("the new server does not publish {names} as the old one does");
             return Err(Stop::new(StopKind::Publication, message).detail(format!(
-                "Publication {} there needs the same tables, operations, columns and row filters.",
+                "Publication {} there needs the same tables, operations, columns and row filters. \
+                 A table that only the new server partitions needs publish_via_partition_root.",
                 list(&self.successor.producer.publisher.publications)
             )));
         }
@@ -243,15 +246,35 @@ impl ExportMove {
         ))
     }
 
+    /// The export's own script refuses a database of another name, so this writes one for it.
+    fn write_script(&self) -> Option<String> {
+        let new = &self.successor.producer.publisher.connect;
+        if new.database() == self.former.producer.publisher.connect.database() {
+            return None;
+        }
+        let request = files::read_request(&self.former_path).ok()??;
+        let statements =
+            grants::statements(SqlServer::Publisher, &self.successor, &request).ok()?;
+        let path = files::locate_script(&self.former_path, "move", new);
+        files::write_file(
+            &path,
+            &script::for_psql(SqlServer::Publisher, &self.successor, &statements),
+        )
+        .ok()?;
+        Some(format!("the script \"{}\"", path.display()))
+    }
+
     /// Replaces a hint that is meant for the export's own commands.
     fn advise_script(&self, stop: Stop) -> Stop {
         use StopKind::{Authentication, MissingRight, Publication};
         match stop.kind {
             MissingRight if self.is_own => stop.hint(ASK_ADMINISTRATOR),
             Authentication | MissingRight | Publication if !self.is_own => stop.hint(format!(
-                "Once the copy has finished, have an administrator run the output of `{}` on the \
-                 new server.",
-                self.name_former_command("init --print-sql publisher")
+                "Once the copy has finished, have an administrator run {} on the new server.",
+                self.write_script().unwrap_or_else(|| format!(
+                    "the output of `{}`",
+                    self.name_former_command("init --print-sql publisher")
+                ))
             )),
             _ => stop,
         }

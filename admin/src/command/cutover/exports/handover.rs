@@ -35,8 +35,8 @@ pub(in crate::command::cutover) async fn await_export(
         && read_seal(config).await?.is_none()
     {
         request_heartbeat(config, publisher).await;
-        let wait = ExportWait::new(config, export, lsn, true);
-        let waited = Box::pin(wait.run(Some(Instant::now() + timeout))).await;
+        let mut wait = ExportWait::new(config, export, lsn, true);
+        let waited = Box::pin(wait.await_until(Some(Instant::now() + timeout))).await;
         waited.map_err(|mut stop| {
             stop.hint.get_or_insert(format!(
                 "Run the producer and the exporter of stream \"{}\", and repeat the command.",

@@ -4,6 +4,7 @@ use walbraid_schemas::{Lsn, Stop};
 
 use super::ExportMove;
 use super::handover::{hand_over, is_live, record_baseline};
+use crate::command::clean_up::record_moved;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::command::cutover::reverse::publication::ReversePublication;
 use crate::command::cutover::reverse::removal::{remove_ended, tear_down_when_idle};
@@ -91,6 +92,16 @@ impl ExportMove {
     /// Removes the sealed export's stream, unless that also has a subscriber.
     pub(in crate::command::cutover) async fn remove_former(&self, operator: &dyn Operator) {
         if !self.is_own && self.former.lone_export().is_some() {
+            let recorded = self
+                .record_path()
+                .and_then(|path| record_moved(&self.forward_path, path));
+            if let Err(stop) = recorded {
+                let teardown = self.name_former_command("teardown");
+                operator.report(&format!(
+                    "note      {}. The clean-up also needs `{teardown}`.",
+                    stop.message
+                ));
+            }
             let remedy = format!("run `{}`", self.name_former_command("teardown --yes"));
             remove_ended(
                 &self.former,

@@ -20,7 +20,9 @@ pub(in crate::command::cutover) struct ExportMove {
     /// Whether it is the export of the stream that is cut over.
     pub(super) is_own: bool,
     pub(super) file: SuccessorFile,
-    former_path: PathBuf,
+    pub(super) former_path: PathBuf,
+    /// The file of the stream that is cut over.
+    pub(super) forward_path: PathBuf,
     prefix: String,
 }
 
@@ -136,6 +138,7 @@ impl ExportMove {
         Ok(Self {
             prefix: export.events.topic_prefix.clone(),
             former_path: path.to_owned(),
+            forward_path: config_file.to_owned(),
             former,
             successor,
             is_own,

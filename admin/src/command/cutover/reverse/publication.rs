@@ -1,5 +1,7 @@
 //! Publishes the stream's tables on its subscriber, for the reverse stream or the moved export.
 
+use std::collections::BTreeSet;
+
 use walbraid_producer::source::{facts, publication as published};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
@@ -19,6 +21,34 @@ use crate::servers::session::{OrStop, Session};
 pub(in crate::command::cutover) const ASK_ADMINISTRATOR: &str = "Have each server's \
     administrator run the output of `walbraid init --goal migration --print-sql SERVER`, for the \
     publisher and the subscriber.";
+
+/// The partitioned tables and partitions among the listed tables, each with its root.
+const ROOTS: &str = "
+SELECT t.schema, t.name, c.relkind = 'p' AS is_partitioned, n.nspname::text, r.relname::text
+FROM unnest($1::text[], $2::text[]) t (schema, name)
+JOIN pg_class c ON c.relname = t.name::name
+    AND c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = t.schema::name)
+JOIN pg_class r ON r.oid = pg_partition_root(c.oid) JOIN pg_namespace n ON n.oid = r.relnamespace";
+
+/// Whether the new server has partitions of a table that the stream carries as a whole.
+async fn needs_roots(scope: &PublishedScope, new: &Session) -> Result<bool, Stop> {
+    let rows = copy_targets::query(new, ROOTS, &scope.tables).await?;
+    Ok(rows.iter().any(|row| row.get("is_partitioned")))
+}
+
+/// The stream's tables as a publication by roots names them, sorted.
+async fn list_by_roots(scope: &PublishedScope, new: &Session) -> Result<Vec<TableName>, Stop> {
+    let mut tables = BTreeSet::from_iter(scope.tables.iter().cloned());
+    for row in copy_targets::query(new, ROOTS, &scope.tables).await? {
+        let read = |column: &str| row.get::<_, String>(column);
+        // Otherwise the stream may have only some of the root's partitions.
+        if scope.covers_schema(&read("nspname")) {
+            tables.remove(&TableName::new(read("schema"), read("name")));
+            tables.insert(TableName::new(read("nspname"), read("relname")));
+        }
+    }
+    Ok(tables.into_iter().collect())
+}
 
 /// The publication of a configuration that has the reverse stream's name and role.
 pub(in crate::command::cutover) struct ReversePublication<'a> {
@@ -74,17 +104,19 @@ impl<'a> ReversePublication<'a> {
     ) -> Result<(), Stop> {
         let config = self.config;
         let tables = copy_targets::replicated(config, new).await?;
+        // An export's events must keep their tables' names.
+        let expected = if config.export.is_none() && needs_roots(scope, new).await? {
+            list_by_roots(scope, new).await?
+        } else {
+            scope.tables.clone()
+        };
         let only_in = |one: &[TableName], other: &[TableName]| {
             let only = one
                 .iter()
                 .filter(|table| other.binary_search(*table).is_err());
             Vec::from_iter(only.map(ToString::to_string))
         };
-        let differing = [
-            only_in(&scope.tables, &tables),
-            only_in(&tables, &scope.tables),
-        ]
-        .concat();
+        let differing = [only_in(&expected, &tables), only_in(&tables, &expected)].concat();
         if differing.is_empty() {
             return Ok(());
         }
@@ -122,13 +154,21 @@ impl<'a> ReversePublication<'a> {
         new: &Session,
     ) -> Result<String, Stop> {
         let config = self.config;
+        let request = if needs_roots(scope, new).await? {
+            reverse::REQUEST_ROOTS
+        } else {
+            ""
+        };
         let found = new
             .query(CALLABLE_DEFINER, &[&REVERSE_SCHEMA, &config.stream, &""])
             .await;
         if !found.or_stop("subscriber")?.is_empty() {
-            return Ok(format!("SELECT {}", reverse::name_function(config)));
+            return Ok(format!(
+                "{request}SELECT {}",
+                reverse::name_function(config)
+            ));
         }
-        let (settings, mut statements) = (&config.producer.publisher, String::new());
+        let (settings, mut statements) = (&config.producer.publisher, request.to_owned());
         let facts = facts::facts(new).await.or_stop("subscriber")?;
         let existing = published::existing(new, &facts, &settings.publications).await;
         if existing.or_stop("subscriber")?.is_empty() {
@@ -140,6 +180,7 @@ impl<'a> ReversePublication<'a> {
             request.is_whole = scope.has_all_tables;
             statements += &publication::statements(config, &request, settings.publications.first());
         }
+        statements += &reverse::publish_roots(config);
         if capture::find_defect(config, new).await?.is_some() {
             statements += &capture::build_script(config, settings.connect.user());
         }

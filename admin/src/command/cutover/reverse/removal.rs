@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_schemas::{Stop, StopKind};
 
+use crate::command::clean_up::is_of_migration;
 use crate::command::teardown::report::TeardownReport;
 use crate::command::teardown::{self, OnLoss};
 use crate::config::Config;
@@ -43,9 +44,10 @@ pub(in crate::command::cutover) async fn remove_ended(
     operator: &dyn Operator,
 ) -> bool {
     let (stream, mut report) = (&config.stream, TeardownReport::default());
+    report.has_scripts = is_of_migration(config);
     let outcome = tear_down_when_idle(config, options, &mut report).await;
     operator.report(&match &outcome {
-        Ok(()) => format!("removed   stream \"{stream}\""),
+        Ok(()) => format!("removed   stream \"{stream}\" of the old server"),
         Err(stop) => format!(
             "kept      stream \"{stream}\": {}. Stop its processes and {remedy}, or its slot \
              retains WAL.",

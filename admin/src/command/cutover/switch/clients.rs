@@ -14,6 +14,7 @@ use crate::servers::session::Session;
 use crate::servers::write_gate::OTHER_SESSIONS;
 use crate::text::{count_of, printable};
 
+/// The sessions of other streams are no clients. A stream that stays is an obstacle of its own.
 const SESSIONS: &str = "
 SELECT pid, pg_get_userbyid(a.usesysid)::text AS role, application_name,
     CASE client_port WHEN -1 THEN 'a local socket' ELSE host(client_addr) END AS address,
@@ -21,7 +22,8 @@ SELECT pid, pg_get_userbyid(a.usesysid)::text AS role, application_name,
     (query ~* '(^|;)[[:space:]]*listen[[:space:]]') IS TRUE AS listens,
     pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted AND pid IS NOT NULL)
         AS has_lock
-FROM pg_stat_activity a JOIN ({sessions}) s USING (pid) ORDER BY xact_start, pid";
+FROM pg_stat_activity a JOIN ({sessions}) s USING (pid)
+WHERE (application_name ~ '^walbraid [a-z]+$') IS NOT TRUE ORDER BY xact_start, pid";
 
 const PREPARED: &str = "SELECT quote_literal(gid) AS name FROM pg_prepared_xacts
     WHERE database = current_database() ORDER BY prepared";

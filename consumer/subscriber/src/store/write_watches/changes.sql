@@ -1,15 +1,15 @@
 -- Decodes slot $1 up to position $3, or about $4 changes, and selects the tables that foreign
 -- transactions have changed after position $2. No row value leaves the server.
 --
--- The stream's own transactions have a replication origin, which "only-local" omits. Without an
--- origin, they record their progress or contain a message with the prefix $5.
+-- The stream's own transactions record their progress, or contain a message with the prefix $5.
+-- If $6 is "on", the server omits all that have a replication origin, which saves decoding ours.
 WITH change AS (
     SELECT lsn, xid::text,
         data = 'message: transactional: 1 prefix: ' || $5::text || ', sz: 0 content:' AS is_claim,
         CASE WHEN data LIKE 'table %' THEN substring(
             CASE WHEN data LIKE '%: TRUNCATE: %' THEN data ELSE left(data, 300) END,
             '^table ((?:"[^"]*"|[^":])*):') END AS names
-    FROM pg_logical_slot_peek_changes($1, $3, $4, 'only-local', 'on', 'skip-empty-xacts', 'on')
+    FROM pg_logical_slot_peek_changes($1, $3, $4, 'only-local', $6::text, 'skip-empty-xacts', 'on')
 ), foreign_transaction AS (
     SELECT array_agg(DISTINCT names) AS lists FROM change GROUP BY xid
     HAVING max(lsn) > $2 AND bool_or(is_claim OR names IN ('walbraid.progress',

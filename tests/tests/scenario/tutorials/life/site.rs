@@ -318,7 +318,7 @@ impl LivingSite {
     async fn tear_down(&mut self, file: &str) -> String {
         self.operator.stop_processes(file).await;
         self.subscribers.retain(|one| one.0 != file);
-        let command = find_command(GUIDE, "teardown").replace(EVENTS_FILE, file);
+        let command = find_command(MIGRATION, "teardown").replace(REVERSE_FILE, file);
         self.operator.run_command(&command).await.stdout
     }
 
@@ -332,8 +332,9 @@ impl LivingSite {
         };
         // A switch back has removed the reverse stream already.
         if plan.has_way_back && !(plan.goes_back && plan.is_switch) {
-            let undo = find_command(MIGRATION, "subscriber --undo");
-            let refused = self.operator.try_command(&undo).await;
+            let undo = "walbraid init --print-sql subscriber --undo |
+                psql postgres://admin@db2.example/shop";
+            let refused = self.operator.try_command(undo).await;
             assert_has(&refused.stderr, &["still exists"]);
         }
         let report = self.tear_down(file).await;
@@ -344,22 +345,7 @@ impl LivingSite {
         if self.export_file.as_deref() == Some(file) {
             self.start_lone_export(file);
         }
-        let left = if plan.goes_back {
-            "db2.example"
-        } else {
-            "db1.example"
-        };
-        for undo in list_commands(MIGRATION, "--undo") {
-            self.operator.run_command(&undo).await;
-        }
-        if !plan.has_own_export {
-            let former = if plan.goes_back {
-                MOVED_FILE
-            } else {
-                EVENTS_FILE
-            };
-            self.tear_down(former).await;
-            let undo = find_command(GUIDE, "--undo").replace("db1.example", left);
+        for undo in list_commands(MIGRATION, "walbraid.undo.") {
             self.operator.run_command(&undo).await;
         }
     }

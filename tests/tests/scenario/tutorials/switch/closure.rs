@@ -22,6 +22,7 @@ mod long {
         old.run("ALTER SYSTEM SET TimeZone = 'Asia/Tokyo'").await;
         old.run("SELECT pg_reload_conf(); GRANT analyst TO loader")
             .await;
+        old.run("SELECT pg_replication_origin_create('tool')").await;
         old.run("BEGIN; PREPARE TRANSACTION 'payment'").await;
         let new = reader.bed.subscriber().await;
         new.run("ALTER ROLE app PASSWORD NULL; CREATE USER loader PASSWORD 'secret'")
@@ -48,12 +49,14 @@ mod long {
                 "set max_slot_wal_keep_size",
                 "\"postgres\" can still write",
                 "writer:loader]",
+                "writer:tool]",
                 &zone,
             ],
         );
         assert!(!refused.contains("SCRAM-SHA"), "{refused}");
         old.run("ROLLBACK PREPARED 'payment'").await;
         old.run("REVOKE analyst FROM loader").await;
+        old.run("SELECT pg_replication_origin_drop('tool')").await;
         new.run(&zone).await;
         reader
             .type_command(&read_guide_block("pg_authid"))
@@ -65,7 +68,14 @@ mod long {
         let run = async |command: &str| reader.type_command(&format!("{BACK} {command}")).await;
         let old = reader.bed.publisher().await;
         old.run("SET default_transaction_read_only = off").await;
-        old.run(r#"INSERT INTO "a: ""b"", c" VALUES (1); TRUNCATE notes, visits"#)
+        old.run(r#"INSERT INTO "a: ""b"", c" VALUES (1); TRUNCATE notes"#)
+            .await;
+        // From here on, the watch also decodes the reverse stream's own transactions.
+        old.run("SELECT pg_replication_origin_create('tool')").await;
+        old.run("SELECT pg_replication_origin_session_setup('tool')")
+            .await;
+        old.run("TRUNCATE visits").await;
+        old.run("SELECT pg_replication_origin_session_reset()")
             .await;
         until("the tables are marked", PATIENCE, async || {
             (old.value(MARKS).await == r#"{"a: \"b\", c",notes,visits}"#).then_some(())
@@ -120,7 +130,9 @@ mod long {
             CREATE USER loader NOINHERIT PASSWORD 'secret' IN ROLE pg_write_all_data;
             ALTER USER loader INHERIT; GRANT CONNECT ON DATABASE shop TO loader WITH GRANT OPTION;
             SET ROLE app; CREATE TABLE "a: ""b"", c" (id int PRIMARY KEY);
-            CREATE TABLE notes (id int PRIMARY KEY)"#,
+            CREATE TABLE notes (id int PRIMARY KEY);
+            CREATE FUNCTION read_secret(name) RETURNS text LANGUAGE sql SECURITY DEFINER
+                AS 'SELECT passwd FROM pg_shadow WHERE usename = $1'"#,
         );
         reader.bed.publisher().await.run(&site).await;
         reader.follow_until("walbraid wait").await;
