@@ -9,9 +9,13 @@ WITH object (class, id, space, owner, acl, is_table) AS (
         coalesce(proacl, acldefault('f', proowner)), false
     FROM pg_proc WHERE prosecdef AND provolatile = 'v'
         AND prorettype NOT IN ('trigger'::regtype, 'event_trigger'::regtype)
-        -- A pooler's auth_query only looks up passwords.
-        AND NOT (prosrc ~* 'pg_shadow|pg_authid'
-            AND prosrc !~* 'insert|update|delete|merge|truncate|execute|perform|call')
+        -- A pooler's auth_query only looks up passwords. It has no command that writes, and
+        -- names no volatile function and no view, which could write for it.
+        AND NOT (prosrc ~* 'pg_shadow|pg_authid' AND octet_length(prosrc) = length(prosrc)
+            AND prosrc !~* '"|insert|update|delete|merge|truncate|execute|perform|call'
+            AND NOT regexp_split_to_array(lower(prosrc), '[^a-z0-9_$]+') && ARRAY(
+                SELECT proname::text FROM pg_proc WHERE provolatile = 'v'
+                UNION SELECT relname::text FROM pg_class WHERE relkind = 'v' AND oid >= 16384))
 ), application_object AS (
     SELECT o.* FROM object o JOIN pg_namespace n ON n.oid = space
     WHERE id >= 16384 AND nspname !~ '^walbraid(_ddl|_gate|_reverse|_setup)?$' AND NOT EXISTS (

@@ -132,7 +132,12 @@ mod long {
             SET ROLE app; CREATE TABLE "a: ""b"", c" (id int PRIMARY KEY);
             CREATE TABLE notes (id int PRIMARY KEY);
             CREATE FUNCTION read_secret(name) RETURNS text LANGUAGE sql SECURITY DEFINER
-                AS 'SELECT passwd FROM pg_shadow WHERE usename = $1'"#,
+                AS 'SELECT passwd FROM pg_shadow WHERE usename = $1';
+            CREATE FUNCTION note() RETURNS void LANGUAGE sql AS 'INSERT INTO notes VALUES (1)';
+            CREATE FUNCTION log_in() RETURNS void LANGUAGE sql SECURITY DEFINER
+                AS 'SELECT note() FROM pg_shadow';
+            RESET ROLE; CREATE USER auditor PASSWORD 'secret';
+            REVOKE ALL ON FUNCTION log_in FROM PUBLIC; GRANT ALL ON FUNCTION log_in TO auditor"#,
         );
         reader.bed.publisher().await.run(&site).await;
         reader.follow_until("walbraid wait").await;
@@ -160,9 +165,9 @@ mod long {
         assert_has(&switched, &[&reader.localize(verdict)]);
         assert!(!switched.contains("untested"), "{switched}");
         await_exit(&mut reader).await;
-        for (role, may_connect) in [("app", false), ("loader", false), ("analyst", true)] {
+        for role in ["app", "loader", "auditor", "analyst"] {
             let login = Session::try_open(&as_role(&url, role)).await;
-            assert_eq!(login.is_ok(), may_connect, "{role}");
+            assert_eq!(login.is_ok(), role == "analyst", "{role}");
         }
         reader.start(&format!("{BACK} run"));
         reader.background.as_mut().unwrap().expect_in_log("");
