@@ -41,19 +41,22 @@ impl CutoverProcedure<'_> {
         let finding =
             readers::find_obstacles(self.config, &self.publisher, is_reversed, &continuing);
         let mut found = Box::pin(finding).await?;
+        for one in self.moves.iter().filter(|one| !one.is_own) {
+            self.report_marks(&one.former).await;
+        }
+        self.report_marks(self.config).await;
         continuing.extend(is_reversed.then_some(self.config));
         if continuing.iter().any(|one| one.export.is_some()) {
             self.operator.report(LSN_RESTARTS);
         }
         for former in continuing {
-            self.report_marks(former).await;
             let finding = exposure::find_obstacles(former, &self.publisher, &self.subscriber);
             found.extend(Box::pin(finding).await?);
         }
         Ok(found)
     }
 
-    /// The marks move with the export. Its rehearsal reports a state that cannot be read.
+    /// Warns of an export's marks. Other checks report a state that cannot be read.
     async fn report_marks(&self, former: &Config) {
         if let Some(export) = &former.export
             && let Ok(Some(status)) = read_status(export).await
