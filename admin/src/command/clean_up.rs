@@ -91,8 +91,7 @@ pub struct MigrationCleanUp {
 }
 
 impl MigrationCleanUp {
-    /// `None` unless `init` has prepared this stream for a migration, and its scripts can be
-    /// written. They refuse to run while the stream exists.
+    /// `None` unless `init` has prepared this stream for a migration. Writes nothing.
     pub fn prepare(config: &Config, file: &Path) -> Option<Self> {
         let first = FirstConfig::find(file).ok()?;
         let request = first.request.filter(|one| one.is_migration)?;
@@ -125,14 +124,14 @@ impl MigrationCleanUp {
             .take_if(|name| !config.producer.publisher.publications.contains(name));
         let connect = script::connection(server, config);
         let path = locate_script(&self.first_path, "undo", connect);
-        let undo = self.scripts.entry(path.clone()).or_default();
+        let undo = self.scripts.entry(path).or_default();
         undo.address = connect.name_database();
         undo.text += &script::for_psql(
             server,
             config,
             &grants::undo_statements(server, config, &request)?,
         );
-        write_file(&path, &undo.text)
+        Ok(())
     }
 
     /// Removes the exports from the servers that they have left. Can be repeated.
@@ -173,12 +172,15 @@ impl MigrationCleanUp {
         Ok(())
     }
 
-    /// The command that runs each script.
-    pub fn list_commands(&self) -> Vec<String> {
-        let describe = |(path, undo): (&PathBuf, &UndoScript)| {
+    /// Writes the scripts, and returns the command that runs each.
+    pub fn write_scripts(&self) -> Result<Vec<String>, Stop> {
+        let mut commands = Vec::new();
+        for (path, undo) in &self.scripts {
+            write_file(path, &undo.text)?;
             let url = shell_word(&format!("postgres://ADMIN@{}", undo.address));
-            format!("psql {url} -f {}", shell_word(&path.to_string_lossy()))
-        };
-        self.scripts.iter().map(describe).collect()
+            let file = shell_word(&path.to_string_lossy());
+            commands.push(format!("psql {url} -f {file}"));
+        }
+        Ok(commands)
     }
 }

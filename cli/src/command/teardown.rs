@@ -33,17 +33,27 @@ pub(crate) async fn run(config: &Config, file: &Path, options: &TeardownArgs) ->
         .flatten();
     report.has_scripts = clean_up.is_some();
     let mut outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
+    let mut commands = Vec::new();
     if let Some(clean_up) = clean_up.as_mut().filter(|_| outcome.is_ok()) {
         outcome = Box::pin(clean_up.remove_former_exports(&mut report)).await;
         Box::pin(note_departure(config, &mut report)).await;
+        match clean_up.write_scripts() {
+            Ok(written) => commands = written,
+            Err(stop) => report.kept.push(format!(
+                "the roles, publications and replica identities: {}. `walbraid init --print-sql \
+                 publisher --undo` prints the script, and so does the same for the subscriber",
+                stop.message
+            )),
+        }
     }
+    report.has_scripts = !commands.is_empty();
     print(&report);
     outcome?;
-    if let Some(clean_up) = clean_up {
+    if report.has_scripts {
         line("-- To remove the roles, publications and replica identities, run as administrators:");
-        for command in clean_up.list_commands() {
-            line(format_args!("--   {command}"));
-        }
+    }
+    for command in commands {
+        line(format_args!("--   {command}"));
     }
     if report.keeps_export {
         continue_export(has_subscriber, file);
