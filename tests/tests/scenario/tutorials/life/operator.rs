@@ -15,8 +15,9 @@ use crate::tutorials::reader::TutorialReader;
 
 const LOG_TAIL_LINES: usize = 8;
 
-/// A command that hangs exits with 124, and its output is kept.
-const DEADLINE: &str = r#"walbraid() { timeout -k 5 120 walbraid "$@"; }"#;
+/// A command that hangs exits with 124, and its output is kept. A switch takes two minutes
+/// beside the slowest tests.
+const DEADLINE: &str = r#"walbraid() { timeout -k 5 300 walbraid "$@"; }"#;
 
 /// The commands in a page's shell blocks that contain `words`.
 pub(super) fn list_commands(page: &str, words: &str) -> Vec<String> {

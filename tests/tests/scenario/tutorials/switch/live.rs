@@ -56,6 +56,7 @@ mod long {
         follow_briefly(&mut reader, &["psql", "psql"]).await;
         let old = reader.bed.publisher().await;
         assert_eq!(old.rows(IDENTITIES).await, identities);
+        // The test stack has roles of its own whose names start with walbraid.
         let roles = "SELECT rolname FROM pg_roles WHERE rolname IN ('walbraid', 'walbraid_events')";
         assert_eq!(old.rows(roles).await, [[None; 1]; 0]);
 
