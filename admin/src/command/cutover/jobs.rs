@@ -8,6 +8,8 @@ mod plan;
 pub(super) mod runs;
 mod time_zone;
 
+use std::time::Duration;
+
 use walbraid_schemas::Stop;
 use walbraid_subscriber::store::paused_jobs;
 
@@ -21,6 +23,11 @@ use crate::servers::copies::copy_targets::list;
 use crate::servers::extensions::jobs::{self, JobTable};
 use crate::servers::session::Session;
 use crate::servers::write_gate::read_closure;
+use crate::stream::stream_state::poll_within;
+
+/// pg_cron's scheduler cannot start in a closed database, and tries again every second.
+const SCHEDULER_START_MAX: Duration = Duration::from_secs(10);
+const SCHEDULER_POLL: Duration = Duration::from_millis(100);
 
 const OTHER_SCHEDULER: &str = "SELECT quote_ident(datname) AS database FROM pg_stat_activity
     WHERE starts_with(backend_type, 'pg_cron') AND datname <> current_database() LIMIT 1";
@@ -84,6 +91,7 @@ impl JobMover<'_> {
     }
 
     async fn move_jobs(&self) -> Result<Vec<CutoverObstacle>, Stop> {
+        self.await_scheduler().await?;
         let mut plan = self.read_plan().await?;
         self.create_counterparts(&mut plan.moves).await?;
         let moves = self.pause_moves(plan.moves).await?;
@@ -98,6 +106,16 @@ impl JobMover<'_> {
             ));
         }
         Ok(plan.obstacles)
+    }
+
+    /// Waits a while for the scheduler of a subscriber that has just been opened.
+    async fn await_scheduler(&self) -> Result<(), Stop> {
+        let is_ready = async || {
+            let table = JobTable::read(self.subscriber).await?;
+            Ok(table.is_none_or(|table| table.is_running).then_some(()))
+        };
+        poll_within(SCHEDULER_START_MAX, SCHEDULER_POLL, is_ready).await?;
+        Ok(())
     }
 
     async fn read_plan(&self) -> Result<JobPlan, Stop> {
