@@ -8,7 +8,7 @@ mod long {
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
-    use walbraid_tests::wait::moment;
+    use walbraid_tests::wait::{PATIENCE, moment, until};
 
     use crate::conflicts::joining::JoiningNode;
     use crate::conflicts::mesh::{A, B, C, Mesh};
@@ -305,7 +305,11 @@ mod long {
         for (from, to) in [(A, C), (B, C), (C, A), (C, B)] {
             mesh.start(from, to);
         }
-        until_holds(&c, IS_STAGED).await;
+        // The copy first waits for all 24 lanes.
+        until("the copy is staged", 3 * PATIENCE, async || {
+            c.holds(IS_STAGED).await.then_some(())
+        })
+        .await;
         b.run("UPDATE t SET v = 2 WHERE id IN (3, 4)").await;
         a.run("UPDATE t SET v = 1 WHERE id IN (4, 5, 6)").await;
         // These reach C only after the copy, and after A's older changes of the same rows.

@@ -226,7 +226,6 @@ mod long {
         run_as(&old, "admin", forgotten).await;
         create_places(&old).await;
         create_partition_set(&old, "readings").await;
-        let job = BlockedJob::block(&reader).await;
         run_as(&old, "app", BILLING).await;
         let jobs = read_jobs(&old).await;
         let mut bystanders = Bystanders::start(&reader).await;
@@ -235,6 +234,8 @@ mod long {
         run_as(&new, "admin", &extensions).await;
         reader.follow_until("walbraid wait").await;
         use_extensions(&mut reader, &old, 1).await;
+        // pg_repack would have waited for a blocked run.
+        let job = BlockedJob::block(&reader).await;
         reader.type_command("walbraid wait").await.expect(0);
         repeat_forgotten_grants(&reader).await;
         reader.follow_until("cutover --check").await;
