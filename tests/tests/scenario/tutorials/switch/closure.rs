@@ -136,10 +136,16 @@ mod long {
             CREATE FUNCTION note() RETURNS void LANGUAGE sql AS 'INSERT INTO notes VALUES (1)';
             CREATE FUNCTION log_in() RETURNS void LANGUAGE sql SECURITY DEFINER
                 AS 'SELECT note() FROM pg_shadow';
-            RESET ROLE; CREATE USER auditor PASSWORD 'secret';
-            REVOKE ALL ON FUNCTION log_in FROM PUBLIC; GRANT ALL ON FUNCTION log_in TO auditor"#,
+            REVOKE ALL ON FUNCTION log_in FROM PUBLIC; GRANT ALL ON FUNCTION log_in TO reviewer"#,
         );
-        reader.bed.publisher().await.run(&site).await;
+        let old = reader.bed.publisher().await;
+        old.run("CREATE USER reviewer PASSWORD 'secret'").await;
+        let copy = "SELECT format('CREATE USER reviewer PASSWORD %L', rolpassword)
+            FROM pg_authid WHERE rolname = 'reviewer'";
+        let copy = old.value(copy).await;
+        reader.bed.subscriber().await.run(&copy).await;
+        old.run(&site).await;
+        drop(old);
         reader.follow_until("walbraid wait").await;
         let privileges = read_privileges(&reader.bed.publisher().await).await;
         rehearse(&reader).await;
@@ -165,7 +171,7 @@ mod long {
         assert_has(&switched, &[&reader.localize(verdict)]);
         assert!(!switched.contains("untested"), "{switched}");
         await_exit(&mut reader).await;
-        for role in ["app", "loader", "auditor", "analyst"] {
+        for role in ["app", "loader", "reviewer", "analyst"] {
             let login = Session::try_open(&as_role(&url, role)).await;
             assert_eq!(login.is_ok(), role == "analyst", "{role}");
         }
