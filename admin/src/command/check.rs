@@ -11,6 +11,7 @@ pub(crate) mod ddl;
 mod delay;
 mod differences;
 mod export;
+mod full_identity;
 mod lifecycle;
 mod retention;
 mod routing;
@@ -314,6 +315,8 @@ async fn subscriber(
             Ok(tables) => findings.extend(tables),
             Err(stop) => findings.push(Finding::error("subscriber: tables", stop)),
         }
+        findings
+            .extend(Box::pin(full_identity::check_old_rows(config, &publisher, &session)).await);
         // Before a stream is there, nobody switches to its subscriber.
         if set_up == SetUp::Yes && !is_two_way(&config.consumer_options) {
             match tables::sequences(config, &publisher, &session).await {

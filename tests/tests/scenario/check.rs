@@ -145,3 +145,48 @@ mod long {
         }
     }
 }
+
+#[tokio::test]
+async fn only_a_costly_and_needless_full_identity_is_named() {
+    let bed = Bed::new().await;
+    for table in ["costly", "narrow", "keyless", "unkeyed_copy", "filtered"] {
+        bed.both(&format!(
+            "CREATE TABLE {table} (id int PRIMARY KEY, n int, body text);
+             ALTER TABLE {table} REPLICA IDENTITY FULL, ALTER body SET STORAGE EXTERNAL;
+             INSERT INTO {table} VALUES (1, 1, repeat('x', 9000))"
+        ))
+        .await;
+    }
+    bed.both("TRUNCATE narrow; ALTER TABLE keyless DROP CONSTRAINT keyless_pkey")
+        .await;
+    let subscriber = bed.subscriber().await;
+    subscriber
+        .run("ALTER TABLE unkeyed_copy DROP CONSTRAINT unkeyed_copy_pkey")
+        .await;
+    let publisher = bed.publisher().await;
+    publisher
+        .run("CREATE PUBLICATION other FOR TABLE filtered WHERE (n > 0)")
+        .await;
+    let pipeline = bed.not_set_up(&bed.config());
+    let check = async |options: &[&str]| {
+        let arguments = [&["check"], options].concat();
+        pipeline.run(&arguments).await.stdout
+    };
+    let report = check(&[]).await;
+    let remedy = "ALTER TABLE public.costly REPLICA IDENTITY DEFAULT";
+    assert!(
+        report.contains("needless for 1 table: public.costly\n"),
+        "{report}"
+    );
+    assert!(report.contains(remedy), "{report}");
+    for setting in [
+        "export.topic_prefix=shop",
+        "conflicts.policy=last_update_wins",
+    ] {
+        let report = check(&["--set", setting]).await;
+        assert!(report.contains("publisher: connection"), "{report}");
+        assert!(!report.contains("old rows"), "{report}");
+    }
+    publisher.run(remedy).await;
+    assert!(!check(&[]).await.contains("old rows"));
+}

@@ -18,6 +18,7 @@ use walbraid_schemas::{Stop, StopKind, Table};
 
 use self::compatibility::{COMPATIBILITY, check_levels};
 use self::keys::{check_hashed_types, check_key};
+pub(super) use self::whole_rows::HAS_TOASTED_VALUES;
 use self::whole_rows::check_whole_rows;
 use super::{has_passed, unchecked};
 use crate::config::Config;

@@ -7,7 +7,7 @@ use crate::servers::script::{mark_fixed_part, text_array};
 pub(crate) const SCHEMA_CHANGES: &str = "transactions that change the schema";
 
 /// Selects the tables whose updates or deletes these publications publish, as rows of `published`.
-pub(super) fn select_published(publications: &[String]) -> String {
+pub(crate) fn select_published(publications: &[String]) -> String {
     format!(
         "
     SELECT leaf, nullif(c.oid, leaf), to_jsonb(p) || jsonb_build_object('columns', (

@@ -19,7 +19,8 @@ const CONSEQUENCE: &str = "The event of an UPDATE has a placeholder for each lar
     did not change, which most sinks store as the value.";
 
 /// Reading the size of a locked relation would wait, so the planner's estimate then stands in.
-const HAS_TOASTED_VALUES: &str = "CASE WHEN reltoastrelid = 0 THEN false
+pub(in crate::command::check) const HAS_TOASTED_VALUES: &str =
+    "CASE WHEN reltoastrelid = 0 THEN false
     WHEN reltoastrelid IN (
         SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND locktype = 'relation')
     THEN (SELECT relpages > 0 FROM pg_class WHERE oid = t.reltoastrelid)
