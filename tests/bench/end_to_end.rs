@@ -99,7 +99,8 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
     let series = measure(workload, &systems, rounds, percent).await;
     let (native, walbraid) = (&series[0], &series[1]);
     let ratio = native.seconds().over(&walbraid.seconds());
-    println!("ratio {ratio}\n");
+    let stages = (native.busiest_stage_seconds()).over(&walbraid.busiest_stage_seconds());
+    println!("ratio {ratio}; by the busiest stage's CPU time {stages}\n");
     if let (Some(System::Baseline(_)), Some(baseline)) = (systems.last(), series.last()) {
         let ratio = baseline.seconds().over(&walbraid.seconds());
         println!("ratio to the baseline {ratio}\n");

@@ -76,6 +76,15 @@ pub(crate) struct Usage {
     pub(crate) elsewhere: f64,
 }
 
+impl Usage {
+    /// The CPU seconds of the busiest named process tree. On separate machines, that stage would
+    /// limit the rate.
+    pub(crate) fn find_busiest_seconds(&self) -> f64 {
+        let seconds = self.named.iter().map(|(_, seconds)| *seconds);
+        seconds.fold(0.0, f64::max)
+    }
+}
+
 /// What the named process trees used between two readings, and what the rest of the machine did.
 #[must_use]
 pub(crate) fn between(before: &Reading, after: &Reading, roots: &[(&str, u32)]) -> Usage {

@@ -33,6 +33,7 @@ mod parallel;
 mod promote;
 mod resolution;
 mod resolver;
+mod restart;
 mod restarts;
 mod row;
 mod scale;
@@ -42,6 +43,7 @@ mod shapes;
 mod shares;
 mod small;
 mod snapshot;
+mod steady;
 mod summary;
 mod switch;
 mod verify;
@@ -111,6 +113,8 @@ async fn main() -> ExitCode {
             .await
         }
         Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
+        Some("restart") => Box::pin(restart::run(number(1).unwrap_or(3).max(1))).await,
+        Some("steady") => Box::pin(steady::run(number(1).unwrap_or(3).max(1))).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
         Some("verify") => verify::run(number(1).unwrap_or(50)).await,
         Some("promote") => promote::run(number(1).unwrap_or(1_000).max(1)).await,

@@ -38,13 +38,26 @@ pub(crate) async fn enable(bed: &Bed) {
         .await;
 }
 
+/// Stops it, and keeps its slot.
+pub(crate) async fn disable(bed: &Bed) {
+    let subscriber = bed.subscriber().await;
+    subscriber
+        .run(&format!("ALTER SUBSCRIPTION {} DISABLE", slot(bed)))
+        .await;
+}
+
+/// The process that reads its slot.
+pub(crate) async fn find_walsender(bed: &Bed) -> u32 {
+    let slot = slot(bed);
+    let select = format!("SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{slot}'");
+    bed.publisher().await.value(&select).await.parse().unwrap()
+}
+
 /// Takes it away with its slot.
 pub(crate) async fn unsubscribe(bed: &Bed) {
+    disable(bed).await;
     let subscriber = bed.subscriber().await;
     let slot = slot(bed);
-    subscriber
-        .run(&format!("ALTER SUBSCRIPTION {slot} DISABLE"))
-        .await;
     subscriber
         .run(&format!("ALTER SUBSCRIPTION {slot} SET (slot_name = NONE)"))
         .await;

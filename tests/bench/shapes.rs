@@ -2,7 +2,7 @@
 //!
 //! Each shape's row is printed when it is measured. A shape that fails does not end the run.
 
-mod contest;
+pub(crate) mod contest;
 mod report;
 pub(crate) mod workload;
 
@@ -67,6 +67,9 @@ async fn measure_shape(workload: &ShapeWorkload, rounds: u32) -> ShapeReport {
         let mut contest = ShapeContest::prepare(stack, workload).await;
         for round in first..first + rounds_per_contest {
             contest.run_round(round, &mut report).await;
+        }
+        if workload.kind == ShapeKind::Running {
+            contest.finish_turns().await;
         }
         contest.compare_tables().await;
         report.peak_megabytes = report.peak_megabytes.max(contest.peak_megabytes);

@@ -37,6 +37,13 @@ impl Samples {
         Self(self.0.iter().zip(&other.0).map(|(a, b)| a / b).collect())
     }
 
+    /// The median and the range, for figures that are ratios.
+    #[must_use]
+    pub(crate) fn format_ratios(&self) -> String {
+        let [low, median, high] = [0.0, 0.5, 1.0].map(|share| self.quantile(share));
+        format!("{median:.2}x ({low:.2}–{high:.2})")
+    }
+
     /// How many rounds there were.
     #[must_use]
     pub(crate) fn len(&self) -> usize {

@@ -44,6 +44,10 @@ impl Series {
         })
     }
 
+    pub(super) fn busiest_stage_seconds(&self) -> Samples {
+        self.samples(|round| round.usage.find_busiest_seconds())
+    }
+
     pub(super) fn topic_megabytes(&self) -> Samples {
         self.samples(|round| round.topic_bytes as f64 / 1e6)
     }

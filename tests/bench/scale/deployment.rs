@@ -140,6 +140,20 @@ impl ScaleDeployment {
         self.processes.push((name, child.unwrap()));
     }
 
+    /// The name and process id of each running process.
+    pub(crate) fn list_pids(&self) -> impl Iterator<Item = (&'static str, u32)> {
+        let processes = self.processes.iter();
+        processes.map(|(name, child)| (*name, child.id().unwrap()))
+    }
+
+    /// Sends a signal to one process, and waits until it has ended.
+    pub(crate) async fn end_process(&mut self, name: &str, signal: &str) {
+        let index = self.processes.iter().position(|one| one.0 == name);
+        let (_, mut child) = self.processes.remove(index.unwrap());
+        signal_process(child.id().unwrap(), signal);
+        child.wait().await.unwrap();
+    }
+
     pub(crate) fn assert_running(&mut self) {
         for (name, child) in &mut self.processes {
             assert!(child.try_wait().unwrap().is_none(), "the {name} exited");

@@ -2,17 +2,19 @@
 //!
 //! Only one contender runs at a time. Between turns, both are stopped.
 
+mod running;
+
 use std::time::Duration;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::session::Session;
-use walbraid_tests::stack::Stack;
+use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::wait::until;
 
 use super::report::ShapeReport;
 use super::workload::{ShapeKind, ShapeWorkload};
 use crate::database::checksum_as_text;
-use crate::machine::{Reading, between};
+use crate::machine::{Reading, Usage, between};
 use crate::native;
 use crate::scale::deployment::ScaleDeployment;
 
@@ -38,26 +40,37 @@ const COUNT_OBJECTS: &str = "
 /// `Stack::pid` does not know the servers that have pgvector.
 const SERVER_PID: &str = "SELECT split_part(pg_read_file('postmaster.pid'), chr(10), 1)";
 
-#[derive(Clone, Copy)]
-enum Contender {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contender {
     Native,
     Walbraid,
 }
 
-pub(super) struct ShapeContest<'a> {
+impl Contender {
+    /// Both, in an order that alternates.
+    pub(crate) fn take_turns(round: u32) -> [Self; 2] {
+        let mut order = [Self::Native, Self::Walbraid];
+        order.rotate_left(round as usize % 2);
+        order
+    }
+}
+
+pub(crate) struct ShapeContest<'a> {
     workload: &'a ShapeWorkload,
     /// A superuser's session.
     publisher: Session,
     publication: String,
-    deployment: ScaleDeployment,
+    pub(crate) deployment: ScaleDeployment,
     native_bed: Bed,
     /// Has [`FILLER_TABLE`].
     filler_bed: Option<Bed>,
-    pub(super) peak_megabytes: f64,
+    pub(crate) peak_megabytes: f64,
+    /// The number of transactions that `write_transactions` has committed.
+    written: u32,
 }
 
 impl<'a> ShapeContest<'a> {
-    pub(super) async fn prepare(stack: &Stack, workload: &'a ShapeWorkload) -> Self {
+    pub(crate) async fn prepare(stack: &Stack, workload: &'a ShapeWorkload) -> Self {
         let bed = Bed::on(stack.between(stack, stack)).await;
         let publisher = bed.publisher().await;
         // Autovacuum would add WAL to some backlogs, and take a core from one contender.
@@ -91,6 +104,7 @@ impl<'a> ShapeContest<'a> {
             native_bed,
             filler_bed,
             peak_megabytes: 0.0,
+            written: 0,
         };
         contest.prepare_subscribers().await;
         contest
@@ -119,6 +133,9 @@ impl<'a> ShapeContest<'a> {
     }
 
     pub(super) async fn run_round(&mut self, round: u32, report: &mut ShapeReport) {
+        if self.workload.kind == ShapeKind::Running {
+            return self.run_warm_round(round, report).await;
+        }
         let is_copy = self.workload.kind == ShapeKind::FirstCopy;
         if !is_copy {
             self.write_backlog(round).await;
@@ -129,31 +146,22 @@ impl<'a> ShapeContest<'a> {
         let marker = format!("INSERT INTO marker VALUES ({round})");
         self.publisher.run(&marker).await;
 
-        let mut order = [Contender::Native, Contender::Walbraid];
-        order.rotate_left(round as usize % 2);
-        for contender in order {
+        for contender in Contender::take_turns(round) {
             let subscriber = self.open_subscriber(contender).await;
             if self.workload.kind == ShapeKind::StaleQueue {
                 subscriber.run(QUEUE_HISTORY).await;
                 subscriber.run("VACUUM ANALYZE t").await;
             }
             subscriber.run("CHECKPOINT").await;
-            let pid: u32 = subscriber.value(SERVER_PID).await.parse().unwrap();
 
             let before = Reading::take();
             if is_copy {
                 self.copy_tables(contender).await;
             } else {
-                self.drain_backlog(contender, &subscriber, round).await;
+                self.start(contender).await;
+                self.await_marker(&subscriber, round).await;
             }
-            let usage = between(&before, &Reading::take(), &[("subscriber", pid)]);
-
-            let costs = match contender {
-                Contender::Native => &mut report.native,
-                Contender::Walbraid => &mut report.walbraid,
-            };
-            costs.wall.push(usage.elapsed.as_secs_f64());
-            costs.subscriber_cpu.push(usage.named[0].1);
+            report.record(contender, &self.measure_since(&before, contender).await);
             match contender {
                 Contender::Native if is_copy => {}
                 Contender::Native => native::unsubscribe(&self.native_bed).await,
@@ -165,6 +173,23 @@ impl<'a> ShapeContest<'a> {
             // Otherwise autovacuum would run during the next turn.
             subscriber.run("VACUUM ANALYZE").await;
         }
+    }
+
+    /// The CPU time of each of the contender's stages. The subscriber is the first.
+    pub(crate) async fn measure_since(&self, before: &Reading, contender: Contender) -> Usage {
+        let after = Reading::take();
+        let subscriber = self.open_subscriber(contender).await;
+        let mut stages = Vec::new();
+        for (name, server) in [("subscriber", &subscriber), ("publisher", &self.publisher)] {
+            stages.push((name, server.value(SERVER_PID).await.parse().unwrap()));
+        }
+        if contender == Contender::Walbraid {
+            let shared = Stack::shared().await;
+            stages.push(("kafka", shared.pid(Server::Kafka)));
+            stages.push(("registry", shared.pid(Server::Registry)));
+            stages.extend(self.deployment.list_pids());
+        }
+        between(before, &after, &stages)
     }
 
     async fn write_backlog(&self, round: u32) {
@@ -180,17 +205,23 @@ impl<'a> ShapeContest<'a> {
         if let Some(bed) = &self.filler_bed {
             vacuum_filler(&bed.publisher().await).await;
         }
+        if self.workload.kind == ShapeKind::AfterCheckpoint {
+            self.publisher.run("CHECKPOINT").await;
+        }
         let backlog = self.workload.build_backlog(round);
         self.deployment.application.run(&backlog).await;
     }
 
-    async fn drain_backlog(&mut self, contender: Contender, subscriber: &Session, round: u32) {
+    pub(crate) async fn start(&mut self, contender: Contender) {
         match contender {
             Contender::Native => native::enable(&self.native_bed).await,
             Contender::Walbraid => self.deployment.start_processes(&[]),
         }
+    }
+
+    async fn await_marker(&mut self, subscriber: &Session, marker: u32) {
         // Prepared, because the polling counts towards the subscriber's CPU time.
-        let query = format!("SELECT FROM marker WHERE n = {round}");
+        let query = format!("SELECT FROM marker WHERE n = {marker}");
         let statement = subscriber.prepare(&query).await.unwrap();
         until("the marker row arrives", DRAIN_DEADLINE, async || {
             self.deployment.assert_running();
@@ -237,14 +268,14 @@ impl<'a> ShapeContest<'a> {
         }
     }
 
-    async fn open_subscriber(&self, contender: Contender) -> Session {
+    pub(crate) async fn open_subscriber(&self, contender: Contender) -> Session {
         match contender {
             Contender::Native => self.native_bed.subscriber().await,
             Contender::Walbraid => self.deployment.bed.subscriber().await,
         }
     }
 
-    pub(super) async fn compare_tables(&self) {
+    pub(crate) async fn compare_tables(&self) {
         let ours = self.open_subscriber(Contender::Walbraid).await;
         let theirs = self.open_subscriber(Contender::Native).await;
         let (expected, of_walbraid, of_native) = tokio::join!(

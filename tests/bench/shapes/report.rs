@@ -1,21 +1,24 @@
 //! The measurements of one shape over all rounds, and its row in the output.
 
+use super::contest::Contender;
 use super::workload::{CostMeasure, ShapeWorkload};
+use crate::machine::Usage;
 use crate::summary::Samples;
 
 const MEMORY_LIMIT_MB: f64 = 200.0;
 
 /// The seconds that one contender took in each round.
 #[derive(Default)]
-pub(super) struct ContenderCosts {
-    pub(super) wall: Samples,
-    pub(super) subscriber_cpu: Samples,
+struct ContenderCosts {
+    wall: Samples,
+    subscriber_cpu: Samples,
+    busiest_cpu: Samples,
 }
 
 #[derive(Default)]
 pub(super) struct ShapeReport {
-    pub(super) native: ContenderCosts,
-    pub(super) walbraid: ContenderCosts,
+    native: ContenderCosts,
+    walbraid: ContenderCosts,
     /// The highest peak of any producer or consumer.
     pub(super) peak_megabytes: f64,
 }
@@ -23,12 +26,24 @@ pub(super) struct ShapeReport {
 pub(super) fn print_header(rounds: u32) {
     println!("Median (range) of {rounds} rounds. Above 1, walbraid is faster.");
     println!(
-        "{:<14} {:<19} {:<19} {:>8} {:>8} {:>7}  floor (target)",
-        "shape", "wall", "subscriber's CPU", "native", "walbraid", "memory"
+        "{:<14} {:<19} {:<19} {:<19} {:>8} {:>8} {:>7}  floor (target)",
+        "shape", "wall", "busiest stage's CPU", "subscriber's CPU", "native", "walbraid", "memory"
     );
 }
 
 impl ShapeReport {
+    /// Adds a turn. The first stage of `usage` is the subscriber.
+    pub(super) fn record(&mut self, contender: Contender, usage: &Usage) {
+        let costs = match contender {
+            Contender::Native => &mut self.native,
+            Contender::Walbraid => &mut self.walbraid,
+        };
+        costs.wall.push(usage.elapsed.as_secs_f64());
+        costs.subscriber_cpu.push(usage.named[0].1);
+        costs.busiest_cpu.push(usage.find_busiest_seconds());
+        eprintln!("  {contender:?}: {usage}");
+    }
+
     fn compute_ratios(&self, measure: CostMeasure) -> Samples {
         let Self {
             native, walbraid, ..
@@ -37,16 +52,6 @@ impl ShapeReport {
             CostMeasure::Wall => native.wall.over(&walbraid.wall),
             CostMeasure::SubscriberCpu => native.subscriber_cpu.over(&walbraid.subscriber_cpu),
         }
-    }
-
-    fn format_ratios(&self, measure: CostMeasure) -> String {
-        let ratios = self.compute_ratios(measure);
-        format!(
-            "{:.2}x ({:.2}–{:.2})",
-            ratios.median(),
-            ratios.quantile(0.0),
-            ratios.quantile(1.0)
-        )
     }
 
     pub(super) fn list_misses(&self, workload: &ShapeWorkload) -> Vec<String> {
@@ -73,10 +78,12 @@ impl ShapeReport {
         let mut remarks = vec![threshold.unwrap_or_else(|| "none".to_owned())];
         remarks.extend(self.list_misses(workload));
         println!(
-            "{:<14} {:<19} {:<19} {:>6.2} s {:>6.2} s {:>4.0} MB  {}",
+            "{:<14} {:<19} {:<19} {:<19} {:>6.2} s {:>6.2} s {:>4.0} MB  {}",
             workload.name,
-            self.format_ratios(CostMeasure::Wall),
-            self.format_ratios(CostMeasure::SubscriberCpu),
+            self.compute_ratios(CostMeasure::Wall).format_ratios(),
+            (self.native.busiest_cpu.over(&self.walbraid.busiest_cpu)).format_ratios(),
+            self.compute_ratios(CostMeasure::SubscriberCpu)
+                .format_ratios(),
             self.native.wall.median(),
             self.walbraid.wall.median(),
             self.peak_megabytes,

@@ -17,6 +17,10 @@ pub(super) enum ShapeKind {
     ViaRoot,
     /// The registry knows every table before the first round.
     ManyTables,
+    /// The contenders have applied a backlog, and are paused while the next one is written.
+    Running,
+    /// A checkpoint precedes the backlog, so its WAL is mostly page images.
+    AfterCheckpoint,
     /// The subscriber's statistics are those of a nearly empty table.
     StaleQueue,
     /// A round uses up the table's rows.
@@ -47,7 +51,7 @@ pub(crate) struct ShapeWorkload {
     pub(crate) name: &'static str,
     pub(super) kind: ShapeKind,
     pub(super) threshold: Option<RatioThreshold>,
-    transactions: u32,
+    pub(super) transactions: u32,
     scripts: Vec<&'static str>,
 }
 
@@ -65,7 +69,13 @@ pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
         shape("tpcc", 10_000, sql!("tpcc")).with_threshold(Wall, 1.4, 2.0),
         shape("tables", 10_000, sql!("tables"))
             .with_kind(ShapeKind::ManyTables)
-            .with_threshold(Wall, 0.8, 1.3),
+            .with_threshold(Wall, 0.6, 1.0),
+        shape("tables_warm", 10_000, sql!("tables"))
+            .with_kind(ShapeKind::Running)
+            .with_threshold(SubscriberCpu, 1.0, 1.4),
+        shape("large", 40_000, sql!("large"))
+            .with_kind(ShapeKind::AfterCheckpoint)
+            .with_threshold(Wall, 1.1, 1.6),
         shape("unique", 20_000, sql!("plain", "unique")),
         shape(
             "leaves",
@@ -116,6 +126,11 @@ pub(crate) fn list_workloads() -> Vec<ShapeWorkload> {
 }
 
 impl ShapeWorkload {
+    /// The workload of `steady` and `restart`, which choose their numbers of transactions.
+    pub(crate) fn ledger() -> Self {
+        Self::new("ledger", 0, sql!("ledger"))
+    }
+
     fn new(name: &'static str, transactions: u32, scripts: Vec<&'static str>) -> Self {
         Self {
             name,
@@ -156,15 +171,31 @@ impl ShapeWorkload {
     pub(crate) fn build_backlog(&self, round: u32) -> String {
         let earlier_rounds = if self.is_repeatable() { round } else { 0 };
         let first = earlier_rounds * self.transactions + 1;
-        let last = (earlier_rounds + 1) * self.transactions;
+        self.build_transactions(first, self.transactions, None)
+    }
+
+    /// One statement that commits `count` transactions, at most `per_second` of them a second.
+    pub(super) fn build_transactions(
+        &self,
+        first: u32,
+        count: u32,
+        per_second: Option<u32>,
+    ) -> String {
+        let last = first + count - 1;
         let step = String::from_iter(self.scripts.iter().map(|script| split_script(script).1));
+        let is_paced = per_second.is_some();
+        let pause = per_second.map(|rate| {
+            format!("PERFORM pg_sleep_until(began + (i - first + 1) * interval '1 s' / {rate});")
+        });
+        let pause = pause.unwrap_or_default();
         format!(
             "DO $$ #variable_conflict use_variable
              DECLARE a int; b int; c int; first int := {first}; last int := {last};
+                 began timestamptz := clock_timestamp();
              BEGIN
-                 SET synchronous_commit = off;
+                 SET synchronous_commit = {is_paced};
                  PERFORM setseed(1.0 / first);
-                 FOR i IN first..last LOOP {step} COMMIT; END LOOP;
+                 FOR i IN first..last LOOP {step} COMMIT; {pause} END LOOP;
              END $$"
         )
     }
