@@ -5,10 +5,12 @@
 //! finished what is in flight. `lane::stop_retry` describes the errors that are retried instead.
 
 mod assignment;
+mod early_start;
 mod plan;
 #[doc(hidden)]
 pub mod sole;
 mod standby;
+mod stream_end;
 mod stream_setup;
 
 use std::collections::HashMap;
@@ -26,16 +28,16 @@ use tokio_util::sync::CancellationToken;
 use walbraid_kafka::client::adopt_topic_codec;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_reader::config::{Config, Options};
-use walbraid_reader::error::{Failure, Retry, in_time};
+use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::group::{Group, Membership};
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_subscriber::database::side_session;
 use walbraid_subscriber::store::lanes::layout::StoredLayout;
-use walbraid_subscriber::store::streams::{self, StreamEnd};
 
 use self::assignment::MemberAssignment;
+use self::early_start::EarlyStart;
 use self::standby::StandbyNotice;
+use self::stream_end::explain_end;
 use self::stream_setup::{StreamSetup, partitions, prepare};
 use crate::ddl::IndexBuilder;
 use crate::lane::context::{BundleRole, BundleShare, LaneContext, clients};
@@ -45,13 +47,6 @@ use crate::lane::supervisor::BundleSupervisor;
 
 /// How long after the group is back the answer may come to what was sent while it was in trouble.
 const FENCE_GRACE_MS: u64 = 10_000;
-
-/// How long a fenced consumer waits for the subscriber to say how the stream ended.
-const END_PATIENCE_MS: u64 = 5_000;
-
-/// How long it waits for the outcome of a reversal, and how often it asks.
-const REVERSAL_PATIENCE_MS: u64 = 30_000;
-const REVERSAL_POLL_MS: u64 = 250;
 
 /// Runs a consumer until `shutdown`, or until a person must act.
 pub async fn run(
@@ -124,33 +119,6 @@ async fn follow_stream(
     Ok(())
 }
 
-/// Replaces a fenced consumer's error with one that says how the stream ended, if it has. Waits for
-/// the outcome of a reversal, on which the exit code of `run` depends.
-async fn explain_end(config: &Config, stop: Stop, shutdown: &CancellationToken) -> Stop {
-    if stop.kind != StopKind::LaneOwnedElsewhere {
-        return stop;
-    }
-    let limit = Some(Duration::from_millis(END_PATIENCE_MS));
-    let deadline = Instant::now() + Duration::from_millis(REVERSAL_PATIENCE_MS);
-    loop {
-        let Ok(Some(end)) = in_time(limit, read_end(config)).await else {
-            return stop;
-        };
-        if end != StreamEnd::Reversing || shutdown.is_cancelled() || Instant::now() >= deadline {
-            return end.describe(&config.stream);
-        }
-        tokio::time::sleep(Duration::from_millis(REVERSAL_POLL_MS)).await;
-    }
-}
-
-async fn read_end(config: &Config) -> Result<Option<StreamEnd>, Failure> {
-    let name = format!("walbraid {} end", config.stream);
-    let sql = side_session::open(&config.subscriber.side(), &name).await?;
-    let end = streams::read_end(&sql, &config.stream).await;
-    let _ = sql.close().await;
-    end
-}
-
 /// Applies the stream as it was read at the start.
 async fn consume(
     config: Arc<Config>,
@@ -164,6 +132,10 @@ async fn consume(
     let stream = (&known.stream, known.database_oid);
     let index_builder = IndexBuilder::new(&config, &options, stream, metrics);
     let mut building = Box::pin(index_builder.run());
+    let mut early_start = EarlyStart::default();
+    if layout.lane_count == 1 {
+        early_start = EarlyStart::request(&config);
+    }
     loop {
         let (tell, events) = mpsc::unbounded_channel();
         let group = Group::join(&clients(&config), &config.kafka.topic, tell);
@@ -177,6 +149,8 @@ async fn consume(
             assignment: MemberAssignment::new(layout),
             exchange: SharedExchange::default(),
             watch: JoinSet::new(),
+            early_start: std::mem::take(&mut early_start),
+            is_joining: true,
             must_rejoin: false,
             running: HashMap::new(),
             lost: false,
@@ -221,6 +195,7 @@ enum MembershipEnd {
 struct RunningBundle {
     share: BundleShare,
     stop: CancellationToken,
+    assigned: CancellationToken,
     /// Whether the group gave it up by itself.
     given_up: Arc<AtomicBool>,
     /// Why the member stopped, for the lane's row.
@@ -244,6 +219,9 @@ struct MemberLanes<'a> {
     exchange: SharedExchange,
     /// Watches the layout while the member has partitions but nothing to apply.
     watch: JoinSet<(StoredLayout, bool)>,
+    early_start: EarlyStart,
+    /// The group has not answered yet, so a bundle that runs has started early.
+    is_joining: bool,
     must_rejoin: bool,
     running: HashMap<u64, RunningBundle>,
     /// Whether lanes were lost, and none was given since.
@@ -297,6 +275,9 @@ impl MemberLanes<'_> {
                     }
                     self.member(event, trouble).inspect_err(|stop| self.tell_lanes(stop))?;
                 }
+                () = self.early_start.await_grant(), if self.is_joining => {
+                    self.assignment.partitions.insert(0);
+                }
                 Some(Ok((layout, is_confirmed))) = self.watch.join_next() => {
                     self.adopt(layout, is_confirmed);
                 }
@@ -334,7 +315,9 @@ impl MemberLanes<'_> {
 
     fn member(&mut self, event: Membership, trouble: &mut Retry) -> Result<(), Stop> {
         match event {
+            Membership::Assigned(partitions) if partitions.is_empty() => self.end_joining(&[]),
             Membership::Assigned(partitions) => {
+                self.end_joining(&partitions);
                 trouble.worked();
                 self.lost = false;
                 self.assign(&partitions);
@@ -386,6 +369,21 @@ impl MemberLanes<'_> {
         }
         for lane in self.running.values() {
             let _ = lane.member_stop.set(stop.clone());
+        }
+    }
+
+    /// Confirms an early start, or takes it back if the group has chosen another member.
+    fn end_joining(&mut self, partitions: &[i32]) {
+        if !std::mem::take(&mut self.is_joining) {
+            return;
+        }
+        self.assignment.partitions.clear();
+        for bundle in self.running.values() {
+            if partitions.contains(&0) {
+                bundle.assigned.cancel();
+            } else {
+                bundle.stop.cancel();
+            }
         }
     }
 
@@ -477,6 +475,10 @@ impl MemberLanes<'_> {
             BundleRole::Member(Arc::clone(&self.group)),
             self.metrics,
         );
+        if self.is_joining {
+            context.assigned = CancellationToken::new();
+        }
+        let assigned = context.assigned.clone();
         context.exchange = self.exchange.clone();
         context.wake_index_builder = Arc::clone(&self.index_builder.wake);
         self.lives += 1;
@@ -494,6 +496,7 @@ impl MemberLanes<'_> {
             RunningBundle {
                 share,
                 stop,
+                assigned,
                 given_up,
                 member_stop,
                 released: None,

@@ -9,7 +9,7 @@
 
 pub(crate) mod listing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
 use std::io;
 use std::ops::{Deref, DerefMut};
@@ -18,8 +18,9 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
-use tokio_postgres::{AsyncMessage, Client, Config, NoTls};
+use tokio_postgres::{AsyncMessage, Client, Config, NoTls, Statement};
 
 use crate::error::Error;
 use crate::error::server_version::ServerVersion;
@@ -41,6 +42,7 @@ pub struct Sql {
     pid: i32,
     cancel: CancelToken,
     lender: SocketLender,
+    statements: Mutex<HashMap<String, Statement>>,
 }
 
 /// Connects a client; the settings (name, value) hold for its session.
@@ -93,6 +95,7 @@ impl Connection {
             pid,
             cancel,
             lender,
+            statements: Mutex::default(),
         })
     }
 }
@@ -125,6 +128,19 @@ impl Sql {
     /// What cancels the statement that runs on this session, from anywhere.
     pub fn cancel_token(&self) -> CancelToken {
         self.cancel.clone()
+    }
+
+    /// Prepares `text` once for this session, for a statement that is repeated all its life. The
+    /// session must never run DEALLOCATE ALL.
+    #[doc(hidden)]
+    pub async fn prepare_once(&self, text: &str) -> Result<Statement, tokio_postgres::Error> {
+        let mut statements = self.statements.lock().await;
+        if let Some(statement) = statements.get(text) {
+            return Ok(statement.clone());
+        }
+        let statement = self.prepare(text).await?;
+        statements.insert(text.to_owned(), statement.clone());
+        Ok(statement)
     }
 
     /// The two halves for a pipeline on this session. They may be used only during a

@@ -389,7 +389,7 @@ const KEYS: &[ConfigKey] = &[
     key(
         "consumer.flush_interval_ms",
         int(1, 10_000),
-        Default("10"),
+        Default("1000"),
         "ms",
     ),
     key(

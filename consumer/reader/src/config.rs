@@ -126,7 +126,7 @@ pub struct Apply {
     pub ack: Ack,
     /// Lets TRUNCATE reach tables that reference the truncated ones.
     pub truncate_cascade: bool,
-    /// How often the subscriber is asked to flush, while there is something to flush.
+    /// How often the subscriber is asked to flush new commits while nobody waits for them.
     pub flush_interval_ms: u64,
     /// A prepared transaction that is older is told of in the log; 0 for never.
     pub prepared_age_warning_ms: u64,
@@ -160,7 +160,7 @@ impl Default for Apply {
             on_missing: OnMissing::Skip,
             ack: Ack::Flushed,
             truncate_cascade: false,
-            flush_interval_ms: 10,
+            flush_interval_ms: 1_000,
             prepared_age_warning_ms: 600_000,
             memory_bytes: 64 << 20,
             run_idle_timeout_ms: 60_000,

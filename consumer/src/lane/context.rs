@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Instant, SystemTime};
 
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use walbraid_reader::config::{Bundle, Config, Options, Workers};
 use walbraid_reader::log::client::Clients;
@@ -88,6 +89,8 @@ pub(crate) struct LaneContext {
     born: Instant,
     /// The same instant in wall-clock time.
     pub(crate) since: SystemTime,
+    /// Cancelled unless the lane has started early, and the group has yet to assign it.
+    pub(crate) assigned: CancellationToken,
     /// Set if the lane stops because the member lost its assignment.
     pub(crate) given_up: Arc<AtomicBool>,
     /// Set if the lane stops because the group member failed.
@@ -122,7 +125,10 @@ impl LaneContext {
             .lanes
             .iter()
             .map(|&lane| (lane, all_metrics.lane(lane)));
+        let assigned = CancellationToken::new();
+        assigned.cancel();
         Self {
+            assigned,
             config: Arc::clone(config),
             options: Arc::clone(options),
             stream: stream.clone(),
@@ -159,6 +165,11 @@ impl LaneContext {
             BundleRole::Member(group) => Some(group),
             BundleRole::Sole | BundleRole::Promotion => None,
         }
+    }
+
+    /// Whether the lane runs while its member is still joining the group.
+    pub(crate) fn is_early(&self) -> bool {
+        !self.assigned.is_cancelled()
     }
 
     pub(crate) fn is_promotion(&self) -> bool {

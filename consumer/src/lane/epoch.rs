@@ -201,7 +201,7 @@ impl Epoch<'_> {
     /// Connects to the other engines, and starts reading at the applied position.
     async fn seek(&mut self) -> Result<(), Failure> {
         self.peers.attach(self.lane, &mut self.engine).await?;
-        let hints = self.offsets.fetch().await;
+        let hints = self.offsets.fetch(&mut self.reader).await;
         if let Some(ledger) = self.reader.ledger.clone() {
             let rule = match &self.lane.input {
                 BundleInput::Log(rule) => *rule,
@@ -382,7 +382,7 @@ impl Epoch<'_> {
         let status = self.engine.status();
         self.reporter.applied(status.applied_lsn, &self.pool);
         self.retained.stop_retry.note_progress(&status);
-        if self.reporter.is_due(&status) {
+        if self.reporter.is_due(&self.engine, &status) {
             let reported = &mut self.retained.reported;
             self.reporter
                 .status(&mut self.engine, &mut self.reader, reported);

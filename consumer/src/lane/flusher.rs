@@ -1,10 +1,13 @@
 //! Makes the lane's commits durable, and writes the lane's row.
 //!
-//! Target transactions commit without waiting for the disk. Every few milliseconds, if there is a
-//! new commit, the flusher calls `pg_replication_origin_progress(…, true)` for the origin of the
-//! last COMMIT, which flushes the WAL and returns what is durable. Without origins it uses
-//! `flush_wal`. It writes the lane's row when `row_schedule` says so. Every second it runs the
-//! epoch's `maintenance`, and less often it deletes obsolete rows of `walbraid.progress`.
+//! Target transactions commit without waiting for the disk, and the server's WAL writer flushes
+//! them as it does for native replication. To be sure of that, the flusher calls
+//! `pg_replication_origin_progress(…, true)` for the origin of the last COMMIT, which flushes the
+//! WAL and returns what is durable. Without origins it uses `flush_wal`. It does so at an interval,
+//! and at once when somebody may be waiting: at a heartbeat, for a table copy, and at the end.
+//!
+//! It writes the lane's row when `row_schedule` says so. Every second it runs the epoch's
+//! `maintenance`, and less often it deletes obsolete rows of `walbraid.progress`.
 //!
 //! Its session holds the lane's lock (see `fence`). Any error on it ends the epoch, because a lost
 //! session may mean that the subscriber lost commits.
@@ -72,6 +75,7 @@ pub(crate) struct AppliedCommit {
 /// What there is to do.
 enum FlusherWakeup {
     Applied,
+    Flush,
     Maintenance(MaintenanceTask),
     /// The row has passed a heartbeat.
     Heartbeat,
@@ -94,6 +98,12 @@ pub(super) struct Flusher {
     pub(super) interval: Duration,
     /// What is durable.
     pub(super) flushed: Lsn,
+    /// The newest commit for which the engine has had its answer.
+    pub(super) acknowledged: Lsn,
+    /// When newer commits are flushed, unless somebody waits for them.
+    pub(super) flush_at: Instant,
+    /// The last wait for synchronous standbys was given up. Only the timer repeats it.
+    pub(super) lacks_standbys: bool,
     /// The newest COMMIT that returned; closed when the lane's run ends.
     pub(super) applied: watch::Receiver<AppliedCommit>,
     pub(super) row: watch::Receiver<LaneRow>,
@@ -124,15 +134,17 @@ impl Flusher {
     async fn work(&mut self) -> Result<(), Failure> {
         let mut ticks = tokio::time::interval(Duration::from_millis(TICK_MS));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut last = Instant::now();
-        let mut answered = true;
         let mut row_timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         loop {
+            let is_pending = self.has_unacknowledged();
             let woken = tokio::select! {
                 changed = self.applied.changed() => match changed {
                     Ok(()) => FlusherWakeup::Applied,
                     Err(_) => FlusherWakeup::End,
                 },
+                () = tokio::time::sleep_until(self.flush_at.into()), if is_pending => {
+                    FlusherWakeup::Flush
+                }
                 task = self.maintenance.next_task() => FlusherWakeup::Maintenance(task),
                 Ok(()) = self.heartbeats.changed() => FlusherWakeup::Heartbeat,
                 () = &mut row_timer => FlusherWakeup::Row,
@@ -141,17 +153,13 @@ impl Flusher {
             self.maintenance.record_conflicts(&self.session).await?;
             match woken {
                 FlusherWakeup::Applied => {
-                    if let Some(rest) = self.interval.checked_sub(last.elapsed()) {
-                        tokio::time::sleep(rest).await;
-                    }
-                    answered = self.acknowledge().await?;
-                    last = Instant::now();
                     let applied = self.applied.borrow().lsn;
                     if self.held.pass(applied) {
                         // Whoever sees the transaction arrive must not find the lane stopped.
-                        self.write_row().await?;
+                        self.write_current_row().await?;
                     }
                 }
+                FlusherWakeup::Flush => self.acknowledge().await?,
                 FlusherWakeup::End => {
                     self.record_failure().await?;
                     self.acknowledge().await?;
@@ -160,7 +168,7 @@ impl Flusher {
                 }
                 FlusherWakeup::Maintenance(task) => {
                     if self.maintenance.run_task(&self.session, task).await? {
-                        self.write_row().await?;
+                        self.write_current_row().await?;
                     }
                 }
                 FlusherWakeup::Heartbeat => {
@@ -168,14 +176,16 @@ impl Flusher {
                     row_timer.as_mut().reset(due.into());
                 }
                 FlusherWakeup::Row => {
+                    let needs_flush = self.schedule.needs_flush(self.interval);
                     let due = self.schedule.note_write(Instant::now());
                     row_timer.as_mut().reset(due.into());
-                    self.write_row().await?;
+                    if needs_flush {
+                        self.write_current_row().await?;
+                    } else {
+                        self.write_row().await?;
+                    }
                 }
                 FlusherWakeup::Time => {
-                    if !answered {
-                        answered = self.acknowledge().await?;
-                    }
                     self.sweep().await?;
                     let row = self.row.borrow().clone();
                     let flushed = self.bundle.is_none().then_some(self.flushed);
@@ -208,22 +218,29 @@ impl Flusher {
         }
     }
 
-    /// Finds out how far the lane is acknowledged, and says so; false if it is to be asked again.
-    async fn acknowledge(&mut self) -> Result<bool, Failure> {
-        let applied = self.applied.borrow_and_update().clone();
-        match self.ack {
-            Ack::Applied => {
-                let _ = self.events.send(Event::Flushed { lsn: applied.lsn });
-                return Ok(true);
-            }
-            Ack::Flushed | Ack::Replicated => self.flush(&applied).await?,
+    fn has_unacknowledged(&self) -> bool {
+        self.applied.borrow().lsn > self.acknowledged
+    }
+
+    /// Makes the commits as durable as `ack` asks for, and tells the engine if that succeeds.
+    async fn acknowledge(&mut self) -> Result<(), Failure> {
+        let applied = self.applied.borrow().clone();
+        let mut lsn = applied.lsn;
+        if self.ack != Ack::Applied {
+            self.flush(&applied).await?;
+            lsn = self.flushed;
         }
-        if self.ack == Ack::Replicated && !self.wait_for_standbys().await? {
-            return Ok(false);
+        self.lacks_standbys = self.ack == Ack::Replicated && !self.wait_for_standbys().await?;
+        self.flush_at = Instant::now() + self.interval;
+        if self.lacks_standbys {
+            return Ok(());
         }
-        self.release_offsets();
-        let _ = self.events.send(Event::Flushed { lsn: self.flushed });
-        Ok(true)
+        if self.ack != Ack::Applied {
+            self.release_offsets();
+        }
+        self.acknowledged = applied.lsn;
+        let _ = self.events.send(Event::Flushed { lsn });
+        Ok(())
     }
 
     async fn flush(&mut self, applied: &AppliedCommit) -> Result<(), Failure> {
@@ -337,14 +354,31 @@ impl Flusher {
         Ok(())
     }
 
+    /// Writes the row after a flush, so that it shows all commits.
+    async fn write_current_row(&mut self) -> Result<(), Failure> {
+        // The row goes first, because the flush must cover every commit that it names.
+        let row = self.row.borrow().clone();
+        if self.has_unacknowledged() && !self.lacks_standbys {
+            self.acknowledge().await?;
+        }
+        self.write_given_row(row).await
+    }
+
     async fn write_row(&mut self) -> Result<(), Failure> {
+        let row = self.row.borrow().clone();
+        self.write_given_row(row).await
+    }
+
+    async fn write_given_row(&mut self, mut row: LaneRow) -> Result<(), Failure> {
         let applied = self.applied.borrow().clone();
         if self.ack == Ack::Applied {
             self.flush(&applied).await?;
             self.release_offsets();
         }
         self.held.pass(applied.lsn);
-        let mut row = self.row.borrow().clone();
+        if self.acknowledged < row.applied_lsn {
+            row.quiet_until_lsn = None;
+        }
         let SideSession {
             sql,
             ownership,

@@ -77,6 +77,16 @@ impl BundleSupervisor {
                 Ok(EpochEnd::Finished) | Err(Failure::Shutdown) => return Ok(None),
                 Ok(EpochEnd::Replan(replan)) => return Ok(Some(replan)),
                 Ok(EpochEnd::Remerge) => continue,
+                // The member that the group prefers may have taken the lane.
+                Ok(EpochEnd::SessionLost(_)) | Err(Failure::Fenced | Failure::Transient(_))
+                    if self.context.is_early() =>
+                {
+                    self.wait_until_ours(&stop).await;
+                    if stop.is_cancelled() {
+                        return Ok(None);
+                    }
+                    continue;
+                }
                 Ok(EpochEnd::InputEnded(end)) => {
                     self.context.input_end.get_or_init(|| end);
                     return Ok(None);
@@ -149,8 +159,12 @@ impl BundleSupervisor {
         Ok(())
     }
 
-    /// Waits while the group says that the lane is another's; it will soon be revoked.
+    /// Waits until the group has assigned the lane, and while it says that the lane is another's.
     async fn wait_until_ours(&self, stop: &CancellationToken) {
+        let assigned = stop.run_until_cancelled(self.context.assigned.cancelled());
+        if assigned.await.is_none() {
+            return;
+        }
         let mut told = false;
         while self.is_given_up(stop).await {
             if !told {

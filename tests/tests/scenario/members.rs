@@ -4,7 +4,9 @@ mod long;
 mod tenants;
 
 use self::tenants::{DEPENDENCY, IS_PREFIX, TOTAL, Tenants};
+use walbraid_tests::bed::Bed;
 use walbraid_tests::log::event;
+use walbraid_tests::process::Process;
 use walbraid_tests::watch::Watch;
 
 #[tokio::test]
@@ -44,4 +46,39 @@ async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() 
     assert!(status.contains("4 lanes in total order"), "{status}");
     prefix.finish().await;
     stream.finish(members).await;
+}
+
+/// A frozen member holds the next join back, as a broker's initial rebalance delay does.
+#[tokio::test]
+async fn a_restarted_consumer_applies_while_it_joins_and_gives_way_to_the_chosen_member() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut pipeline = bed.pipeline().await;
+    pipeline.catch_up().await;
+    let config = pipeline.config.clone();
+    let start = |name: &str| {
+        let id = format!("--set=kafka.group.instance.id={name}");
+        let timeout = "--set=kafka.session.timeout.ms=200000";
+        Process::start(&config, &["consume", &id, timeout])
+    };
+    let standby = start("a");
+    standby.wait_for_log(event("consumer_standby")).await;
+    standby.pause();
+    pipeline.consumer.take().unwrap().terminate().await;
+
+    let restarted = start("b");
+    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+
+    standby.resume();
+    restarted.wait_for_log(event("consumer_standby")).await;
+    bed.publisher().await.run("INSERT INTO t VALUES (2)").await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    assert_eq!(restarted.count_in_log(event("lane_taken")), 1);
+    assert_eq!(standby.count_in_log(event("lane_taken")), 1);
+    restarted.terminate().await;
+    standby.terminate().await;
+    pipeline.terminate().await;
 }

@@ -63,16 +63,11 @@ pub struct Waiting {
 impl Engine {
     /// The current state of the lane.
     pub fn status(&self) -> Status {
-        let is_drained = self.is_applying()
-            && self.window.is_empty()
-            && self.coordinator.is_empty()
-            && self.buffer.first_offset().is_none()
-            && self.frontier.is_durable();
         Status {
             applied_lsn: self.frontier.applied(),
             flushed_lsn: self.frontier.durable(),
             quiet_until_lsn: self.buffer.quiet_until(),
-            is_drained,
+            is_drained: self.has_committed_all() && self.frontier.is_durable(),
             applied_commit_time_us: self.frontier.applied_commit_time_us(),
             transactions_applied: self.frontier.transactions_applied(),
             window_transactions: self.window.len(),
@@ -88,6 +83,15 @@ impl Engine {
             waiting: self.retries.waiting(),
             retries: self.retries.counts,
         }
+    }
+
+    /// Whether everything that was read is committed, durable or not.
+    #[doc(hidden)]
+    pub fn has_committed_all(&self) -> bool {
+        self.is_applying()
+            && self.window.is_empty()
+            && self.coordinator.is_empty()
+            && self.buffer.first_offset().is_none()
     }
 
     /// The counts of the dependency analysis.

@@ -40,8 +40,9 @@ use crate::protocol::event::{CommitTag, Event};
 use crate::resolution::Resolved;
 use crate::schedule::commit_order::OnMissing;
 
-/// Idle time after which the worker sends a Sync, if it has run a unit since the last Sync.
-const SYNC_IDLE_MS: u64 = 20;
+/// Idle time after which the worker sends a Sync, if it has run a unit since the last Sync. That
+/// wakes the backend once more, so it must be longer than the gaps of a steady stream.
+const SYNC_IDLE_MS: u64 = 250;
 
 const KEEPALIVE_SYNC_MS: u64 = 30_000;
 

@@ -15,6 +15,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rdkafka::TopicPartitionList;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::Message;
@@ -185,6 +186,20 @@ impl Reader {
         let (topic, partition) = (self.topic.clone(), self.partition);
         self.ask(move |consumer, piece| watermarks(consumer, &topic, partition, piece))
             .await
+    }
+
+    /// The offset that the consumer group has committed for the partition.
+    #[doc(hidden)]
+    pub async fn find_committed(&self) -> Result<Option<i64>, Failure> {
+        let mut asked = TopicPartitionList::new();
+        asked.add_partition(&self.topic, self.partition);
+        let ask = self.ask(move |consumer, piece| consumer.committed_offsets(asked.clone(), piece));
+        let found = ask.await?;
+        let offset = found
+            .elements()
+            .first()
+            .and_then(|one| one.offset().to_raw());
+        Ok(offset.filter(|offset| *offset >= 0))
     }
 
     /// Asks Kafka in pieces, so that a question that nobody waits for any more soon ends.

@@ -63,7 +63,7 @@ const SOCKET_NAME_BYTES_MAX: usize = 107;
 /// What the group tells the pipeline.
 #[derive(Debug)]
 pub enum Membership {
-    /// These partitions are ours.
+    /// These partitions are ours. There may be none if the member has just joined.
     Assigned(Vec<i32>),
     /// These are ours no longer; dropping `released` tells that nothing of them is in flight.
     Revoked {
@@ -357,7 +357,7 @@ impl MemberContext {
         consumer: &BaseConsumer<Self>,
         list: &mut TopicPartitionList,
     ) -> KafkaResult<()> {
-        self.has_joined.store(true, Ordering::Relaxed);
+        let had_joined = self.has_joined.swap(true, Ordering::Relaxed);
         // With an offset given, librdkafka does not ask for the committed one.
         list.set_all_offsets(Offset::Beginning)?;
         match consumer.rebalance_protocol() {
@@ -366,7 +366,7 @@ impl MemberContext {
         }
         consumer.pause(list)?;
         let partitions = partitions(list);
-        if !partitions.is_empty() {
+        if !partitions.is_empty() || !had_joined {
             let _ = self.events.send(Membership::Assigned(partitions));
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Commits a bundle's offsets to the consumer group, one request at a time.
 //!
-//! Offsets are only hints, so a bundle without a group commits none.
+//! Offsets are only hints, so a bundle without a group commits none. Nor does one that has started
+//! early, until its member has joined: the broker answers nothing else on that connection.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,6 +11,7 @@ use tokio::task::JoinHandle;
 use walbraid_reader::log::group::Group;
 use walbraid_reader::log::lane_progress::LaneProgressMap;
 
+use super::reader::LogReader;
 use crate::lane::context::LaneContext;
 
 /// The interval between offset commits.
@@ -57,13 +59,18 @@ impl<'a> OffsetCommitter<'a> {
     }
 
     /// Asks the group for its committed offsets.
-    pub(super) async fn fetch(&self) -> PartitionOffsets {
+    pub(super) async fn fetch(&self, reader: &mut LogReader) -> PartitionOffsets {
         let (partitions, limit) = (self.lane.partitions(), Duration::from_millis(FETCH_MS));
         let Some(group) = self.lane.group() else {
             return Vec::new();
         };
-        let offsets = group.committed_all(&partitions, limit);
-        let offsets = offsets.await.unwrap_or_default();
+        let offsets = if self.lane.is_early() {
+            let offset = reader.find_committed(limit).await;
+            Vec::from_iter(offset.map(|offset| (self.lane.partition(), offset)))
+        } else {
+            let offsets = group.committed_all(&partitions, limit);
+            offsets.await.unwrap_or_default()
+        };
         self.acknowledged
             .send_replace(offsets.first().map(|one| one.1));
         self.committed.send_replace(offsets.clone());
@@ -78,6 +85,7 @@ impl<'a> OffsetCommitter<'a> {
     /// The offsets that may be committed, unless the group has them already.
     fn pending(&self) -> Option<PartitionOffsets> {
         let offsets = match &self.ledger {
+            _ if self.lane.is_early() => return None,
             Some(ledger) => ledger.offsets(),
             None => vec![(self.lane.partition(), self.allowed?)],
         };

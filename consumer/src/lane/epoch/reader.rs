@@ -1,6 +1,7 @@
 //! Reads the lane's partition for one epoch, and owns the task that maps its records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
@@ -71,6 +72,12 @@ impl LogReader {
             log_end: LogEnd::new(),
             kafka: Retry::new("reading from Kafka"),
         }
+    }
+
+    /// The group's offset for the first lane, if it has one and Kafka answers within `limit`.
+    pub(super) async fn find_committed(&mut self, limit: Duration) -> Option<i64> {
+        let found = tokio::time::timeout(limit, self.reader.find_committed()).await;
+        found.ok()?.ok()?
     }
 
     /// Finds an offset at or before the applied position.

@@ -85,10 +85,10 @@ impl<'a> EpochReporter<'a> {
         }
     }
 
-    /// Whether everything before an unreported heartbeat is durable.
-    fn has_passed_heartbeat(&self, status: &Status) -> bool {
+    /// Whether everything before an unreported heartbeat is committed. The flusher does the rest.
+    fn has_passed_heartbeat(&self, engine: &Engine, status: &Status) -> bool {
         (self.link_before_heartbeat)
-            .is_some_and(|lsn| status.is_drained || status.flushed_lsn >= lsn)
+            .is_some_and(|lsn| engine.has_committed_all() || status.applied_lsn >= lsn)
     }
 
     /// Notes that this worker's COMMIT returned.
@@ -107,8 +107,8 @@ impl<'a> EpochReporter<'a> {
     }
 
     /// Whether it is time to call [`Self::status`].
-    pub(super) fn is_due(&self, status: &Status) -> bool {
-        self.has_passed_heartbeat(status)
+    pub(super) fn is_due(&self, engine: &Engine, status: &Status) -> bool {
+        self.has_passed_heartbeat(engine, status)
             || self.status_at.elapsed() >= Duration::from_millis(STATUS_MS)
     }
 
@@ -122,9 +122,10 @@ impl<'a> EpochReporter<'a> {
         self.status_at = Instant::now();
         let status = engine.status();
         self.report_lag(engine, &status);
-        self.tell_status(&status, reader, reported);
+        let state = self.tell_status(&status, reader, reported);
+        self.fill_row(engine, state, reported);
         self.tell_lane_wait(engine, reported);
-        if self.has_passed_heartbeat(&status) {
+        if self.has_passed_heartbeat(engine, &status) {
             self.link_before_heartbeat = None;
             self.flusher.heartbeats.send_replace(());
         }
@@ -154,7 +155,7 @@ impl<'a> EpochReporter<'a> {
     ) {
         let status = engine.status();
         self.report_lag(engine, &status);
-        self.fill_row(&status, state, reported);
+        self.fill_row(engine, state, reported);
         self.explain(engine, reported);
         reported.dependence.set_blocked(0);
         self.flusher.recorder.end(engine, self.lane.now_ms());
@@ -205,12 +206,13 @@ impl<'a> EpochReporter<'a> {
         });
     }
 
+    /// Updates the metrics, and returns the lane's state.
     fn tell_status(
         &mut self,
         status: &Status,
         reader: &mut LogReader,
         reported: &mut ReportedTotals,
-    ) {
+    ) -> LaneState {
         let metrics = &self.lane.metrics;
         metrics.applied_lsn.set(status.applied_lsn.0);
         metrics.flushed_lsn.set(status.flushed_lsn.0);
@@ -248,7 +250,7 @@ impl<'a> EpochReporter<'a> {
             (None, None) => LaneState::Running,
         };
         self.tell_large(status.large.as_ref(), reader);
-        self.fill_row(status, state, reported);
+        state
     }
 
     /// How far a large transaction is: in the row, in the metrics, now and then in the log.
@@ -280,10 +282,11 @@ impl<'a> EpochReporter<'a> {
         });
     }
 
-    fn fill_row(&self, status: &Status, state: LaneState, reported: &ReportedTotals) {
+    fn fill_row(&self, engine: &Engine, state: LaneState, reported: &ReportedTotals) {
+        let status = engine.status();
         let before = reported.transactions_before.unwrap_or_default();
         let stopped = matches!(state, LaneState::Stopped(_));
-        let drained = status.is_drained && !stopped;
+        let drained = engine.has_committed_all() && !stopped;
         let applied = i64::try_from(status.transactions_applied).unwrap_or(i64::MAX);
         self.flusher.row.send_modify(|row| {
             row.applied_lsn = status.applied_lsn;

@@ -41,6 +41,12 @@ impl RowSchedule {
         self.deadline.min(now + self.settle)
     }
 
+    /// Whether a flush precedes the write. Somebody may wait for a heartbeat, and a flush that is
+    /// due before the next write anyway is best made now.
+    pub(super) fn needs_flush(&self, flush_interval: Duration) -> bool {
+        self.has_heartbeat || flush_interval <= INTERVAL
+    }
+
     /// Returns when the row is due again.
     pub(super) fn note_write(&mut self, now: Instant) -> Instant {
         self.deadline = now + INTERVAL;
@@ -54,6 +60,18 @@ impl RowSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_heartbeat_gets_a_flush_however_long_the_interval_is() {
+        let long = Duration::from_secs(10);
+        let mut schedule = RowSchedule::new(None);
+        assert!(schedule.needs_flush(INTERVAL));
+        assert!(!schedule.needs_flush(long));
+        schedule.note_heartbeat(Instant::now());
+        assert!(schedule.needs_flush(long));
+        schedule.note_write(Instant::now());
+        assert!(!schedule.needs_flush(long));
+    }
 
     #[test]
     fn a_heartbeat_is_written_promptly_and_frequent_ones_add_no_writes() {

@@ -12,6 +12,9 @@ use crate::database::fence::LOCK_CLASS;
 /// the lane's row. It excludes nothing.
 const WAITING_CLASS: i32 = 0x7761_6c77;
 
+/// The first half of the lock of a consumer that starts before it has joined its group ("walj").
+const STARTING_CLASS: i32 = 0x7761_6c6a;
+
 /// A session that holds a lane's lock.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Holder {
@@ -43,6 +46,15 @@ pub async fn lock_as_waiting(client: &Client, stream: &str, lanes: &[i32]) -> Re
         .execute(sql, &[&WAITING_CLASS, &stream, &lanes])
         .await?;
     Ok(())
+}
+
+/// Returns true if the last consumer of lane 0 has stopped cleanly, and no other session has got
+/// that answer and is still open.
+pub async fn lock_as_starting(client: &Client, stream: &str) -> Result<bool, Failure> {
+    let sql = "SELECT pg_catalog.pg_try_advisory_lock($1, id) AS is_locked FROM walbraid.lanes \
+               WHERE stream = $2 AND lane = 0 AND state = 'idle'";
+    let found = client.query_opt(sql, &[&STARTING_CLASS, &stream]).await?;
+    Ok(found.is_some_and(|row| row.get("is_locked")))
 }
 
 async fn read_holders(client: &Client, stream: &str, class: i32) -> Result<Vec<Holder>, Failure> {

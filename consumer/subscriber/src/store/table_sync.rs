@@ -298,6 +298,7 @@ pub async fn read_work(
                 count(*)::int4
          FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'"
     );
+    let select = sql.prepare_once(&select).await?;
     let row = sql.query_one(&select, &[&stream, &includes_failed]).await?;
     let catches_up: Option<bool> = row.try_get(0)?;
     Ok(PendingWork {

@@ -12,6 +12,7 @@ use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 use walbraid_apply::engine::Engine;
 use walbraid_reader::error::{Cause, Failure};
+use walbraid_wire::Sql;
 
 use super::Recording;
 use crate::database::fence::Ownership;
@@ -135,11 +136,15 @@ impl RecordingRequests {
     }
 
     /// Looks for a request.
-    pub async fn look(&mut self, sql: &Client, owner: &Ownership) -> Result<(), Failure> {
+    pub async fn look(&mut self, sql: &Sql, owner: &Ownership) -> Result<(), Failure> {
         if self.refused {
             return Ok(());
         }
-        let row = match sql.query_opt(LOOK, &[&owner.lane_id]).await {
+        let looking = async {
+            let select = sql.prepare_once(LOOK).await?;
+            sql.query_opt(&select, &[&owner.lane_id]).await
+        };
+        let row = match looking.await {
             Ok(row) => row,
             Err(error) => return self.judge(Err(error.into())),
         };

@@ -75,7 +75,7 @@ impl BundleUpdate<'_> {
         let transactions = column(lanes, |lane| lane.transactions);
         let written = sql
             .execute(
-                &update,
+                &sql.prepare_once(&update).await?,
                 &[
                     &self.owner,
                     &names,

@@ -189,6 +189,7 @@ impl LaneRow {
             parameters.push(facts);
         }
         update.push_str(" WHERE id = $1 AND epoch = $2 AND owner = $3");
+        let update = sql.prepare_once(&update).await?;
         let written = sql.execute(&update, &parameters).await?;
         if written == 1 {
             Ok(())
