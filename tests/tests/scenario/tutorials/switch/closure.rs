@@ -14,8 +14,9 @@ mod long {
     const SWITCH: &str = "walbraid cutover --switch --reverse --set cutover.switch_command=true \
         --set cutover.pause_limit=60s";
     const BACK: &str = "walbraid --config walbraid.reverse.toml";
+    /// The scrub can mark a table too.
     const MARKS: &str =
-        "SELECT array(SELECT table_name FROM walbraid.out_of_sync ORDER BY 1)::text";
+        "SELECT array(SELECT DISTINCT table_name FROM walbraid.out_of_sync ORDER BY 1)::text";
 
     async fn rehearse(reader: &TutorialReader) {
         let old = reader.bed.publisher().await;
