@@ -188,12 +188,15 @@ impl ShapeWorkload {
             format!("PERFORM pg_sleep_until(began + (i - first + 1) * interval '1 s' / {rate});")
         });
         let pause = pause.unwrap_or_default();
+        // A foreign key's check keeps its first plan, and a scan would soon limit the rate.
+        let may_scan = !is_paced;
         format!(
             "DO $$ #variable_conflict use_variable
              DECLARE a int; b int; c int; first int := {first}; last int := {last};
                  began timestamptz := clock_timestamp();
              BEGIN
                  SET synchronous_commit = {is_paced};
+                 SET enable_seqscan = {may_scan};
                  PERFORM setseed(1.0 / first);
                  FOR i IN first..last LOOP {step} COMMIT; {pause} END LOOP;
              END $$"
