@@ -156,19 +156,19 @@ impl Flusher {
                     let applied = self.applied.borrow().lsn;
                     if self.held.pass(applied) {
                         // Whoever sees the transaction arrive must not find the lane stopped.
-                        self.write_current_row().await?;
+                        self.write_row(true).await?;
                     }
                 }
                 FlusherWakeup::Flush => self.acknowledge().await?,
                 FlusherWakeup::End => {
                     self.record_failure().await?;
                     self.acknowledge().await?;
-                    self.write_row().await?;
+                    self.write_row(false).await?;
                     return self.maintenance.finish(&self.session).await;
                 }
                 FlusherWakeup::Maintenance(task) => {
                     if self.maintenance.run_task(&self.session, task).await? {
-                        self.write_current_row().await?;
+                        self.write_row(true).await?;
                     }
                 }
                 FlusherWakeup::Heartbeat => {
@@ -179,11 +179,7 @@ impl Flusher {
                     let needs_flush = self.schedule.needs_flush(self.interval);
                     let due = self.schedule.note_write(Instant::now());
                     row_timer.as_mut().reset(due.into());
-                    if needs_flush {
-                        self.write_current_row().await?;
-                    } else {
-                        self.write_row().await?;
-                    }
+                    self.write_row(needs_flush).await?;
                 }
                 FlusherWakeup::Time => {
                     self.sweep().await?;
@@ -354,22 +350,13 @@ impl Flusher {
         Ok(())
     }
 
-    /// Writes the row after a flush, so that it shows all commits.
-    async fn write_current_row(&mut self) -> Result<(), Failure> {
+    /// With `needs_flush`, the row shows all commits as flushed.
+    async fn write_row(&mut self, needs_flush: bool) -> Result<(), Failure> {
         // The row goes first, because the flush must cover every commit that it names.
-        let row = self.row.borrow().clone();
-        if self.has_unacknowledged() && !self.lacks_standbys {
+        let mut row = self.row.borrow().clone();
+        if needs_flush && self.has_unacknowledged() && !self.lacks_standbys {
             self.acknowledge().await?;
         }
-        self.write_given_row(row).await
-    }
-
-    async fn write_row(&mut self) -> Result<(), Failure> {
-        let row = self.row.borrow().clone();
-        self.write_given_row(row).await
-    }
-
-    async fn write_given_row(&mut self, mut row: LaneRow) -> Result<(), Failure> {
         let applied = self.applied.borrow().clone();
         if self.ack == Ack::Applied {
             self.flush(&applied).await?;

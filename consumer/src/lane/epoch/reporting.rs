@@ -123,7 +123,7 @@ impl<'a> EpochReporter<'a> {
         let status = engine.status();
         self.report_lag(engine, &status);
         let state = self.tell_status(&status, reader, reported);
-        self.fill_row(engine, state, reported);
+        self.fill_row(engine, &status, state, reported);
         self.tell_lane_wait(engine, reported);
         if self.has_passed_heartbeat(engine, &status) {
             self.link_before_heartbeat = None;
@@ -155,7 +155,7 @@ impl<'a> EpochReporter<'a> {
     ) {
         let status = engine.status();
         self.report_lag(engine, &status);
-        self.fill_row(engine, state, reported);
+        self.fill_row(engine, &status, state, reported);
         self.explain(engine, reported);
         reported.dependence.set_blocked(0);
         self.flusher.recorder.end(engine, self.lane.now_ms());
@@ -282,8 +282,13 @@ impl<'a> EpochReporter<'a> {
         });
     }
 
-    fn fill_row(&self, engine: &Engine, state: LaneState, reported: &ReportedTotals) {
-        let status = engine.status();
+    fn fill_row(
+        &self,
+        engine: &Engine,
+        status: &Status,
+        state: LaneState,
+        reported: &ReportedTotals,
+    ) {
         let before = reported.transactions_before.unwrap_or_default();
         let stopped = matches!(state, LaneState::Stopped(_));
         let drained = engine.has_committed_all() && !stopped;
