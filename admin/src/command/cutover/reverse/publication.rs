@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tokio_postgres::Row;
 use walbraid_producer::source::{facts, publication as published};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
@@ -30,16 +31,19 @@ JOIN pg_class c ON c.relname = t.name::name
     AND c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = t.schema::name)
 JOIN pg_class r ON r.oid = pg_partition_root(c.oid) JOIN pg_namespace n ON n.oid = r.relnamespace";
 
-/// Whether the new server has partitions of a table that the stream carries as a whole.
-async fn needs_roots(scope: &PublishedScope, new: &Session) -> Result<bool, Stop> {
-    let rows = copy_targets::query(new, ROOTS, &scope.tables).await?;
-    Ok(rows.iter().any(|row| row.get("is_partitioned")))
+/// The rows of [`ROOTS`], if the new server partitions a table that the stream carries as a whole.
+async fn find_needed_roots(scope: &PublishedScope, new: &Session) -> Result<Vec<Row>, Stop> {
+    let mut rows = copy_targets::query(new, ROOTS, &scope.tables).await?;
+    if !rows.iter().any(|row| row.get("is_partitioned")) {
+        rows.clear();
+    }
+    Ok(rows)
 }
 
-/// The stream's tables as a publication by roots names them, sorted.
-async fn list_by_roots(scope: &PublishedScope, new: &Session) -> Result<Vec<TableName>, Stop> {
+/// The stream's tables as a publication by these roots names them, sorted.
+fn list_by_roots(scope: &PublishedScope, roots: &[Row]) -> Vec<TableName> {
     let mut tables = BTreeSet::from_iter(scope.tables.iter().cloned());
-    for row in copy_targets::query(new, ROOTS, &scope.tables).await? {
+    for row in roots {
         let read = |column: &str| row.get::<_, String>(column);
         // Otherwise the stream may have only some of the root's partitions.
         if scope.covers_schema(&read("nspname")) {
@@ -47,7 +51,7 @@ async fn list_by_roots(scope: &PublishedScope, new: &Session) -> Result<Vec<Tabl
             tables.insert(TableName::new(read("nspname"), read("relname")));
         }
     }
-    Ok(tables.into_iter().collect())
+    tables.into_iter().collect()
 }
 
 /// The publication of a configuration that has the reverse stream's name and role.
@@ -105,10 +109,15 @@ impl<'a> ReversePublication<'a> {
         let config = self.config;
         let tables = copy_targets::replicated(config, new).await?;
         // An export's events must keep their tables' names.
-        let expected = if config.export.is_none() && needs_roots(scope, new).await? {
-            list_by_roots(scope, new).await?
+        let roots = if config.export.is_none() {
+            find_needed_roots(scope, new).await?
         } else {
+            Vec::new()
+        };
+        let expected = if roots.is_empty() {
             scope.tables.clone()
+        } else {
+            list_by_roots(scope, &roots)
         };
         let only_in = |one: &[TableName], other: &[TableName]| {
             let only = one
@@ -154,10 +163,10 @@ impl<'a> ReversePublication<'a> {
         new: &Session,
     ) -> Result<String, Stop> {
         let config = self.config;
-        let request = if needs_roots(scope, new).await? {
-            reverse::REQUEST_ROOTS
-        } else {
+        let request = if find_needed_roots(scope, new).await?.is_empty() {
             ""
+        } else {
+            reverse::REQUEST_ROOTS
         };
         let found = new
             .query(CALLABLE_DEFINER, &[&REVERSE_SCHEMA, &config.stream, &""])
