@@ -108,8 +108,12 @@ impl JobMover<'_> {
         Ok(plan.obstacles)
     }
 
-    /// Waits a while for the scheduler of a subscriber that has just been opened.
+    /// If the publisher has jobs, waits a while for the newly opened subscriber's scheduler.
     async fn await_scheduler(&self) -> Result<(), Stop> {
+        let source = JobTable::read(self.publisher).await?;
+        if source.is_none_or(|table| table.jobs.is_empty()) {
+            return Ok(());
+        }
         let is_ready = async || {
             let table = JobTable::read(self.subscriber).await?;
             Ok(table.is_none_or(|table| table.is_running).then_some(()))
