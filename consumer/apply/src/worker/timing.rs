@@ -5,9 +5,10 @@
 
 use std::collections::VecDeque;
 
-/// One statement is timed per interval. Unused intervals accumulate, up to `SAVED_MAX_US`.
-const INTERVAL_US: u64 = 10_000;
-const SAVED_MAX_US: u64 = 2_000_000;
+/// One statement is timed per interval, which costs the server two more packets. Unused intervals
+/// accumulate, up to `SAVED_MAX_US`.
+const INTERVAL_US: u64 = 200_000;
+const SAVED_MAX_US: u64 = 200 * INTERVAL_US;
 /// Sampling by time favors the first statements after a pause, so one in this many is timed too.
 /// It is a prime, so that it does not keep hitting the same statement of a transaction.
 const STRIDE_STATEMENTS: u64 = 251;

@@ -6,7 +6,7 @@
 use std::sync::{Arc, LazyLock};
 
 use tokio_postgres::types::{Oid, Type};
-use tokio_postgres::{Client, Error, Row};
+use tokio_postgres::{Client, Error, Row, ToStatement};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
@@ -79,7 +79,7 @@ static FED_COLUMNS_OF_TABLE: LazyLock<String> =
 const NAMED: &str = describe!(
     "w.number",
     "
-FROM ROWS FROM (unnest($1), unnest($2), unnest($3), unnest($4))
+FROM ROWS FROM (unnest($1::text[]), unnest($2::text[]), unnest($3::text[]), unnest($4::text[]))
      WITH ORDINALITY AS w (schema, name, owner_table, owner_column, number)
 JOIN pg_namespace n ON n.nspname = w.schema::name
 CROSS JOIN LATERAL (SELECT coalesce(
@@ -245,6 +245,23 @@ pub(crate) async fn find(
     client: &Client,
     sequences: &[&SequenceName],
 ) -> Result<Vec<Option<Arc<LocalSequence>>>, Error> {
+    find_with(client, NAMED, sequences).await
+}
+
+/// Like [`find`]. The statement stays prepared, because a running stream needs it every second.
+pub(super) async fn look_up(
+    session: &Session,
+    sequences: &[&SequenceName],
+) -> Result<Vec<Option<Arc<LocalSequence>>>, Failure> {
+    let statement = session.statement(NAMED).await?;
+    Ok(find_with(session, &statement, sequences).await?)
+}
+
+async fn find_with(
+    client: &Client,
+    statement: &(impl ToStatement + Sync + ?Sized),
+    sequences: &[&SequenceName],
+) -> Result<Vec<Option<Arc<LocalSequence>>>, Error> {
     let mut lists: [Vec<Option<&String>>; 4] = Default::default();
     for sequence in sequences {
         let (table, column) = sequence.owner.as_ref().map(|(a, b)| (a, b)).unzip();
@@ -253,9 +270,9 @@ pub(crate) async fn find(
             list.push(item);
         }
     }
-    let parameters = lists.each_ref().map(|list| (list as _, Type::TEXT_ARRAY));
+    let parameters = lists.each_ref().map(|list| list as _);
     let mut found = vec![None; sequences.len()];
-    for row in client.query_typed(NAMED, &parameters).await? {
+    for row in client.query(statement, &parameters).await? {
         found[place(&row)?] = Some(Arc::new(LocalSequence::from_row(&row)?));
     }
     Ok(found)

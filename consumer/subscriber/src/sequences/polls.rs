@@ -189,7 +189,7 @@ impl PolledValues {
         rows: &mut RowTracker,
         names: Vec<SequenceName>,
     ) -> Result<u64, Failure> {
-        let found = catalog::find(session, &Vec::from_iter(&names)).await?;
+        let found = catalog::look_up(session, &Vec::from_iter(&names)).await?;
         let statement = session.statement(UPDATE).await?;
         let mut attempts = Vec::new();
         for (name, local) in names.iter().zip(&found) {

@@ -7,9 +7,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio_postgres::Client;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::quote::literal;
+use walbraid_wire::Sql;
 
 use super::session::Session;
 
@@ -43,7 +45,8 @@ impl ReaderState {
         }
         let condition = build_condition(&options.conflicts.feedback_slots);
         let select = format!("SELECT WHERE {condition}");
-        let rows = session.query_typed(&select, &[]).await?;
+        let statement = Sql::prepare_once(session, &select).await?;
+        let rows = Client::query(session, &statement, &[]).await?;
         let state = Self {
             condition: condition.into(),
             has_reader: !rows.is_empty(),
