@@ -288,3 +288,27 @@ async fn relations_that_are_read_together_equal_those_read_alone() {
     }
     bed.done().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reading_the_keys_of_a_table_does_not_scan_the_columns_of_others() {
+    const SCANNED: &str = "SELECT pg_stat_get_xact_tuples_returned('pg_attribute'::regclass)";
+    let create = |number| format!("CREATE TABLE t{number} (id serial PRIMARY KEY, note text);");
+    let tables = String::from_iter((0..300).map(create)) + "ANALYZE";
+    let bed = Bed::new("key_lookups", &tables).await;
+    let session = catalogue::Session::for_lookups(connect(&bed.url).await)
+        .await
+        .unwrap();
+    catalog::prepare_queries(&session).await.unwrap();
+    let found = catalog::read_for_rows(&session, "public", "t7").await;
+    let mut relation = found.unwrap().unwrap();
+    session.batch_execute("BEGIN").await.unwrap();
+    let before: i64 = session.query_one(SCANNED, &[]).await.unwrap().get(0);
+    catalog::add_row_keys(&session, vec![(&mut relation, false)])
+        .await
+        .unwrap();
+    let after: i64 = session.query_one(SCANNED, &[]).await.unwrap().get(0);
+    assert_eq!(relation.keys.numbered, [0]);
+    assert_eq!(after - before, 0);
+    session.close().await;
+    bed.done().await;
+}

@@ -213,7 +213,8 @@ JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 ORDER BY c.relispartition LIMIT 1"
 );
 
-/// The types of the relation's columns, and whether a sequence fills them.
+/// The types of the relation's columns, and whether a sequence fills them. Without `OFFSET 0`, the
+/// server would hash all the database's columns and defaults for each execution.
 pub(super) const TYPES: &str = concat!(
     "WITH RECURSIVE wanted (oid) AS (SELECT $1::pg_catalog.oid), ",
     base!(),
@@ -221,13 +222,14 @@ pub(super) const TYPES: &str = concat!(
 SELECT b.name::text AS attname, b.modifier, true AS stock_equality,
        coalesce(l.collisdeterministic, true) AS deterministic,
        EXISTS (SELECT FROM pg_catalog.pg_attribute a
-               WHERE a.attrelid = b.relation AND a.attnum = b.number AND a.attidentity <> '')
+               WHERE a.attrelid = b.relation AND a.attnum = b.number AND a.attidentity <> ''
+               OFFSET 0)
            OR EXISTS (SELECT FROM pg_catalog.pg_attrdef d
                       JOIN pg_catalog.pg_depend p ON p.objid = d.oid
                           AND p.classid = 'pg_catalog.pg_attrdef'::pg_catalog.regclass
                           AND p.refclassid = 'pg_catalog.pg_class'::pg_catalog.regclass
                       JOIN pg_catalog.pg_class s ON s.oid = p.refobjid AND s.relkind = 'S'
-                      WHERE d.adrelid = b.relation AND d.adnum = b.number) AS numbered, ",
+                      WHERE d.adrelid = b.relation AND d.adnum = b.number OFFSET 0) AS numbered, ",
     described!(),
     "
 FROM base b
