@@ -66,7 +66,7 @@ use self::entry::{AttemptId, UnitEntry};
 use self::grouping::{UnitSizer, WindowOutput};
 use self::intake::{HeldInput, LogEnd, RecordIntake};
 use self::mapping_trust::MappingTrust;
-use self::pool_size::WorkerPoolSize;
+use self::pool_size::{WaitingWork, WorkerPoolSize};
 use self::recorder::UnitRecorder;
 use self::retries::RetryTracker;
 use crate::dependency::dag::Dag;
@@ -75,6 +75,7 @@ use crate::protocol::event::{CommitTag, Event};
 use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::retry_rule::Cause;
 use crate::schedule::scheduler::Scheduler;
+use crate::schedule::unit_work::UnitWork;
 use crate::transaction::buffer::Buffer;
 use crate::transaction::frontier::Frontier;
 use crate::transaction::record::Record;
@@ -338,8 +339,14 @@ impl Engine {
         self.frontier.committed(&committed.unit, &committed.ending);
         self.forget_missing_prepare(&committed.unit);
         self.lanes.forget_committed(end_lsn);
+        let work = UnitWork::measure(&committed.unit, committed.changes, committed.busy_us);
+        let waiting = WaitingWork {
+            transactions: self.window.len() + self.coordinator.count_transactions(),
+            fills_buffer: self.intake.is_paused,
+            saturates_workers: !self.window.is_empty() && self.lanes.held_from().is_none(),
+        };
         self.pool_size
-            .measure_commit(now_ms, &committed, &self.window, &self.lanes);
+            .measure_commit(now_ms, attempt.unit, work, waiting);
         actions.extend(self.retries.finish(now_ms, end_lsn).map(Action::Report));
     }
 

@@ -380,6 +380,36 @@ async fn small_transactions_of_a_backlog_share_their_statements() {
     bed.done().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_few_updates_for_each_of_many_tables_share_statements() {
+    let names = Vec::from_iter((0..30).map(|number| format!("t{number}")));
+    let create = |name| {
+        format!(
+            "CREATE TABLE {name} (id int8 PRIMARY KEY, amount int8);
+             INSERT INTO {name} SELECT id, 0 FROM generate_series(0, 2) id;"
+        )
+    };
+    let bed = Bed::new("spread", &String::from_iter(names.iter().map(create))).await;
+    let mut tables = Vec::new();
+    let mut changes = Vec::new();
+    for (place, name) in names.iter().enumerate() {
+        let shape = table(name, &["id int8*", "amount int8"]);
+        tables.push(bed.log.table(&shape).await);
+        let place = place.try_into().unwrap();
+        changes.extend((0..3).map(|id| update(place, &shape, &[Value::Int(id), Value::Int(1)])));
+    }
+    // On a busy host, the round trip is long and needs more changes.
+    let first = table("t0", &["id int8*", "amount int8"]);
+    changes.extend((3..803).map(|id| insert(0, &first, &[Value::Int(id), Value::Int(1)])));
+    bed.log.transaction(&tables, changes).await;
+    let (consumer, metrics) = consume(&bed, bed.config());
+    bed.drained().await;
+    consumer.stop().await;
+    assert_eq!(bed.value("SELECT sum(amount) FROM t29").await, "3");
+    assert_eq!(metrics.batched_rows.get(), 890);
+    bed.done().await;
+}
+
 /// In a COPY, in an UPDATE and in a DELETE, whole or while it arrives: the stop is that of the row,
 /// nothing of its transaction is there, and it goes on when mended.
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use crate::log::{insert, table, update};
 const SLOW: &str = "
 CREATE TABLE n (id int PRIMARY KEY);
 CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS
-    'BEGIN PERFORM pg_sleep(0.005); RETURN NULL; END';
+    'BEGIN PERFORM pg_sleep(0.03); RETURN NULL; END';
 CREATE TRIGGER stall AFTER INSERT ON n FOR EACH ROW EXECUTE FUNCTION stall();
 ALTER TABLE n ENABLE ALWAYS TRIGGER stall";
 
@@ -32,7 +32,7 @@ async fn a_worker_that_is_not_needed_gives_its_origin_back_and_joins_again() {
         bed.name
     );
     for turn in 0..2 {
-        let each = (0..300).map(|id| vec![insert(0, &n, &[Value::Int(turn * 1_000 + id)])]);
+        let each = (0..120).map(|id| vec![insert(0, &n, &[Value::Int(turn * 1_000 + id)])]);
         bed.log.transactions(&tables, each.collect()).await;
         for (what, expected) in [("three work", "3 3"), ("one is left", "1 1")] {
             let are = async || bed.value(&workers).await == expected;
@@ -40,7 +40,7 @@ async fn a_worker_that_is_not_needed_gives_its_origin_back_and_joins_again() {
         }
         bed.drained().await;
     }
-    assert_eq!(bed.value("SELECT count(*) FROM n").await, "600");
+    assert_eq!(bed.value("SELECT count(*) FROM n").await, "240");
     consumer.stop().await;
     bed.done().await;
 }

@@ -41,19 +41,21 @@ pub use self::rows::{Rows, copy_row};
 use crate::mapping::{Mapped, Target, table_of, target};
 pub use crate::sql::batch_form::{Allowed, Form};
 use crate::table::relation::RelationKind;
-use crate::transaction::unit::Unit;
+use crate::transaction::unit::{JOIN_UNIT_CHANGES_MIN, Unit};
 
 /// Fewer INSERTs are not worth a COPY, which costs the server as much as three of them. Of four
 /// rows of five columns it costs 0.8 of what the INSERTs do, of eight 0.5, of hundreds 0.3.
 pub const COPY_ROWS_MIN: usize = 4;
 
-/// Fewer UPDATEs or DELETEs are not worth a join: of eight rows it costs the server 0.85 of what a
-/// statement for each does, of hundreds 0.67.
-pub const JOIN_ROWS_MIN: usize = 8;
+/// Fewer UPDATEs or DELETEs are not worth a join, which costs the server as much as about three
+/// statements for single rows.
+pub const JOIN_ROWS_MIN: usize = 3;
 
-/// A unit of fewer changes has no joins: their counts are read before its COMMIT goes out, and a
-/// round trip is more than they save.
-const JOIN_UNIT_CHANGES_MIN: usize = 1_000;
+/// Joins save about this much time for each change, which must pay for a round trip.
+const JOIN_SAVING_US: u64 = 10;
+
+/// A unit of this many changes has joins however long the round trip is.
+const JOIN_UNIT_CHANGES_ALWAYS: usize = 1_000;
 
 /// A unit of wide rows reaches its size limit first. From this size on it has joins too.
 const JOIN_UNIT_BYTES_MIN: usize = 200 * 1024;
@@ -87,13 +89,26 @@ impl Sharing {
 
     /// What of a unit may; nothing where `singly` says so.
     pub fn of(unit: &Unit, singly: bool) -> Self {
-        match (unit.is_open(), unit.change_count()) {
-            _ if singly => Self::Nothing,
-            (true, _) | (_, JOIN_UNIT_CHANGES_MIN..) => Self::All,
-            (_, ..COPY_ROWS_MIN) => Self::Nothing,
-            _ if unit.size_bytes() >= JOIN_UNIT_BYTES_MIN => Self::All,
-            _ if count_custom_plans(unit) >= JOIN_UNIT_PLANS_MIN => Self::All,
-            _ => Self::Inserts,
+        Self::choose(unit, singly, 0)
+    }
+
+    /// Like [`Self::of`], for a subscriber that answers after `round_trip_us`.
+    pub(crate) fn choose(unit: &Unit, singly: bool, round_trip_us: u64) -> Self {
+        let changes = unit.change_count();
+        let changes_min = ((round_trip_us / JOIN_SAVING_US) as usize)
+            .clamp(JOIN_UNIT_CHANGES_MIN, JOIN_UNIT_CHANGES_ALWAYS);
+        if singly {
+            Self::Nothing
+        } else if unit.is_open() || changes >= changes_min {
+            Self::All
+        } else if changes < COPY_ROWS_MIN {
+            Self::Nothing
+        } else if unit.size_bytes() >= JOIN_UNIT_BYTES_MIN
+            || count_custom_plans(unit) >= JOIN_UNIT_PLANS_MIN
+        {
+            Self::All
+        } else {
+            Self::Inserts
         }
     }
 }

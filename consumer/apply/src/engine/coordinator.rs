@@ -204,6 +204,10 @@ impl CommitCoordinator {
         self.head().map(|head| head.unit.first_offset())
     }
 
+    pub(super) fn count_transactions(&self) -> usize {
+        self.iter().map(|entry| entry.unit.transactions.len()).sum()
+    }
+
     pub(super) fn count_sent(&self) -> usize {
         self.iter().filter(|entry| entry.is_sent()).count()
     }

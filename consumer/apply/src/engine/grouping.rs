@@ -133,12 +133,18 @@ impl Engine {
         }
         let group = self.pool_size.serial_unit_limit(now_ms);
         let units = &self.coordinator;
-        let queued: usize = units.iter().map(|one| one.unit.transactions.len()).sum();
+        let queued = units.count_transactions();
         let factor = if sizer.is_distant { DISTANT_FACTOR } else { 1 };
         if units.len() > factor && queued >= factor * QUEUED_MAX.min(group.saturating_mul(2)) {
             return None;
         }
         limits.transactions_max = limits.transactions_max.min(group);
+        if !sizer.is_distant {
+            // Many tables need larger units. The worker's queue must still hold two of them.
+            let sharing_bytes = self.pool_size.last_work().measure_sharing_bytes();
+            let enlarged = sharing_bytes.min(self.config.in_flight.bytes_max / 2);
+            limits.bytes_max = limits.bytes_max.max(enlarged);
+        }
         self.unit_sizer.fill_until_ms = self.find_fill_deadline(now_ms, limits);
         self.unit_sizer.fill_until_ms.is_none().then_some(limits)
     }

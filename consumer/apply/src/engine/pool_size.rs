@@ -6,28 +6,36 @@
 //! happens if transactions depend on each other.
 //!
 //! A worker costs the subscriber a session and a replication origin, and all streams share the
-//! server's few origins. So idle workers leave after a while, the last one first. A worker stays
-//! until all its commits are flushed, because the flush is read through its origin. A fixed number
-//! of workers never shrinks.
+//! server's few origins. So after a period without a backlog, only as many stay as their summed
+//! busy time needs. The last one leaves first. A worker stays until all its commits are flushed,
+//! because the flush is read through its origin. A fixed number of workers never shrinks.
 
 use walbraid_schemas::lsn::Lsn;
 
 use super::Config;
-use super::coordinator::CommittedUnit;
 use super::entry::UnitEntry;
-use crate::change::batch::Sharing;
 use crate::dependency::analyzer::Dependence;
 use crate::protocol::action::Action;
-use crate::schedule::cpu_cost::CpuEstimator;
-use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::pace::{Pace, Workers};
 use crate::schedule::scheduler::{Scheduler, WorkerId};
-use crate::schedule::trial::{ScalingProbe, UnitWork};
+use crate::schedule::trial::{ScalingProbe, is_backlog};
+use crate::schedule::unit_work::UnitWork;
 use crate::transaction::unit::UnitId;
-use crate::transaction::window::Window;
 
 /// How long no further session is requested after one was refused.
 const CONNECT_AGAIN_MS: u64 = 10_000;
+/// The workers that stay are busy for at most this share of the time, which leaves room for peaks.
+const BUSY_SHARE_MAX: f64 = 0.5;
+
+/// The transactions that a lane has read and not yet committed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WaitingWork {
+    pub(super) transactions: usize,
+    /// Fetching is paused for lack of memory, so more transactions wait in Kafka.
+    pub(super) fills_buffer: bool,
+    /// Transactions could run, but no worker has room for them.
+    pub(super) saturates_workers: bool,
+}
 
 #[derive(Debug)]
 pub(super) struct WorkerPoolSize {
@@ -35,7 +43,7 @@ pub(super) struct WorkerPoolSize {
     spare_ms: u64,
     pub(super) pace: Pace,
     probe: ScalingProbe,
-    cpu: CpuEstimator,
+    last_work: Option<UnitWork>,
     /// The last unit that was formed for a single worker.
     last_serial: Option<UnitId>,
     /// A session was requested, and has been neither opened nor refused.
@@ -43,13 +51,17 @@ pub(super) struct WorkerPoolSize {
     /// The earliest time for the next request of a session.
     connect_at_ms: u64,
     demand: Option<DemandSample>,
+    /// How many workers the last period needed. The others leave as soon as they may.
+    needed: Option<usize>,
 }
 
-/// The largest number of workers that were needed during one period of `spare_ms`.
+/// The use of the workers during one period of `spare_ms`.
 #[derive(Debug)]
 struct DemandSample {
-    until_ms: u64,
-    needed: usize,
+    since_ms: u64,
+    busy_us: u64,
+    /// The most workers that were needed whatever their busy time.
+    least: usize,
 }
 
 impl WorkerPoolSize {
@@ -59,11 +71,12 @@ impl WorkerPoolSize {
             spare_ms: config.spare_ms,
             pace: Pace::new(config.workers),
             probe: ScalingProbe::default(),
-            cpu: CpuEstimator::default(),
+            last_work: None,
             last_serial: None,
             is_connecting: false,
             connect_at_ms: 0,
             demand: None,
+            needed: None,
         }
     }
 
@@ -81,9 +94,9 @@ impl WorkerPoolSize {
         if self.is_auto() {
             may_add = scheduler.busy() >= scheduler.joined();
             least += usize::from(is_large_in_way);
-            if let Some(needed) = self.sample_demand(now_ms, scheduler, least) {
-                self.pace.at_most(needed);
-                while scheduler.joined() > needed
+            self.sample_demand(now_ms, scheduler, least);
+            if let Some(needed) = self.needed {
+                while scheduler.joined() > needed.max(least).max(self.pace.workers())
                     && let Some(worker) = scheduler.dismiss(durable)
                 {
                     actions.push(Action::Disconnect { worker });
@@ -97,22 +110,33 @@ impl WorkerPoolSize {
         }
     }
 
-    /// Samples how many workers are needed. At the end of a period, returns its maximum.
-    fn sample_demand(&mut self, now_ms: u64, scheduler: &Scheduler, least: usize) -> Option<usize> {
+    /// Starts a period if none runs. At its end, lowers the number of workers to what it needed.
+    fn sample_demand(&mut self, now_ms: u64, scheduler: &Scheduler, least: usize) {
         if self.is_connecting || scheduler.joined() == 1 {
-            self.demand = None;
-            return None;
+            self.forget_demand();
+            return;
         }
-        let next = DemandSample {
-            until_ms: now_ms.saturating_add(self.spare_ms),
-            needed: scheduler.busy().max(least),
+        let next = || DemandSample {
+            since_ms: now_ms,
+            busy_us: 0,
+            least,
         };
-        let Some(demand) = &mut self.demand else {
-            self.demand = Some(next);
-            return None;
-        };
-        demand.needed = demand.needed.max(next.needed);
-        (demand.until_ms <= now_ms).then(|| std::mem::replace(demand, next).needed)
+        let demand = self.demand.get_or_insert_with(next);
+        demand.least = demand.least.max(least);
+        let elapsed_ms = now_ms.saturating_sub(demand.since_ms);
+        if elapsed_ms >= self.spare_ms {
+            let capacity_us = BUSY_SHARE_MAX * 1_000.0 * elapsed_ms.max(1) as f64;
+            let busy = (demand.busy_us as f64 / capacity_us).ceil() as usize;
+            let needed = busy.max(demand.least);
+            *demand = next();
+            self.needed = Some(needed);
+            self.pace.at_most(needed);
+        }
+    }
+
+    fn forget_demand(&mut self) {
+        self.demand = None;
+        self.needed = None;
     }
 
     /// Updates the wanted number of workers after a commit. A unit that was formed for a single
@@ -120,44 +144,27 @@ impl WorkerPoolSize {
     pub(super) fn measure_commit(
         &mut self,
         now_ms: u64,
-        committed: &CommittedUnit,
-        window: &Window,
-        lanes: &CrossLane,
+        unit: UnitId,
+        work: UnitWork,
+        waiting: WaitingWork,
     ) {
-        let unit = &*committed.unit;
-        let changes = committed.changes;
-        let extra_us = if self.probe.is_backlog_long() {
-            0.0
+        let previous = self.last_work.replace(work);
+        let has_backlog = waiting.fills_buffer || is_backlog(waiting.transactions, work, previous);
+        if Some(unit) <= self.last_serial || self.pace.workers() == 1 {
+            self.probe.record_serial(work, has_backlog);
         } else {
-            let is_small = Sharing::of(unit, false) != Sharing::All;
-            self.cpu.estimate_extra_us(unit, changes, is_small)
-        };
-        let work = UnitWork {
-            transactions: unit.transactions.len(),
-            changes,
-            busy_us: committed.busy_us,
-            extra_us,
-        };
-        let is_behind = !window.is_empty();
-        if Some(unit.id) <= self.last_serial || self.pace.workers() == 1 {
-            let planning_us = self.cpu.estimate_planning_us();
-            self.probe.track_backlog(work, is_behind, planning_us);
-            self.probe.record_serial(now_ms, work);
-            if unit.group_skew_ms().is_some() {
-                let can_fold = Sharing::of(unit, false).folds(unit);
-                self.probe.record_guarded_group(now_ms, work, can_fold);
-            }
-        } else {
-            let has_backlog = is_behind && lanes.held_from().is_none();
-            self.probe.record_parallel(now_ms, work, has_backlog);
+            self.probe
+                .record_parallel(now_ms, work, waiting.saturates_workers);
         }
         self.pace
-            .worked(work.transactions, changes, work.busy_us, is_behind);
-        if !work.is_slow() {
-            self.pace.keep_unit_size(self.cpu.extra_tables);
-        }
+            .worked(work.transactions, work.changes, work.busy_us, has_backlog);
         if self.is_auto() && !self.probe.may_run_parallel(now_ms) {
             self.pace.at_most(1);
+        }
+        if has_backlog && self.pace.workers() > 1 {
+            self.forget_demand();
+        } else if let Some(demand) = &mut self.demand {
+            demand.busy_us += work.busy_us;
         }
     }
 
@@ -176,7 +183,12 @@ impl WorkerPoolSize {
         let may_grow = matches!(self.workers, Workers::Auto { most: 2.. })
             && now_ms >= self.connect_at_ms
             && !self.probe.is_paused(now_ms);
-        self.pace.serial_unit_limit(may_grow)
+        self.pace.serial_unit_limit(self.last_work(), may_grow)
+    }
+
+    /// The unit that committed last, or an empty one.
+    pub(super) fn last_work(&self) -> UnitWork {
+        self.last_work.unwrap_or_default()
     }
 
     pub(super) fn is_auto(&self) -> bool {
@@ -200,11 +212,12 @@ impl WorkerPoolSize {
     /// Forgets the sessions, which a takeover reopens. The measurements stay.
     pub(super) fn clear(&mut self) {
         self.is_connecting = false;
-        self.demand = None;
+        self.forget_demand();
     }
 
     /// When the current period ends, after which the workers that it did not need are released.
     pub(super) fn until_ms(&self) -> Option<u64> {
-        self.demand.as_ref().map(|demand| demand.until_ms)
+        let demand = self.demand.as_ref()?;
+        Some(demand.since_ms.saturating_add(self.spare_ms))
     }
 }

@@ -9,6 +9,8 @@
 //! known to about a factor of two (measured on one machine: 40–60 µs for four changes). The *cheap*
 //! and *slow* thresholds allow for slower machines, and differ twofold so that the pool is stable.
 
+use crate::schedule::unit_work::UnitWork;
+
 /// How many workers a lane has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workers {
@@ -50,14 +52,14 @@ const PARALLEL_UNIT_US: (f64, f64) = (2_000.0, 32_000.0);
 const PARALLEL_UNIT_FACTORS: (f64, f64) = (1.02, 0.83);
 const NEWEST_UNIT_WEIGHT: f64 = 1.0 / 16.0;
 const CHEAP_UNITS_BEFORE_SHRINKING: u32 = 64;
-/// A single worker's unit: its time limit, and the number of transactions that this limit always
-/// allows. `SHORT_UNIT` applies after a slow unit if workers may join, as they must wait for it.
-const SERIAL_UNIT: (f64, usize) = (200_000.0, 256);
-const SHORT_UNIT: (f64, usize) = (15_000.0, 4);
-/// A unit of many tables may take this much longer for each table, up to a limit. Otherwise no
-/// table would have enough rows for a batch.
-const TABLE_ALLOWANCE_US: f64 = 1_000.0;
-const ALLOWANCE_MAX_US: f64 = 600_000.0;
+/// The time limit of a single worker's unit, and the transactions that this limit always allows.
+const SERIAL_UNIT_US: f64 = 200_000.0;
+const SERIAL_UNIT_TRANSACTIONS: usize = 256;
+/// The same after a slow unit if workers may join, as they must wait for it.
+const SHORT_UNIT_US: f64 = 15_000.0;
+const SHORT_UNIT_TRANSACTIONS: usize = 4;
+/// The time limit of a unit that is enlarged, so that each of many tables has rows for a batch.
+const ENLARGED_UNIT_US_MAX: f64 = 1_000_000.0;
 /// The most that a unit may exceed recent ones, as one cheap transaction does not predict 2,000.
 const GROWTH_FACTOR_MAX: usize = 8;
 
@@ -78,9 +80,6 @@ pub struct Pace {
     /// The moving average of a transaction's measured time. `cheap_us` is that without waiting.
     transaction_us: Option<f64>,
     cheap_us: f64,
-    last_transaction_us: f64,
-    is_last_unit_slow: bool,
-    table_allowance_us: f64,
     /// The target duration of a unit with several workers.
     target_us: f64,
     largest_recent_unit: usize,
@@ -95,9 +94,6 @@ impl Pace {
             workers,
             transaction_us: None,
             cheap_us: 0.0,
-            last_transaction_us: 0.0,
-            is_last_unit_slow: false,
-            table_allowance_us: 0.0,
             target_us: PARALLEL_UNIT_US.0,
             largest_recent_unit: 0,
             wanted_workers: workers.initial(),
@@ -106,7 +102,7 @@ impl Pace {
     }
 
     /// Records that a unit with this many transactions and changes kept its connection busy for
-    /// `busy_us`. `behind` means that more transactions are waiting to be applied.
+    /// `busy_us`. `behind` means that a backlog is waiting to be applied.
     pub fn worked(&mut self, transactions: usize, changes: usize, busy_us: u64, behind: bool) {
         self.largest_recent_unit = transactions.max(self.largest_recent_unit * 7 / 8);
         let transactions = transactions.max(1) as f64;
@@ -118,8 +114,6 @@ impl Pace {
         };
         self.transaction_us = Some(us_before + (us - us_before) * NEWEST_UNIT_WEIGHT);
         self.cheap_us = cheap_before + (cheap - cheap_before) * NEWEST_UNIT_WEIGHT;
-        (self.last_transaction_us, self.is_last_unit_slow) = (us, is_slow(us, cheap));
-        self.table_allowance_us = 0.0;
         let Workers::Auto { most } = self.workers else {
             return;
         };
@@ -136,12 +130,6 @@ impl Pace {
             let wanted = (WORKERS_PER_COST * average_us / self.cheap_us).ceil();
             self.wanted_workers = self.wanted_workers.max(wanted.min(most as f64) as usize);
         }
-    }
-
-    /// Keeps a single worker's units large. Call it after [`Self::worked`] unless the unit waited.
-    pub(crate) fn keep_unit_size(&mut self, extra_tables: usize) {
-        self.table_allowance_us = (TABLE_ALLOWANCE_US * extra_tables as f64).min(ALLOWANCE_MAX_US);
-        self.is_last_unit_slow = false;
     }
 
     /// Adjusts the target duration of units after one was formed for several workers.
@@ -174,16 +162,23 @@ impl Pace {
         (fitting as usize).clamp(1, most.max(1))
     }
 
-    /// Returns how many transactions a single worker's unit may take. `may_grow` means that other
-    /// workers will join if transactions stay slow.
-    pub(crate) fn serial_unit_limit(&self, may_grow: bool) -> usize {
-        let is_short = may_grow && self.is_last_unit_slow;
-        let (unit_us, least) = if is_short { SHORT_UNIT } else { SERIAL_UNIT };
-        let limit_us = unit_us + self.table_allowance_us;
-        let fitting = ((limit_us / self.last_transaction_us.max(1.0)) as usize).max(least);
-        match may_grow {
-            true => fitting.min(self.largest_recent_unit.max(2) * GROWTH_FACTOR_MAX),
-            false => fitting,
+    /// Returns how many transactions a single worker's unit may take after the unit `last`.
+    /// `may_grow` means that other workers will join if transactions stay slow.
+    pub(crate) fn serial_unit_limit(&self, last: UnitWork, may_grow: bool) -> usize {
+        let count_fitting = |unit_us: f64| (unit_us / last.transaction_us().max(1.0)) as usize;
+        let timed = if may_grow && last.is_slow() {
+            count_fitting(SHORT_UNIT_US).max(SHORT_UNIT_TRANSACTIONS)
+        } else {
+            count_fitting(SERIAL_UNIT_US).max(SERIAL_UNIT_TRANSACTIONS)
+        };
+        // A unit may be slow only because it is too small to share statements.
+        let enlarged_us = (SERIAL_UNIT_US + last.tables_us()).min(ENLARGED_UNIT_US_MAX);
+        let sharing = last.count_sharing_transactions();
+        let limit = timed.max(sharing.min(count_fitting(enlarged_us)));
+        if may_grow {
+            limit.min(self.largest_recent_unit.max(2) * GROWTH_FACTOR_MAX)
+        } else {
+            limit
         }
     }
 
@@ -225,25 +220,31 @@ mod tests {
         assert_eq!(run_units(&mut pace, 200, 450, true), 5);
     }
 
-    #[test]
-    fn a_single_workers_units_grow_in_steps_and_shrink_when_it_stalls() {
-        let mut pace = Pace::new(AUTO);
-        let units = [(1, 50), (16, 50), (128, 50), (1_024, 50), (100, 3_000)];
-        let next = units.map(|(size, us)| {
-            pace.worked(size, size, size as u64 * us, true);
-            pace.serial_unit_limit(true)
-        });
-        assert_eq!(next, [16, 128, 1_024, 4_000, 5]);
+    fn limit_after(pace: &mut Pace, transactions: usize, tables: usize, us: u64) -> usize {
+        let work = UnitWork {
+            transactions,
+            changes: 4 * transactions,
+            bytes: 0,
+            tables,
+            busy_us: transactions as u64 * us,
+        };
+        pace.worked(transactions, work.changes, work.busy_us, true);
+        pace.serial_unit_limit(work, true)
     }
 
     #[test]
-    fn units_of_many_tables_take_longer_unless_they_wait() {
+    fn a_single_workers_units_grow_in_steps_and_shrink_when_it_stalls() {
         let mut pace = Pace::new(AUTO);
-        for (extra_tables, expected) in [(0, 400), (300, 1_000), (5_000, 1_600)] {
-            pace.worked(400, 4_000, 200_000, true);
-            assert_eq!(pace.serial_unit_limit(false), 400);
-            pace.keep_unit_size(extra_tables);
-            assert_eq!(pace.serial_unit_limit(false), expected);
+        let units = [(1, 50), (16, 50), (128, 50), (1_024, 50), (100, 50_000)];
+        let next = units.map(|(size, us)| limit_after(&mut pace, size, 1, us));
+        assert_eq!(next, [16, 128, 1_024, 4_000, 4]);
+    }
+
+    #[test]
+    fn a_slow_unit_keeps_enough_rows_for_each_table_within_a_time_limit() {
+        for (tables, us, expected) in [(1, 3_000, 16), (108, 300, 1_000), (608, 5_000, 200)] {
+            let limit = limit_after(&mut Pace::new(AUTO), 1_000, tables, us);
+            assert_eq!(limit, expected, "{tables} tables, {us} µs");
         }
     }
 

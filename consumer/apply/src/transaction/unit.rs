@@ -13,6 +13,10 @@ use walbraid_schemas::lsn::Lsn;
 use crate::mapping::{MappingError, Target, table_of};
 use crate::transaction::store_call::{StoreCall, StoredRecord};
 
+/// A unit of fewer changes has no joins: their counts are read before its COMMIT goes out, and a
+/// round trip is more than they save.
+pub(crate) const JOIN_UNIT_CHANGES_MIN: usize = 64;
+
 /// Identifies a unit. Ids increase in lane order, and an engine never reuses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnitId(pub u64);

@@ -139,7 +139,7 @@ impl Worker {
     #[doc(hidden)]
     pub fn set_round_trip(&mut self, round_trip_us: u64) {
         let is_distant = round_trip_us >= DISTANT_US;
-        self.writer.set_distant(is_distant);
+        self.writer.set_round_trip(round_trip_us, is_distant);
         self.peers.set_distant(is_distant);
     }
 

@@ -59,6 +59,7 @@ pub(super) struct UnitWriter {
     /// The open unit's ID and the size in bytes of its piece that is being written.
     extension: Option<(UnitId, usize)>,
     uses_custom_plans: bool,
+    round_trip_us: u64,
 }
 
 impl UnitWriter {
@@ -75,6 +76,7 @@ impl UnitWriter {
             ending: None,
             extension: None,
             uses_custom_plans: false,
+            round_trip_us: 0,
         }
     }
 
@@ -82,7 +84,8 @@ impl UnitWriter {
         self.encoder.guards.examine_until = commit_lsn;
     }
 
-    pub(super) fn set_distant(&mut self, is_distant: bool) {
+    pub(super) fn set_round_trip(&mut self, round_trip_us: u64, is_distant: bool) {
+        self.round_trip_us = round_trip_us;
         self.encoder.is_distant = is_distant;
     }
 
@@ -111,7 +114,8 @@ impl UnitWriter {
         self.ending = unit.ending().cloned();
         self.uses_custom_plans = false;
         self.encoder.guards.begin(unit);
-        self.encoder.begin(Sharing::of(unit, singly), unit, commit);
+        let sharing = Sharing::choose(unit, singly, self.round_trip_us);
+        self.encoder.begin(sharing, unit, commit);
         out.expecting(ExpectedReply::Control).begin_unit(unit);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         self.encoder.begin_group(unit, out);

@@ -28,6 +28,7 @@ pub(crate) struct Lane {
     offset: i64,
     end: u64,
     pub(crate) now_ms: u64,
+    pub(crate) record_bytes: usize,
     pub(crate) runs: Vec<(u64, Arc<Unit>)>,
     /// Announced with every record, if set.
     pub(crate) info: Option<LaneInfo>,
@@ -40,6 +41,7 @@ impl Lane {
             offset: 0,
             end: 100,
             now_ms: 0,
+            record_bytes: 100,
             runs: Vec::new(),
             info: None,
         };
@@ -88,7 +90,7 @@ impl Lane {
         };
         let record = Record {
             offset,
-            size_bytes: 100,
+            size_bytes: self.record_bytes,
             envelope,
             targets,
             payload: Default::default(),

@@ -378,18 +378,58 @@ fn a_worker_that_is_not_needed_leaves_and_joins_again() {
         pool.lane.now_ms += 60_000;
         pool.step(Event::Tick)
     };
-    are(&minute(&mut pool), &NOTHING);
     // Their last commits are not flushed, which their origins are asked for.
     are(&minute(&mut pool), &NOTHING);
     let lsn = pool.lane.engine.status().applied_lsn;
-    pool.step(Event::Flushed { lsn });
-    are(&minute(&mut pool), &["disconnect 2", "disconnect 1"]);
+    let flushed = pool.step(Event::Flushed { lsn });
+    are(&flushed, &["disconnect 2", "disconnect 1"]);
     are(&minute(&mut pool), &NOTHING);
     rows(&mut pool);
     assert_eq!(works(&mut pool, 13..=13), 1, "it pays again");
     let worker = WorkerId(1);
     are(&pool.step(Event::Joined { worker }), &NOTHING);
     assert_eq!(works(&mut pool, 14..=24), 1, "both have something to do");
+}
+
+#[test]
+fn slow_transactions_without_a_backlog_get_no_worker() {
+    let mut config = config();
+    config.in_flight.units_max = 2;
+    config.workers = Workers::Auto { most: 8 };
+    let mut pool = Pool::with(config);
+    pool.busy_us = 5_000;
+    (1..=20).for_each(|row| drop(pool.updates(&[row])));
+    for xid in 1..=1_000 {
+        pool.lane.now_ms += 5;
+        pool.updates(&[20 + i64::from(xid)]);
+        assert_eq!(works(&mut pool, xid..=xid), 0);
+    }
+}
+
+#[test]
+fn workers_stay_as_long_as_their_summed_busy_time_needs_them() {
+    // Each second, three transactions arrive together.
+    for (busy_us, expected) in [(10_000, 1), (250_000, 2), (400_000, 3)] {
+        let mut config = config();
+        config.in_flight.units_max = 2;
+        config.workers = Workers::Auto { most: 3 };
+        let mut pool = Pool::with(config);
+        (1..=12).for_each(|row| drop(pool.updates(&[row])));
+        works(&mut pool, 1..=1);
+        for worker in [1, 2].map(WorkerId) {
+            pool.step(Event::Joined { worker });
+        }
+        works(&mut pool, 2..=12);
+        pool.busy_us = busy_us;
+        for first in (13..400).step_by(3) {
+            pool.lane.now_ms += 1_000;
+            (1..=3).for_each(|row| drop(pool.updates(&[row])));
+            works(&mut pool, first..=first + 2);
+            let lsn = pool.lane.engine.status().applied_lsn;
+            pool.step(Event::Flushed { lsn });
+        }
+        assert_eq!(pool.lane.engine.status().workers, expected, "{busy_us} µs");
+    }
 }
 
 #[test]

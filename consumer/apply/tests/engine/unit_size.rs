@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use walbraid_apply::action::Action;
+use walbraid_apply::batch::Sharing;
 use walbraid_apply::engine::Config;
 use walbraid_apply::event::{CommitTag, Event};
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::pace::Workers;
 use walbraid_apply::resolution::{Handling, Resolution, Rules, Uniqueness};
-use walbraid_schemas::{Body, Change, Identity, OldKind, OldTuple, Table};
+use walbraid_apply::unit::Unit;
+use walbraid_schemas::{Body, Change};
 
 use crate::lane::{Lane, WORKER, config, mapped, part};
 use crate::tables;
@@ -91,7 +93,8 @@ fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<
         Ok(Arc::new(table.unwrap()))
     };
     let targets: Vec<Target> = (10..10 + table_count).map(map_table).collect();
-    let row = Bytes::from(vec![0_u8; row_bytes]);
+    lane.record_bytes = row_bytes;
+    let row = Bytes::from(vec![0_u8; 2]);
     for target in targets.iter().cycle().take(12_000) {
         let (previous, end) = lane.next_end();
         let mut part = part(end, 0, true);
@@ -101,14 +104,14 @@ fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<
         }];
         lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
     }
-    commit_backlog(lane, change_us)
+    commit_backlog(lane, |unit| change_us * unit.transactions.len() as u64)
 }
 
-fn commit_backlog(mut lane: Lane, change_us: u64) -> (Option<u64>, usize) {
+fn commit_backlog(mut lane: Lane, find_busy_us: impl Fn(&Unit) -> u64) -> (Option<u64>, usize) {
     let mut largest = 0;
     while !lane.runs.is_empty() {
         let (run, unit) = lane.runs.remove(0);
-        let busy_us = change_us * unit.transactions.len() as u64;
+        let busy_us = find_busy_us(&unit);
         largest = unit.transactions.len().max(largest);
         lane.now_ms += busy_us / 1_000;
         let actions = lane.step(Event::Committed {
@@ -135,8 +138,9 @@ fn large_rows_and_many_tables_get_more_workers_only_after_a_long_backlog() {
         (50, 600, 200, None, true),
     ] {
         let (requested_ms, largest) = drain_backlog(row_bytes, table_count, change_us);
+        let full = (Config::default().group.bytes_max / (row_bytes + 200)).min(256);
         assert_eq!(
-            (requested_ms.map(|ms| ms / 1_000), largest == 256),
+            (requested_ms.map(|ms| ms / 1_000), largest >= full),
             (second, has_full_units),
             "{row_bytes} bytes, {table_count} tables, {change_us} µs"
         );
@@ -144,52 +148,20 @@ fn large_rows_and_many_tables_get_more_workers_only_after_a_long_backlog() {
 }
 
 #[test]
-fn units_of_slow_keyless_deletes_grow_on_one_worker() {
+fn rows_that_are_slow_only_alone_get_larger_units_and_no_worker() {
     let mut lane = Lane::new(Config {
         workers: Workers::Auto { most: 8 },
         ..Config::default()
     });
-    let mut relation = tables::relation("t", &["id"], &[]);
-    relation.primary_key = None;
-    relation.columns[0].array_oid = Some(1007);
-    let mut table = Table::clone(&tables::table("t", &["id"]));
-    table.identity = Identity::Full;
-    let keyless = Mapped::new(Arc::new(table), Some(Arc::new(relation)));
-    let target: Target = Ok(Arc::new(keyless.unwrap()));
-    for _ in 0..2_000 {
-        let (previous, end) = lane.next_end();
-        let mut part = part(end, 0, true);
-        let old = OldTuple {
-            kind: OldKind::Full,
-            row: Bytes::from(vec![0_u8; 2]),
-        };
-        part.changes = vec![Change::Delete { table: 0, old }];
-        lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
-    }
-    assert_eq!(commit_backlog(lane, 1_000), (None, 256));
-}
-
-#[test]
-fn planning_for_many_partitions_adds_no_worker() {
-    let mut lane = Lane::new(Config {
-        workers: Workers::Auto { most: 8 },
-        ..Config::default()
-    });
-    let mut relation = tables::relation("t", &["id"], &[("t_pkey", 0)]);
-    relation.hindrances.many_partitions = true;
-    let root = Mapped::new(tables::table("t", &["id"]), Some(Arc::new(relation)));
-    let target: Target = Ok(Arc::new(root.unwrap()));
+    let target = mapped();
     for _ in 0..4_000 {
-        let (previous, end) = lane.next_end();
-        let mut part = part(end, 0, true);
-        part.changes = vec![Change::Update {
-            table: 0,
-            old: None,
-            new: Bytes::from(vec![0_u8; 2]),
-        }];
-        lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
+        lane.parts(0..1, 1, &target);
     }
-    assert_eq!(commit_backlog(lane, 250), (None, 256));
+    let busy_us = |unit: &Unit| match Sharing::of(unit, false) {
+        Sharing::All => 2_000,
+        _ => 1_000 * unit.transactions.len() as u64,
+    };
+    assert_eq!(commit_backlog(lane, busy_us), (None, 256));
 }
 
 /// A lane that compares commit times. Its next unit is the first that can be a group.

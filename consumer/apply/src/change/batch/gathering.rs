@@ -18,6 +18,7 @@ use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
 use crate::mapping::{Mapped, Target, table_of};
 use crate::sql::statement::{Mask, Statement};
+use crate::table::relation::RelationKind;
 
 /// Bytes of rows in one statement.
 const RUN_BYTES_MAX: usize = 256 * 1024;
@@ -29,6 +30,10 @@ const JOIN_COLUMN_BYTES: usize = 64;
 
 /// The same limit for COPY, which scans each byte for the end of its line and then of its field.
 const COPY_ROW_BYTES_MAX: usize = 8 * 1024;
+
+/// COPY buffers up to 1,000 rows, and the time to set up their slots grows with the square of their
+/// number. A partitioned table keeps longer statements, because each opens its partitions anew.
+const FOLDED_COPY_ROWS_MAX: usize = 250;
 
 /// A shared scan costs several times as much as the search for one row.
 const SCAN_ROWS_MIN: usize = 16;
@@ -119,8 +124,12 @@ impl Run {
 
     /// Whether a join, or a statement of a fold, may take another row.
     pub(crate) fn has_room(&self) -> bool {
-        let pruned = self.mapped.batch().allowed.pruned_rows_max;
-        let limit = pruned.filter(|_| self.form != Form::Copy);
+        let limit = if self.form == Form::Copy {
+            let is_routed = self.mapped.relation().kind == RelationKind::Partitioned;
+            (!is_routed).then_some(FOLDED_COPY_ROWS_MAX)
+        } else {
+            self.mapped.batch().allowed.pruned_rows_max
+        };
         self.rows.len() < limit.unwrap_or(JOIN_ROWS_MAX)
     }
 

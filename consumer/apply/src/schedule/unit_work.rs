@@ -1,0 +1,74 @@
+//! Describes a committed unit by its size and by the time that it kept its connection busy.
+
+use std::collections::HashSet;
+
+use crate::schedule::pace::{cheap_us, is_slow};
+use crate::transaction::unit::{JOIN_UNIT_CHANGES_MIN, Unit};
+
+/// The most time that a byte of large rows takes on a server that does not wait.
+const BYTE_US: f64 = 0.1;
+/// A unit has *many tables* from this number on.
+const FEW_TABLES: usize = 8;
+/// The time for the statements of each further table, which a session must also plan once.
+const TABLE_US: f64 = 1_500.0;
+/// With this many changes, a table's INSERTs, UPDATEs and DELETEs can each share a statement.
+const CHANGES_PER_TABLE: usize = 40;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct UnitWork {
+    pub(crate) transactions: usize,
+    pub(crate) changes: usize,
+    pub(crate) bytes: usize,
+    pub(crate) tables: usize,
+    pub(crate) busy_us: u64,
+}
+
+impl UnitWork {
+    /// `changes` includes those that arrived while the unit ran.
+    pub(crate) fn measure(unit: &Unit, changes: usize, busy_us: u64) -> Self {
+        let pieces = unit.transactions.iter().flat_map(|one| &one.pieces);
+        let targets = pieces.flat_map(|piece| piece.targets().iter().flatten());
+        let tables: HashSet<u32> = targets.map(|mapped| mapped.relation().oid).collect();
+        Self {
+            transactions: unit.transactions.len(),
+            changes,
+            bytes: unit.size_bytes(),
+            tables: tables.len(),
+            busy_us,
+        }
+    }
+
+    pub(crate) fn transaction_us(self) -> f64 {
+        self.busy_us as f64 / self.transactions.max(1) as f64
+    }
+
+    /// The most time that the unit takes without waiting. Its transactions share one commit.
+    pub(crate) fn cheap_us(self) -> f64 {
+        let rows_us = cheap_us(1.0, self.changes as f64).max(BYTE_US * self.bytes as f64);
+        rows_us + self.tables_us()
+    }
+
+    /// The part of [`Self::cheap_us`] that is due to many tables.
+    pub(crate) fn tables_us(self) -> f64 {
+        TABLE_US * self.tables.saturating_sub(FEW_TABLES) as f64
+    }
+
+    pub(crate) fn is_slow(self) -> bool {
+        is_slow(self.busy_us as f64, self.cheap_us())
+    }
+
+    /// How many such transactions a unit needs, so that the changes of each table share statements.
+    pub(crate) fn count_sharing_transactions(self) -> usize {
+        let changes = self.count_table_changes().max(JOIN_UNIT_CHANGES_MIN);
+        (changes * self.transactions).div_ceil(self.changes.max(1))
+    }
+
+    /// The size of a unit with enough such changes for each of many tables; 0 for few tables.
+    pub(crate) fn measure_sharing_bytes(self) -> usize {
+        self.count_table_changes() * (self.bytes / self.changes.max(1))
+    }
+
+    fn count_table_changes(self) -> usize {
+        CHANGES_PER_TABLE * self.tables.saturating_sub(FEW_TABLES)
+    }
+}
