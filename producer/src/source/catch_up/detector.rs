@@ -108,19 +108,18 @@ impl BacklogDetector {
             (self.sample_lsn, self.sample_messages) = (commit_lsn, 0);
         } else if std::mem::take(&mut self.starts_behind) || is_sampled {
             let sampled = commit_lsn.bytes_since(self.sample_lsn) / self.sample_messages;
-            let small = size_small_batch(self.bytes_min);
-            let is_small = span.is_some_and(|span| span < small / 2);
-            // Small transactions that are mostly page images, as after a checkpoint, would return
-            // to the walsender after their first batches. A full sample decides for them.
-            let is_sparse = (is_sampled || is_small) && sampled > WAL_PER_MESSAGE_MAX;
+            let wal_per_message = if is_sampled { sampled } else { 0 };
             let sent_us = data.server_time_us.saturating_add(POSTGRES_EPOCH_US);
-            if !is_sparse && sent_us.saturating_sub(commit_time_us) >= LAG_MIN_US {
+            if wal_per_message <= WAL_PER_MESSAGE_MAX
+                && sent_us.saturating_sub(commit_time_us) >= LAG_MIN_US
+            {
                 // A batch returns nothing until it ends. At the start of a claim the consumer has
                 // no work, so a small first batch lets it begin while the next one is decoded.
-                let starts_small = !is_sampled && is_small;
+                let small = size_small_batch(self.bytes_min);
+                let starts_small = !is_sampled && span.is_some_and(|span| span < small / 2);
                 self.proposal = Some(BacklogEstimate {
                     start_lsn: commit_lsn,
-                    wal_per_message: if is_sampled { sampled } else { 0 },
+                    wal_per_message,
                     batch_bytes: if starts_small { small } else { 0 },
                     ..BacklogEstimate::default()
                 });
@@ -216,19 +215,6 @@ mod tests {
             detector.proposal.map(|estimate| estimate.batch_bytes)
         });
         assert_eq!(sizes, [Some(1 << 18), Some(0)]);
-    }
-
-    #[test]
-    fn a_claim_that_starts_with_page_images_stays_on_the_walsender() {
-        const START: u64 = 1 << 24;
-        let mut detector = BacklogDetector::new(1 << 20);
-        detector.starts_behind = true;
-        for first in [START, START + 17_000] {
-            for message in transaction(first, 2, 8_200, first + 16_900, LAG_MIN_US) {
-                assert!(detector.examine_message(message).is_some());
-            }
-        }
-        assert_eq!(detector.proposal, None);
     }
 
     #[test]
