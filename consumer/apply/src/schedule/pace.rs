@@ -226,6 +226,7 @@ mod tests {
             changes: 4 * transactions,
             bytes: 0,
             tables,
+            is_guarded_group: false,
             busy_us: transactions as u64 * us,
         };
         pace.worked(transactions, work.changes, work.busy_us, true);

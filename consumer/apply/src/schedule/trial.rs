@@ -144,6 +144,7 @@ mod tests {
         changes: 4,
         bytes: 400,
         tables: 1,
+        is_guarded_group: false,
         busy_us: 4_000,
     };
 
@@ -217,11 +218,16 @@ mod tests {
             ..SLOW
         };
         let many_tables = UnitWork { tables: 12, ..SLOW };
+        let guarded = UnitWork {
+            is_guarded_group: true,
+            ..SLOW
+        };
         for (work, has_backlog, expected) in [
             (SLOW, false, None),
             (SLOW, true, Some(152)),
             (large_rows, true, Some(5_000)),
             (many_tables, true, Some(5_000)),
+            (guarded, true, Some(5_000)),
         ] {
             let mut trial = ScalingProbe::default();
             let started_ms = (4..60_000).step_by(4).find(|now_ms| {

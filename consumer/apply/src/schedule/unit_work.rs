@@ -13,6 +13,9 @@ const FEW_TABLES: usize = 8;
 const TABLE_US: f64 = 1_500.0;
 /// With this many changes, a table's INSERTs, UPDATEs and DELETEs can each share a statement.
 const CHANGES_PER_TABLE: usize = 40;
+/// A guarded group checks each change for conflicts, and its statements are slow to plan. Only a
+/// long one shows that the server waits; more workers would keep the groups too small to fold.
+const GUARDED_GROUP_US: f64 = 100_000.0;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UnitWork {
@@ -20,6 +23,8 @@ pub(crate) struct UnitWork {
     pub(crate) changes: usize,
     pub(crate) bytes: usize,
     pub(crate) tables: usize,
+    /// It has several transactions, and compares their commit times with those of the rows.
+    pub(crate) is_guarded_group: bool,
     pub(crate) busy_us: u64,
 }
 
@@ -34,6 +39,7 @@ impl UnitWork {
             changes,
             bytes: unit.size_bytes(),
             tables: tables.len(),
+            is_guarded_group: unit.group_skew_ms().is_some(),
             busy_us,
         }
     }
@@ -45,7 +51,12 @@ impl UnitWork {
     /// The most time that the unit takes without waiting. Its transactions share one commit.
     pub(crate) fn cheap_us(self) -> f64 {
         let rows_us = cheap_us(1.0, self.changes as f64).max(BYTE_US * self.bytes as f64);
-        rows_us + self.tables_us()
+        let guards_us = if self.is_guarded_group {
+            GUARDED_GROUP_US
+        } else {
+            0.0
+        };
+        rows_us + self.tables_us() + guards_us
     }
 
     /// The part of [`Self::cheap_us`] that is due to many tables.
