@@ -124,6 +124,7 @@ impl ScalingProbe {
                 ..Self::default()
             };
         } else if self.samples >= SAMPLES_MAX {
+            // A long backlog stays long, but one worker must be measured before the next trial.
             *self = Self {
                 backlog_us: self.backlog_us - BASELINE_US,
                 ..Self::default()
@@ -208,6 +209,17 @@ mod tests {
             assert!(trial.may_run_parallel(0));
             (0..=SAMPLE_DURATION_MS).for_each(|now_ms| trial.record_parallel(now_ms, work, true));
             assert!(!trial.may_run_parallel(SAMPLE_DURATION_MS), "{work:?}");
+        }
+    }
+
+    #[test]
+    fn a_slow_first_unit_starts_no_trial() {
+        let mut trial = ScalingProbe::default();
+        let lasting = |busy_us| UnitWork { busy_us, ..SLOW };
+        trial.record_serial(lasting(50_000), true);
+        for _ in 0..5_000 {
+            assert!(!trial.may_run_parallel(0));
+            trial.record_serial(lasting(100), true);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::transaction::unit::{JOIN_UNIT_CHANGES_MIN, Unit};
 
 /// The most time that a byte of large rows takes on a server that does not wait.
 const BYTE_US: f64 = 0.1;
-/// A unit has *many tables* from this number on.
+/// A unit has *many tables* if it has more than this.
 const FEW_TABLES: usize = 8;
 /// The time for the statements of each further table, which a session must also plan once.
 const TABLE_US: f64 = 1_500.0;
@@ -61,7 +61,7 @@ impl UnitWork {
 
     /// The part of [`Self::cheap_us`] that is due to many tables.
     pub(crate) fn tables_us(self) -> f64 {
-        TABLE_US * self.tables.saturating_sub(FEW_TABLES) as f64
+        TABLE_US * self.count_extra_tables() as f64
     }
 
     pub(crate) fn is_slow(self) -> bool {
@@ -80,6 +80,10 @@ impl UnitWork {
     }
 
     fn count_table_changes(self) -> usize {
-        CHANGES_PER_TABLE * self.tables.saturating_sub(FEW_TABLES)
+        CHANGES_PER_TABLE * self.count_extra_tables()
+    }
+
+    fn count_extra_tables(self) -> usize {
+        self.tables.saturating_sub(FEW_TABLES)
     }
 }

@@ -17,6 +17,14 @@ fn are(done: &Done, expected: &[&str]) {
     assert_eq!(done, expected);
 }
 
+/// A pool that can grow to `most` workers, each with a queue of two units.
+fn start_auto_pool(most: usize) -> Pool {
+    let mut config = config();
+    config.in_flight.units_max = 2;
+    config.workers = Workers::Auto { most };
+    Pool::with(config)
+}
+
 fn retried(pool: &Pool, cause: Cause) -> u64 {
     pool.lane.engine.status().retries[cause as usize]
 }
@@ -212,10 +220,7 @@ fn a_unit_that_was_swept_away_stays_serial() {
 
 #[test]
 fn a_session_that_is_refused_is_asked_for_again() {
-    let mut config = config();
-    config.in_flight.units_max = 2;
-    config.workers = Workers::Auto { most: 3 };
-    let mut pool = Pool::with(config);
+    let mut pool = start_auto_pool(3);
     for row in 1..=40 {
         pool.updates(&[row]);
     }
@@ -347,10 +352,7 @@ fn works(pool: &mut Pool, xids: std::ops::RangeInclusive<u32>) -> usize {
 
 #[test]
 fn none_joins_while_one_that_is_there_finds_nothing_to_do() {
-    let mut config = config();
-    config.in_flight.units_max = 2;
-    config.workers = Workers::Auto { most: 3 };
-    let mut pool = Pool::with(config);
+    let mut pool = start_auto_pool(3);
     (1..=12).for_each(|_| drop(pool.updates(&[1])));
     assert_eq!(works(&mut pool, 1..=1), 1);
     let worker = WorkerId(1);
@@ -363,10 +365,7 @@ fn none_joins_while_one_that_is_there_finds_nothing_to_do() {
 
 #[test]
 fn a_worker_that_is_not_needed_leaves_and_joins_again() {
-    let mut config = config();
-    config.in_flight.units_max = 2;
-    config.workers = Workers::Auto { most: 3 };
-    let mut pool = Pool::with(config);
+    let mut pool = start_auto_pool(3);
     let rows = |pool: &mut Pool| (1..=12).for_each(|row| drop(pool.updates(&[row])));
     rows(&mut pool);
     assert_eq!(works(&mut pool, 1..=1), 1);
@@ -393,10 +392,7 @@ fn a_worker_that_is_not_needed_leaves_and_joins_again() {
 
 #[test]
 fn slow_transactions_without_a_backlog_get_no_worker() {
-    let mut config = config();
-    config.in_flight.units_max = 2;
-    config.workers = Workers::Auto { most: 8 };
-    let mut pool = Pool::with(config);
+    let mut pool = start_auto_pool(8);
     pool.busy_us = 5_000;
     (1..=20).for_each(|row| drop(pool.updates(&[row])));
     for xid in 1..=1_000 {
@@ -410,10 +406,7 @@ fn slow_transactions_without_a_backlog_get_no_worker() {
 fn workers_stay_as_long_as_their_summed_busy_time_needs_them() {
     // Each second, three transactions arrive together.
     for (busy_us, expected) in [(10_000, 1), (250_000, 2), (400_000, 3)] {
-        let mut config = config();
-        config.in_flight.units_max = 2;
-        config.workers = Workers::Auto { most: 3 };
-        let mut pool = Pool::with(config);
+        let mut pool = start_auto_pool(3);
         (1..=12).for_each(|row| drop(pool.updates(&[row])));
         works(&mut pool, 1..=1);
         for worker in [1, 2].map(WorkerId) {

@@ -82,10 +82,13 @@ fn a_distant_subscriber_has_more_work_on_its_way() {
 /// Applies 12,000 INSERTs on one worker. Returns when a second worker is requested, and the largest
 /// unit until then.
 fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<u64>, usize) {
-    let mut lane = Lane::new(Config {
+    let mut config = Config {
         workers: Workers::Auto { most: 8 },
         ..Config::default()
-    });
+    };
+    // A full unit of the largest rows must fit.
+    config.group.bytes_max = 4 << 20;
+    let mut lane = Lane::new(config);
     let map_table = |oid: u32| -> Target {
         let mut relation = tables::relation("t", &["id"], &[("t_pkey", 0)]);
         relation.oid = oid;
@@ -138,9 +141,8 @@ fn large_rows_and_many_tables_get_more_workers_only_after_a_long_backlog() {
         (50, 600, 200, None, true),
     ] {
         let (requested_ms, largest) = drain_backlog(row_bytes, table_count, change_us);
-        let full = (Config::default().group.bytes_max / (row_bytes + 200)).min(256);
         assert_eq!(
-            (requested_ms.map(|ms| ms / 1_000), largest >= full),
+            (requested_ms.map(|ms| ms / 1_000), largest == 256),
             (second, has_full_units),
             "{row_bytes} bytes, {table_count} tables, {change_us} µs"
         );

@@ -31,8 +31,8 @@ const JOIN_COLUMN_BYTES: usize = 64;
 /// The same limit for COPY, which scans each byte for the end of its line and then of its field.
 const COPY_ROW_BYTES_MAX: usize = 8 * 1024;
 
-/// COPY buffers up to 1,000 rows, and the time to set up their slots grows with the square of their
-/// number. A partitioned table keeps longer statements, because each opens its partitions anew.
+/// The most rows in one COPY of a fold. The server's setup time grows with the square of the rows
+/// that it buffers. Partitioned tables are exempt, because each COPY opens their partitions again.
 const FOLDED_COPY_ROWS_MAX: usize = 250;
 
 /// A shared scan costs several times as much as the search for one row.
