@@ -120,6 +120,33 @@ async fn random_histories_end_equal_folded_and_row_by_row() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn folded_inserts_are_split_into_short_copies_unless_the_table_is_partitioned() {
+    let create = format!(
+        "CREATE TABLE plain ({COLUMNS});
+         CREATE TABLE root (LIKE plain, PRIMARY KEY (id)) PARTITION BY RANGE (id);
+         CREATE TABLE leaf PARTITION OF root DEFAULT"
+    );
+    let bed = Bed::new("short_copies", &create).await;
+    let (consumer, _) = consume(&bed, bed.config());
+    for (name, expected) in [("plain", "250 1000"), ("root", "1000 1000")] {
+        let shape = shape(name);
+        let row = |id| [Value::Int(id), Value::Null, Value::Null, Value::Null];
+        let changes = (0..1_000).map(|id| insert(0, &shape, &row(id))).collect();
+        let tables = [bed.log.table(&shape).await];
+        bed.log.transaction(&tables, changes).await;
+        bed.drained().await;
+        // The rows of one statement have the same command ID.
+        let sizes = format!(
+            "SELECT max(count) || ' ' || sum(count)
+             FROM (SELECT count(*) FROM {name} GROUP BY cmin::text) statements"
+        );
+        assert_eq!(bed.value(&sizes).await, expected, "{name}");
+    }
+    consumer.stop().await;
+    bed.done().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn folding_hides_neither_an_existing_key_nor_a_value_that_is_too_long() {
     let shape = shape("a");
     let row = |id, tags| [Value::Int(id), Value::Null, Value::Text(tags), Value::Null];

@@ -57,3 +57,26 @@ impl StatementTimer {
         self.timed.clear();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_steady_stream_has_few_timed_statements() {
+        let mut timer = StatementTimer {
+            is_enabled: true,
+            ..StatementTimer::default()
+        };
+        let mut timed = 0;
+        // 250 statements a second, of which the last 100 seconds count.
+        for number in 0..50_000 {
+            let now_us = number * 4_000;
+            timer.set_time(now_us);
+            timer.add_statement(number, true);
+            let is_timed = timer.complete_statement(number, now_us).is_some();
+            timed += u32::from(is_timed && number >= 25_000);
+        }
+        assert!((400..=600).contains(&timed), "{timed}");
+    }
+}

@@ -88,6 +88,12 @@ fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<
     };
     // A full unit of the largest rows must fit.
     config.group.bytes_max = 4 << 20;
+    let lane = fill_backlog(config, row_bytes, table_count);
+    commit_backlog(lane, |unit| change_us * unit.transactions.len() as u64)
+}
+
+/// A lane with 12,000 transactions, each of which inserts one row into the next table.
+fn fill_backlog(config: Config, row_bytes: usize, table_count: u32) -> Lane {
     let mut lane = Lane::new(config);
     let map_table = |oid: u32| -> Target {
         let mut relation = tables::relation("t", &["id"], &[("t_pkey", 0)]);
@@ -107,7 +113,7 @@ fn drain_backlog(row_bytes: usize, table_count: u32, change_us: u64) -> (Option<
         }];
         lane.record(1, end, previous, Body::Part(part), vec![target.clone()]);
     }
-    commit_backlog(lane, |unit| change_us * unit.transactions.len() as u64)
+    lane
 }
 
 fn commit_backlog(mut lane: Lane, find_busy_us: impl Fn(&Unit) -> u64) -> (Option<u64>, usize) {
@@ -145,6 +151,24 @@ fn large_rows_and_many_tables_get_more_workers_only_after_a_long_backlog() {
             (requested_ms.map(|ms| ms / 1_000), largest == 256),
             (second, has_full_units),
             "{row_bytes} bytes, {table_count} tables, {change_us} µs"
+        );
+    }
+}
+
+#[test]
+fn many_tables_enlarge_a_unit_up_to_half_of_the_workers_queue() {
+    const ROW_BYTES: usize = 2_048;
+    for (table_count, is_distant, expected_mib) in [(8, false, 1), (600, false, 4), (600, true, 1)]
+    {
+        let mut config = Config::default();
+        config.group.transactions_max = 12_000;
+        let mut lane = fill_backlog(config, ROW_BYTES, table_count);
+        lane.engine.set_distant(is_distant);
+        let (_, largest) = commit_backlog(lane, |unit| 10 * unit.transactions.len() as u64);
+        assert_eq!(
+            (largest * ROW_BYTES).div_ceil(1 << 20),
+            expected_mib,
+            "{table_count} tables, distant: {is_distant}"
         );
     }
 }
