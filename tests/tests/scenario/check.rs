@@ -187,6 +187,24 @@ async fn only_a_costly_and_needless_full_identity_is_named() {
         assert!(report.contains("publisher: connection"), "{report}");
         assert!(!report.contains("old rows"), "{report}");
     }
+    // The capture would set FULL again for another stream's export, although it has no record.
+    for (exported, is_named) in [("public.costly", false), ("public.narrow", true)] {
+        let tables = format!("--set=export.include_tables={exported}");
+        let print = [
+            "setup",
+            "--print-capture",
+            "--set=ddl.mode=replicate",
+            "--set=export.topic_prefix=other",
+            "--set=export.whole_rows=true",
+            &tables,
+        ];
+        let script = pipeline.run(&print).await.expect(0).stdout;
+        publisher.run(&script).await;
+        let report = check(&[]).await;
+        assert!(report.contains("publisher: connection"), "{report}");
+        assert_eq!(report.contains("old rows"), is_named, "{report}");
+        assert_eq!(report.contains(remedy), is_named, "{report}");
+    }
     publisher.run(remedy).await;
     assert!(!check(&[]).await.contains("old rows"));
 }

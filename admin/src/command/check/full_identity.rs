@@ -12,6 +12,7 @@ use super::unchecked;
 use crate::config::Config;
 use crate::servers::copies::copy_targets::{count, list};
 use crate::servers::publisher::identity_changes::select_published;
+use crate::servers::publisher::whole_rows::WholeRowRule;
 use crate::servers::session::Session;
 
 const SUBJECT: &str = "publisher: old rows";
@@ -59,7 +60,8 @@ pub(super) async fn check_old_rows(
 async fn list_costly(config: &Config, publisher: &Session) -> Result<Vec<CostlyTable>, Stop> {
     let select = format!(
         "WITH published (id, root, publication) AS ({})
-SELECT nspname::text, relname::text, format('%I.%I', nspname, relname) AS sql_name, key_columns
+SELECT t.oid, nspname::text, relname::text, format('%I.%I', nspname, relname) AS sql_name,
+    key_columns
 FROM pg_class t JOIN pg_namespace n ON n.oid = relnamespace,
     LATERAL {KEY_COLUMNS} k (key_columns)
 WHERE relreplident = 'f' AND t.oid IN (SELECT id FROM published WHERE root IS NULL)
@@ -70,10 +72,16 @@ WHERE relreplident = 'f' AND t.oid IN (SELECT id FROM published WHERE root IS NU
 ORDER BY 1, 2",
         select_published(&config.producer.publisher.publications)
     );
+    let rows = publisher.fetch_listing(&select, &[]).await?;
     let mut tables = Vec::new();
-    for row in publisher.fetch_listing(&select, &[]).await? {
+    if rows.is_empty() {
+        return Ok(tables);
+    }
+    let kept = WholeRowRule::list_kept(publisher).await?;
+    for row in rows {
         let name = TableName::new(row.get::<_, &str>("nspname"), row.get::<_, &str>("relname"));
-        if !config.export.iter().any(|export| export.includes(&name)) {
+        let is_exported = config.export.iter().any(|export| export.includes(&name));
+        if !is_exported && !kept.contains(&row.get("oid")) {
             tables.push(CostlyTable {
                 name,
                 sql_name: row.get("sql_name"),

@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 use walbraid_export::ExportConfig;
-use walbraid_producer::WHOLE_ROW_TABLES;
+use walbraid_producer::{WHOLE_ROW_TABLES, capture_status};
 use walbraid_schemas::Stop;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::quote::literal;
@@ -15,7 +15,7 @@ use super::identity_changes::{COMMENTED_TABLES, SCHEMA_CHANGES, change_pending, 
 use crate::config::Config;
 use crate::config::draft::MOVED_SUFFIX;
 use crate::servers::script::{PIN_SEARCH_PATH, do_block, locks, mark_fixed_part};
-use crate::servers::session::Session;
+use crate::servers::session::{OrStop, Session};
 use crate::text::count_of;
 
 /// The query's estimated cost is far above its real one, so compiling it would take longer.
@@ -210,6 +210,31 @@ END;",
             locks::run_procedure(server, &rule.set_identities()).await?;
         }
         Ok(())
+    }
+
+    /// The OIDs of the tables that the capture keeps at FULL for any export. A table that had FULL
+    /// before the export has no record, so the capture's rules decide.
+    pub(crate) async fn list_kept(publisher: &Session) -> Result<Vec<u32>, Stop> {
+        let status = capture_status(publisher).await.or_stop("publisher")?;
+        let Some(rules) = status.and_then(|status| status.whole_row_rules) else {
+            return Ok(Vec::new());
+        };
+        let parsed: Value = rules.parse().unwrap_or_default();
+        let all = parsed.as_object().into_iter().flat_map(|all| all.values());
+        let names = all.filter_map(|rule| rule["publications"].as_array());
+        let names = names.flatten().filter_map(Value::as_str);
+        let publications = Vec::from_iter(names.map(str::to_owned));
+        if publications.is_empty() {
+            return Ok(Vec::new());
+        }
+        let select = format!(
+            "WITH rules (export, rule) AS (SELECT * FROM jsonb_each($1::text::jsonb)),
+published (id, root, publication) AS ({})
+SELECT name::oid AS id FROM ({WHOLE_ROW_TABLES}) t WHERE is_kept",
+            select_published(&publications)
+        );
+        let rows = publisher.fetch_listing(&select, &[&rules]).await?;
+        Ok(rows.iter().map(|row| row.get("id")).collect())
     }
 
     /// The names of the tables that have FULL for any export.
