@@ -135,7 +135,8 @@ fn report_differences(
     let hint = match translation_remedy {
         Some(remedy) => format!("`walbraid schema diff` shows how. {remedy}"),
         None => "A command was not replicated, or the subscriber was changed. `walbraid schema \
-                 diff` shows how, and `walbraid schema apply` repairs it."
+                 diff` shows how. `walbraid schema apply` makes the subscriber equal, and needs \
+                 --allow-drop to remove an object that only the subscriber has."
             .to_owned(),
     };
     let message = format!("the schemas differ, {state}: {objects}");

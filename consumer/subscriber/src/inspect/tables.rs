@@ -60,7 +60,11 @@ pub async fn check(
     ancestors.sort_by(|one, other| one.subject.cmp(&other.subject));
     ancestors.dedup();
     if fitting > 0 {
-        let message = format!("{fitting} of {} fit", tables.len() - excluded.len());
+        let total = tables.len() - excluded.len();
+        let mut message = format!("{fitting} of {total} fit");
+        if fitting < total {
+            message += " without a warning or an error";
+        }
         findings.insert(0, Finding::good(TABLES, message));
     }
     Ok([findings, ancestors, excluded].concat())

@@ -97,8 +97,9 @@ impl StreamEnd {
             Self::Reversed => (
                 format!("stream \"{stream}\" has been reversed"),
                 "Its subscriber takes the writes now, so no consumer may apply the publisher's.",
-                "Use the configuration file that \"walbraid cutover --reverse\" wrote. Stop this \
-                 stream's producer, and remove the stream with \"walbraid teardown\".",
+                "Use the configuration file that \"walbraid cutover --reverse\" wrote. If that \
+                 command was interrupted, stop this stream's producer, and remove the stream with \
+                 \"walbraid teardown\".",
             ),
             Self::ReversalFailed => (
                 format!("the reversal of stream \"{stream}\" failed after stopping it"),
