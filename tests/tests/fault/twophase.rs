@@ -251,6 +251,8 @@ async fn twophase_soak() {
     while let Some(ended) = sessions.join_next().await {
         prepared += ended.unwrap();
     }
+    // On a busy machine, most of the load is still a backlog, and each transaction commits alone.
+    pipeline.run(&["wait", "--timeout", "900"]).await.expect(0);
     settled(&bed, &pipeline).await;
     store_is_bounded(&bed, prepared).await;
     pipeline.terminate().await;
