@@ -20,7 +20,7 @@ use walbraid_subscriber::store::table_sync::{self, Reason, filled, steps};
 
 use super::context::DdlContext;
 use super::describe::quote_table;
-use crate::table_sync::writers::count_rows;
+use crate::table_sync::writers::{count_rows, name_own_rows};
 use crate::table_sync::{OtherWriter, OtherWriters};
 
 /// A change to the names under which copies and marks are stored.
@@ -98,6 +98,11 @@ impl CopyLedger {
         if let Entry::Vacant(entry) = self.causes.entry(id) {
             let cause = entry.insert(CopyCause::read(session, id).await?);
             if cause.is_replaced {
+                // Parked changes must not reach the table between the count and the commit.
+                if let Some(rows) = name_own_rows(session, table).await? {
+                    let lock = format!("LOCK {rows} IN SHARE MODE");
+                    session.batch_execute(&lock).await?;
+                }
                 cause.published_rows = Some(count_rows(session, table).await?);
             }
         }

@@ -522,6 +522,10 @@ impl<'a> LoadCoordinator<'a> {
             return Ok(());
         };
         table.is_obsolete = true;
+        // A schema change that ends a copy also makes its running step fail.
+        if errors::is_superseded(&self.sql, &table.row).await? {
+            return Ok(());
+        }
         let (next, name) = (Uuid::new_v4(), &table.row.name);
         let snapshot = self.first_failed.remove(&table.row.request);
         let snapshot = snapshot.or(table.offered.as_ref().map(|copy| copy.lsn));

@@ -136,6 +136,9 @@ pub async fn list_changed_tables(session: &Session) -> Result<HashSet<i32>, Fail
 /// The statement that deletes a unit's rows, which commit from `$3` on and below `$1`. It fails
 /// unless they belong to `$4` transactions. With `has_origin`, it sets the commit time to `$2`.
 ///
+/// It also fails if the copy has started again. An automatic copy keeps its parked rows then, but
+/// they may no longer fit the table that has this name.
+///
 /// It writes the marks that `walbraid.mark_at_commit` writes for a lane. The handover clears
 /// those from before the snapshot, which is right only for an UPDATE that found no row.
 pub fn finish_unit_sql(
@@ -156,7 +159,8 @@ pub fn finish_unit_sql(
     format!(
         "WITH applied AS (
              DELETE FROM walbraid.parked_writer
-             WHERE table_id = {id} AND commit_lsn >= $3 AND commit_lsn < $1
+             WHERE table_id = {id} AND commit_lsn >= $3 AND commit_lsn < $1 AND EXISTS (
+                 SELECT FROM walbraid.table_sync_writer WHERE id = {id} AND state = 'catching_up')
              RETURNING commit_lsn),
          marks AS (
              INSERT INTO walbraid.out_of_sync_writer AS m

@@ -4,6 +4,7 @@ mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::log::event;
+    use walbraid_tests::session::Session;
     use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::create_schema::long::{bed, create};
@@ -103,6 +104,66 @@ mod long {
         pipeline.run(&resync).await.expect(0);
         migrate(&bed.publisher().await, MIGRATION).await;
         pipeline.start_producer();
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    /// Holds the INSERT of row 1 at advisory lock 1, and that of row 2 at lock 2.
+    const HOLD_ROWS: &str = "
+        CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
+            AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(NEW.id); RETURN NEW; END';
+        CREATE TRIGGER hold BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION hold();
+        ALTER TABLE t ENABLE ALWAYS TRIGGER hold;
+        SELECT pg_advisory_lock(1), pg_advisory_lock(2)";
+
+    async fn wait_for_blocked(session: &Session, lock: &str) {
+        let is_blocked = format!(
+            "SELECT count(*) > 0 FROM pg_locks JOIN pg_database d ON d.oid = database
+             WHERE datname = current_database() AND NOT granted AND {lock}"
+        );
+        until(lock, PATIENCE, async || {
+            session.holds(&is_blocked).await.then_some(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn parked_changes_do_not_reach_a_table_that_takes_over_their_tables_name() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let subscriber = bed.subscriber().await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let schema = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1);
+            CREATE TABLE u (id int PRIMARY KEY, token float8)";
+        publisher.run(schema).await;
+        pipeline.catch_up().await;
+        subscriber.run(HOLD_ROWS).await;
+
+        // The load of an automatic copy waits at row 1, while further rows are parked.
+        let rewrite = "ALTER TABLE t ADD token float8 DEFAULT random()";
+        publisher.run(rewrite).await;
+        wait_for_blocked(&subscriber, "objid = 1").await;
+        let insert =
+            "DO 'BEGIN FOR i IN 2..201 LOOP INSERT INTO t VALUES (i); COMMIT; END LOOP; END'";
+        publisher.run(insert).await;
+        let are_parked = "SELECT count(DISTINCT commit_lsn) = 200 FROM walbraid.parked";
+        until("the rows are parked", PATIENCE, async || {
+            subscriber.holds(are_parked).await.then_some(())
+        })
+        .await;
+        // A new loader knows of all these rows, so it applies them without pausing the lanes.
+        pipeline.restart_consumer().await;
+        subscriber.run("SELECT pg_advisory_unlock(1)").await;
+
+        // The swap commits between the first unit of parked changes and the second.
+        wait_for_blocked(&subscriber, "objid = 2").await;
+        let swap =
+            "ALTER TABLE t RENAME TO swap; ALTER TABLE u RENAME TO t; ALTER TABLE swap RENAME TO u";
+        publisher.run(swap).await;
+        wait_for_blocked(&subscriber, "mode = 'AccessExclusiveLock'").await;
+        subscriber.run("SELECT pg_advisory_unlock(2)").await;
+        pipeline.catch_up().await;
+        subscriber.run("DROP FUNCTION hold CASCADE").await;
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }

@@ -50,3 +50,10 @@ pub async fn restart(
     );
     Ok(sql.execute(&update, &[&request, &error]).await? > 0)
 }
+
+/// Whether the copy has been dropped or requested again since `row` was read.
+pub async fn is_superseded(sql: &Sql, row: &CopyRow) -> Result<bool, Failure> {
+    let select = "SELECT FROM walbraid.table_sync_writer WHERE id = $1 AND request = $2";
+    let found = sql.query_opt(select, &[&row.id, &row.request]).await?;
+    Ok(found.is_none())
+}
