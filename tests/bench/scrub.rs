@@ -25,7 +25,7 @@ const TABLES: u32 = 10_000;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 const SNAPSHOT_AGE: &str = "SELECT coalesce(max(extract(epoch FROM now() - xact_start)), 0)
-                            FROM pg_stat_activity WHERE application_name = 'walbraid verify'";
+                            FROM pg_stat_activity WHERE application_name = 'walbraid scrub'";
 
 /// Returns `None` for an unknown part.
 pub(crate) async fn run(part: &str, rounds: u32) -> Option<bool> {

@@ -70,7 +70,7 @@ pub async fn unequal_tables(
     }
     let reason = "The comparison would hold a snapshot on the publisher for the whole delay.";
     delay::refuse_delayed(config, "verify", reason)?;
-    let pair = ServerPair::connect(config, options, Some(operator)).await?;
+    let pair = ServerPair::connect(config, "walbraid verify", options, Some(operator)).await?;
     if options.repair {
         lifecycle::admit(config, &pair.control, StreamCommand::Repair).await?;
     }

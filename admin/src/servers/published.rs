@@ -9,7 +9,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::schema_map::{OnPublisher, SchemaMap};
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::database::extensions::omit_scheduler_tables;
-use walbraid_subscriber::inspect::Published;
+use walbraid_subscriber::inspect::{Published, PublishedOutline};
 use walbraid_subscriber::out_of_sync::written_tables;
 use walbraid_subscriber::store::{schema_maps, streams};
 
@@ -40,6 +40,22 @@ pub(crate) async fn read_applied(
         &config.consumer_options,
     );
     tables.retain(|one| !options.excludes(&one.table.schema, &one.table.name));
+    Ok(tables)
+}
+
+/// Like [`read_applied`], with only what a comparison of rows needs.
+pub(crate) async fn read_applied_outlines(
+    config: &Config,
+    publisher: &Session,
+) -> Result<Vec<PublishedOutline>, Stop> {
+    let publications = &config.producer.publisher.publications;
+    let tables = PublishedOutline::read(publisher, publications, config.schema_map()).await;
+    let mut tables = tables.or_stop("publisher")?;
+    let options = &config.consumer_options;
+    tables.retain(|one| !options.excludes(&one.name.schema, &one.name.name));
+    for one in &tables {
+        refuse_displaced(config, &one.name.schema, &one.name.name)?;
+    }
     Ok(tables)
 }
 

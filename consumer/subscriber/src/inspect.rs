@@ -8,6 +8,7 @@ pub mod conflicts;
 mod definition;
 mod indexes;
 mod published;
+mod published_outline;
 pub mod replicated_sequences;
 pub mod sequences;
 pub mod server;
@@ -16,4 +17,6 @@ pub mod tail;
 pub mod trust;
 
 pub use published::Published;
+#[doc(hidden)]
+pub use published_outline::PublishedOutline;
 pub use walbraid_apply::mapping::{Narrowing, OBJECT_REFERENCE_HINT, ValueType};

@@ -3,13 +3,14 @@
 mod damage;
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::log::event;
 use walbraid_tests::process::await_route;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, moment, until};
 
 async fn read_scrub(pipeline: &Pipeline) -> Value {
     let status = pipeline.run(&["status", "--json"]).await.expect(0);
@@ -246,5 +247,40 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_cutover() {
     assert_eq!(list_marks(&subscriber).await, "");
     pipeline.run(&["setup"]).await.expect(0);
     until_true(&subscriber, "SELECT true FROM walbraid.out_of_sync").await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn the_scrub_does_not_make_an_idle_stream_write_more_heartbeats() {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 200000)",
+    )
+    .await;
+    let mut config = bed.config();
+    config.set("consumer", "scrub_percent", 90);
+    // An idle lane then gets one heartbeat a second, and an active one gets five.
+    config.set("producer", "heartbeat_interval_ms", 200);
+    let mut pipeline = bed.pipeline_with(&config).await;
+    pipeline.catch_up().await;
+    let publisher = bed.publisher().await;
+    let advance_wal = async |seconds| {
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(seconds) {
+            publisher.run("SELECT pg_current_xact_id()").await;
+            moment(Duration::from_millis(50)).await;
+        }
+    };
+    advance_wal(5).await;
+    let began = Instant::now();
+    let before = bed.topic.written(1).await;
+    advance_wal(10).await;
+    let added = bed.topic.written(1).await - before;
+    let seconds = began.elapsed().as_secs() as i64;
+    assert!(
+        (1..=seconds + 4).contains(&added),
+        "{added} records in {seconds} s"
+    );
+    await_pass(&bed.subscriber().await).await;
     pipeline.terminate().await;
 }

@@ -12,6 +12,7 @@ use walbraid_subscriber::hold::{self, Answer, Phase, Progress, Request};
 use walbraid_subscriber::store::queries;
 use walbraid_subscriber::store::schema::UPGRADE_HINT;
 use walbraid_subscriber::store::streams::Stream;
+use walbraid_wire::ConnectOptions;
 
 use super::side::{PageMeter, VerifySide};
 use super::snapshot;
@@ -78,24 +79,21 @@ pub struct ServerPair<'a> {
 }
 
 impl<'a> ServerPair<'a> {
+    /// `application` is the default `application_name` of the sessions.
     pub async fn connect(
         config: &'a Config,
+        application: &str,
         options: &'a VerifyArgs,
         operator: Option<&'static dyn Operator>,
     ) -> Result<Self, Stop> {
+        let name = |to: &ConnectOptions| to.clone().with_default_application_name(application);
+        let to_publisher = name(&config.producer.publisher.connect);
+        let to_subscriber = name(&config.consumer.subscriber.connect);
         let (source, control, publisher, subscriber) = tokio::try_join!(
-            session::primary(config, "walbraid verify"),
-            session::subscriber(config, "walbraid verify"),
-            VerifySide::connect(
-                "publisher",
-                &config.producer.publisher.connect,
-                options.jobs
-            ),
-            VerifySide::connect(
-                "subscriber",
-                &config.consumer.subscriber.connect,
-                options.jobs
-            ),
+            session::primary(config, application),
+            session::subscriber(config, application),
+            VerifySide::connect("publisher", &to_publisher, options.jobs),
+            VerifySide::connect("subscriber", &to_subscriber, options.jobs),
         )?;
         let stream = lifecycle::require_stream(config, &control, StreamCommand::Inspect).await?;
         if !hold::is_available(&control).await.or_stop("subscriber")? {

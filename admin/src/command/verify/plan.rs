@@ -8,21 +8,20 @@ use std::collections::BTreeMap;
 use futures_util::future::try_join_all;
 use tokio_postgres::{Row, Statement};
 use walbraid_catalog::SchemaTranslator;
-use walbraid_reader::config::is_work_table;
+use walbraid_reader::config::{Pattern, is_work_table};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::row::Value;
 use walbraid_schemas::schema_map::OnPublisher;
-use walbraid_schemas::{Stop, StopKind, Table, quote};
-use walbraid_subscriber::inspect::{Narrowing, Published};
+use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::inspect::{Narrowing, PublishedOutline};
 
 use super::accounting;
 use super::align::ServerPair;
 use super::compare::on_both;
 use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
-use crate::operator::options::diagnosis::selects;
 use crate::schema::schema_diff::read_translator;
-use crate::servers::published::{explain_publisher_name, read_applied};
+use crate::servers::published::{explain_publisher_name, read_applied_outlines};
 use crate::servers::session::{OrStop, Session};
 
 /// One row for each column of a table. `b` is the type below all domains and arrays.
@@ -105,7 +104,7 @@ pub struct ComparisonPlan {
     pub(super) oids: [u32; 2],
     /// The table for FROM, with ONLY unless it is partitioned.
     pub(super) relations: [String; 2],
-    pub(super) published: Published,
+    pub(super) published: PublishedOutline,
     /// The condition for the part of the table to compare, which is then read in one query.
     pub(super) range: Option<String>,
     /// The condition for the rows that no extension has made.
@@ -143,7 +142,8 @@ impl ComparisonPlan {
     pub(super) fn sample_rows(&self, side: usize, sample: &str) -> String {
         let filter = self
             .published
-            .row_filter()
+            .row_filter
+            .as_deref()
             .filter(|_| side == 0)
             .unwrap_or("true");
         let user_rows = self.user_rows.as_ref().map_or("true", |both| &both[side]);
@@ -260,14 +260,21 @@ impl DirectHash {
 /// Bounds the nesting of a hash expression.
 const DIRECT_COLUMNS_MAX: usize = 100;
 
+fn is_matched(patterns: &[Pattern], table: &PublishedOutline) -> bool {
+    let name = &table.name;
+    patterns
+        .iter()
+        .any(|one| one.matches_table(&name.schema, &name.name))
+}
+
 /// One outcome for each selected table; those that can be compared are pending.
 pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, Stop> {
     let (publisher, patterns) = (pair.publisher.main(), &pair.options.tables);
     let map = pair.config.schema_map();
-    let mut tables = read_applied(pair.config, publisher).await?;
-    tables.retain(|one| selects(patterns, one.table()));
+    let mut tables = read_applied_outlines(pair.config, publisher).await?;
+    tables.retain(|one| patterns.is_empty() || is_matched(patterns, one));
     for pattern in patterns.chunks(1) {
-        if !tables.iter().any(|one| selects(pattern, one.table())) {
+        if !tables.iter().any(|one| is_matched(pattern, one)) {
             let message = format!("no replicated table matches \"{}\"", pattern[0]);
             let unknown = Stop::new(StopKind::Usage, message).hint("Names are case-sensitive.");
             return Err(explain_publisher_name(map, &pattern[0].to_string()).unwrap_or(unknown));
@@ -285,7 +292,7 @@ pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, St
     for outcome in outcomes.iter_mut().filter(|_| patterns.is_empty()) {
         if outcome
             .plan
-            .take_if(|plan| !plan.published.is_mirrored())
+            .take_if(|plan| !plan.published.is_mirrored)
             .is_some()
         {
             outcome.status = VerifyStatus::Skipped;
@@ -330,7 +337,7 @@ impl<'a> TablePlanner<'a> {
     /// An outcome with a plan or an error. `None` if the table has no rows of the application.
     pub(super) async fn plan_table(
         &self,
-        published: &Published,
+        published: &PublishedOutline,
     ) -> Result<Option<VerifyOutcome>, Stop> {
         let catalogs = on_both(async |side| {
             let sql = self.sessions[side];
@@ -339,11 +346,11 @@ impl<'a> TablePlanner<'a> {
                 .or_stop(sql.server())
         })
         .await?;
-        let Table { schema, name, .. } = published.table();
+        let TableName { schema, name, .. } = &published.name;
         if catalogs[0].is_empty() || catalogs[1].is_empty() && is_work_table(schema, name) {
             return Ok(None);
         }
-        let user_rows = self.user_rows.get(&TableName::new(schema, name));
+        let user_rows = self.user_rows.get(&published.name);
         // Each server's extension fills such a table, so only --table compares it.
         if user_rows == Some(&None) && self.pair.options.tables.is_empty() {
             return Ok(None);
@@ -371,22 +378,19 @@ impl<'a> TablePlanner<'a> {
 }
 
 /// The table's quoted name on one of the servers.
-fn quote_table(table: &Published, side: usize) -> String {
-    match side {
-        0 => table.publisher_sql().into_publisher_names(),
-        _ => table.sql(),
-    }
+fn quote_table(table: &PublishedOutline, side: usize) -> String {
+    let name = [table.publisher_name.publisher_names(), &table.name][side];
+    quote::qualified(&name.schema, &name.name)
 }
 
 fn build(
     pair: &ServerPair<'_>,
-    described: &Published,
+    described: &PublishedOutline,
     catalogs: [&[Row]; 2],
     translator: &SchemaTranslator,
     has_fast_hash: bool,
 ) -> Result<ComparisonPlan, Stop> {
-    let table = described.table();
-    let name = TableName::new(&table.schema, &table.name);
+    let name = described.name.clone();
     let absent = |object: String| {
         Stop::new(
             StopKind::SubscriberShape,
@@ -398,13 +402,13 @@ fn build(
         return Err(absent(format!("table {name}")));
     };
     let mut columns = Vec::new();
-    for published in table.columns.iter().map(|column| column.name.as_str()) {
+    for published in described.columns.iter().map(String::as_str) {
         let is_named = |row: &&Row| row.get::<_, Option<&str>>("attname") == Some(published);
         let [Some(source), Some(target)] = catalogs.map(|rows| rows.iter().find(is_named)) else {
             return Err(absent(format!("column \"{published}\" of table {name}")));
         };
         let options = &pair.config.consumer_options;
-        let narrows = options.allows_narrowing(&table.schema, &table.name, published);
+        let narrows = options.allows_narrowing(&name.schema, &name.name, published);
         columns.push(column(published, source, target, narrows, &pair.zone));
     }
     let unchecked_columns = add_generated(&mut columns, catalogs, translator, &pair.zone);

@@ -31,6 +31,9 @@ use crate::servers::session::{self, Session};
 use crate::servers::subscriber::scrub::ScrubReport;
 use crate::stream::lifecycle::{StreamPhase, read_stored_phase};
 
+/// The `application_name` of the sessions. With that of `verify`, an idle producer would write a
+/// heartbeat at every interval.
+const APPLICATION: &str = "walbraid scrub";
 /// A slice counts as at least this long, which keeps the consumer's pauses rare.
 const WORK_MIN: Duration = Duration::from_millis(600);
 /// A slice is canceled after this time, and another process may take the next.
@@ -90,7 +93,7 @@ impl ScrubMonitor<'_> {
     async fn run_round(&mut self, show: impl Fn(&ScrubReport, &[Mark])) -> Result<(), Stop> {
         let config = self.config;
         let began = Instant::now();
-        let subscriber = session::subscriber(config, "walbraid verify").await?;
+        let subscriber = session::subscriber(config, APPLICATION).await?;
         subscriber.run(super::align::CONTROL).await?;
         if began >= self.due_at
             && scrubs::is_available(&subscriber).await?
@@ -131,7 +134,13 @@ impl ScrubMonitor<'_> {
             timeout: ALIGNMENT_TIME_MAX,
             ..VerifyArgs::default()
         };
-        let pair = Box::pin(ServerPair::connect(self.config, &options, None)).await?;
+        let pair = Box::pin(ServerPair::connect(
+            self.config,
+            APPLICATION,
+            &options,
+            None,
+        ))
+        .await?;
         if pair.read_standstill().await?.is_some() {
             return Ok(SliceEnd {
                 is_on_course: false,

@@ -55,8 +55,7 @@ pub struct VerifySide {
 
 impl VerifySide {
     pub async fn connect(name: &'static str, to: &ConnectOptions, jobs: u64) -> Result<Self, Stop> {
-        let to = to.clone().with_default_application_name("walbraid verify");
-        let sessions = try_join_all((0..jobs).map(|_| Session::connect(name, &to, SETTINGS)));
+        let sessions = try_join_all((0..jobs).map(|_| Session::connect(name, to, SETTINGS)));
         let side = Self {
             sessions: sessions.await?,
         };

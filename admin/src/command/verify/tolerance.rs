@@ -41,10 +41,10 @@ impl RowTolerance {
         writers: &OtherWriters,
     ) -> Self {
         let published = &plan.published;
-        if !published.is_mirrored() {
+        if !published.is_mirrored {
             // Several publications can give each partition or row its own operations.
             let is_uniform = pair.config.producer.publisher.publications.len() == 1
-                || !plan.is_partitioned && published.row_filter().is_none();
+                || !plan.is_partitioned && published.row_filter.is_none();
             let is_archive =
                 is_uniform && published.publishes("INSERT") && published.publishes("UPDATE");
             return if is_archive {
@@ -90,7 +90,7 @@ impl RowTolerance {
 
 /// Also true if the subscriber cannot evaluate the filter, or must not because it could run code.
 async fn has_rows_outside_filter(pair: &ServerPair<'_>, plan: &ComparisonPlan) -> bool {
-    let Some(filter) = plan.published.row_filter() else {
+    let Some(filter) = &plan.published.row_filter else {
         return false;
     };
     let range = plan.range.as_deref().unwrap_or("true");

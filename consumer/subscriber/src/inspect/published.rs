@@ -23,7 +23,7 @@ pub(super) const TABLES: &str = "subscriber: tables";
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON. Up to 17, `attnames` can list
 /// generated columns, which are never sent. A window combines the operations of a target, because
 /// the planner may choose a nested loop to join two lists of all tables.
-const COLUMNS: &str = "
+const PUBLISHED: &str = "
 WITH listed AS MATERIALIZED (
     SELECT t.schemaname, t.tablename, t.relid, t.target,
            to_jsonb(t) ->> 'attnames' AS attnames, to_jsonb(t) ->> 'rowfilter' AS rowfilter,
@@ -57,7 +57,14 @@ WITH listed AS MATERIALIZED (
                            FROM listed l JOIN pg_partition_ancestors(leaf.relid) a
                              ON a.relid::oid = l.relid)) END AS mirrored
     FROM own
-)
+)";
+
+/// Whether `a` is a published column of the table `t`.
+const IS_PUBLISHED_COLUMN: &str = "a.attrelid = t.target AND a.attnum > 0 AND NOT a.attisdropped
+ AND (t.listed IS NULL OR t.listed ? a.attname::text)
+ AND (a.attgenerated = '' OR current_setting('server_version_num')::int >= 180000)";
+
+const COLUMNS: &str = "
 SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, t.filtered, c.oid,
        t.mirrored,
        t.row_filter, c.relreplident::text, c.relkind = 'p' AS partitioned, a.attname, a.atttypid,
@@ -76,10 +83,33 @@ SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, 
                                      WHEN 'i' THEN i.indisreplident END) AS key
 FROM published t
 JOIN pg_class c ON c.oid = t.target
-LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
- AND (t.listed IS NULL OR t.listed ? a.attname::text)
- AND (a.attgenerated = '' OR current_setting('server_version_num')::int >= 180000)
+LEFT JOIN pg_attribute a ON {is_published_column}
 ORDER BY 1, 2, a.attnum";
+
+/// Runs a query on `published`, which has one row for each table of `publications`.
+pub(super) async fn query_published(
+    publisher: &Client,
+    publications: &[String],
+    select: &str,
+) -> Result<Vec<Row>, Error> {
+    publisher.batch_execute("SET jit = off").await?;
+    let tables = PUBLISHED.replace("%s", PUBLICATION_TABLES);
+    let query = tables.replace("{scheduler}", SCHEDULER_RELATIONS)
+        + &select.replace("{is_published_column}", IS_PUBLISHED_COLUMN);
+    fetch_listing(publisher, &query, &[&publications, &OWN_SCHEMA]).await
+}
+
+/// The statements that a row of `published` names.
+pub(super) fn list_operations(row: &Row) -> Vec<&'static str> {
+    let operations = [
+        ("INSERT", "inserts"),
+        ("UPDATE", "updates"),
+        ("DELETE", "deletes"),
+        ("TRUNCATE", "truncates"),
+    ];
+    let operations = operations.into_iter().filter(|(_, flag)| row.get(flag));
+    operations.map(|(operation, _)| operation).collect()
+}
 
 /// A table of the stream's publications.
 #[derive(Clone, Debug)]
@@ -158,10 +188,7 @@ impl Published {
 
     /// Reads the tables of `publications`, ordered by name, without walbraid's and pg_cron's.
     pub async fn read(publisher: &Client, publications: &[String]) -> Result<Vec<Self>, Error> {
-        publisher.batch_execute("SET jit = off").await?;
-        let select = COLUMNS.replace("%s", PUBLICATION_TABLES);
-        let select = select.replace("{scheduler}", SCHEDULER_RELATIONS);
-        let rows = fetch_listing(publisher, &select, &[&publications, &OWN_SCHEMA]).await?;
+        let rows = query_published(publisher, publications, COLUMNS).await?;
         let oids = rows.iter().filter_map(|row| row.get("atttypid")).collect();
         let types = ValueTypes::read_once(publisher, oids).await?;
         let oid = |row: &Row| row.get::<_, Oid>("oid");
@@ -201,13 +228,6 @@ impl Published {
             Some((column, details))
         };
         let (columns, details) = rows.iter().filter_map(column).unzip();
-        let operations = [
-            ("INSERT", "inserts"),
-            ("UPDATE", "updates"),
-            ("DELETE", "deletes"),
-            ("TRUNCATE", "truncates"),
-        ];
-        let operations = operations.into_iter().filter(|(_, flag)| first.get(flag));
         let (schema, name): (&str, &str) = (first.get("schemaname"), first.get("tablename"));
         Self {
             publisher_name: OnPublisher::new(TableName::new(schema, name)),
@@ -223,7 +243,7 @@ impl Published {
                 columns,
             }),
             columns: details,
-            operations: operations.map(|(operation, _)| operation).collect(),
+            operations: list_operations(first),
             key: Vec::new(),
             is_mirrored: first.get("mirrored"),
             is_filtered: first.get("filtered"),

@@ -7,11 +7,11 @@ use tokio::time::Instant;
 use walbraid_consumer::table_sync::OtherWriters;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
-use walbraid_subscriber::inspect::Published;
+use walbraid_subscriber::inspect::PublishedOutline;
 
 use crate::command::verify::align::ServerPair;
 use crate::command::verify::compare::on_both;
-use crate::servers::published::read_applied;
+use crate::servers::published::read_applied_outlines;
 use crate::servers::session::Session;
 
 /// The listing may take this much of each slice, on average.
@@ -40,7 +40,7 @@ SELECT concat(sum(hashtextextended(version::text, 0))) AS stamp FROM (
 /// The published tables. Reading thousands takes seconds, so the list can be some slices old.
 #[derive(Default)]
 pub(super) struct TableListing {
-    pub(super) tables: Vec<Published>,
+    pub(super) tables: Vec<PublishedOutline>,
     pub(super) writers: OtherWriters,
     /// The tables that looked short in the last slice.
     pub(super) short: HashSet<u32>,
@@ -59,7 +59,7 @@ impl TableListing {
             let began = Instant::now();
             let config = pair.config;
             self.tables = Vec::new();
-            self.tables = read_applied(config, &pair.source).await?;
+            self.tables = read_applied_outlines(config, &pair.source).await?;
             self.writers =
                 OtherWriters::read(&pair.control, &config.stream, &config.consumer_options).await?;
             self.debt = began.elapsed();

@@ -80,9 +80,8 @@ impl<'a> ScrubSlice<'a> {
         let mut records = tables::read(&pair.control, &pair.config.stream).await?;
         let were_short = std::mem::take(&mut listing.short);
         for (place, published) in listing.tables.iter().enumerate() {
-            let name = TableName::new(&published.table().schema, &published.table().name);
-            let Some(source) = estimates[0].get(published.publisher_name().publisher_names())
-            else {
+            let name = published.name.clone();
+            let Some(source) = estimates[0].get(published.publisher_name.publisher_names()) else {
                 continue;
             };
             let Some(target) = estimates[1].get(&name) else {
