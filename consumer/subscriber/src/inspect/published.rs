@@ -1,9 +1,9 @@
 //! The published tables, described as the topic would describe them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tokio_postgres::types::Oid;
+use tokio_postgres::types::{FromSql, Oid};
 use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::{LeafIdentity, ValueType};
 use walbraid_schemas::extensions::SCHEDULER_RELATIONS;
@@ -64,27 +64,38 @@ const IS_PUBLISHED_COLUMN: &str = "a.attrelid = t.target AND a.attnum > 0 AND NO
  AND (t.listed IS NULL OR t.listed ? a.attname::text)
  AND (a.attgenerated = '' OR current_setting('server_version_num')::int >= 180000)";
 
+/// The columns are in arrays, because the driver needs about 700 bytes for each row.
 const COLUMNS: &str = "
 SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, t.filtered, c.oid,
-       t.mirrored,
-       t.row_filter, c.relreplident::text, c.relkind = 'p' AS partitioned, a.attname, a.atttypid,
-       a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type_sql,
-       (SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
-        WHERE y.oid = a.atttypid) AS type_name,
-       CASE WHEN a.atttypid >= 16384 THEN (
-           SELECT n.nspname::text FROM pg_type y JOIN pg_namespace n ON n.oid = y.typnamespace
-           WHERE y.oid = a.atttypid AND NOT EXISTS (
-               SELECT FROM pg_depend WHERE classid = 'pg_type'::regclass
-                  AND objid IN (y.oid, y.typelem) AND deptype = 'e')) END AS type_schema,
-       c.relreplident = 'f' OR EXISTS (
-           SELECT FROM pg_index i
-           WHERE i.indrelid = c.oid AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
-             AND CASE c.relreplident WHEN 'd' THEN i.indisprimary AND i.indimmediate
-                                     WHEN 'i' THEN i.indisreplident END) AS key
+       t.mirrored, t.row_filter, c.relreplident::text, c.relkind = 'p' AS partitioned, columns.*
 FROM published t
 JOIN pg_class c ON c.oid = t.target
-LEFT JOIN pg_attribute a ON {is_published_column}
-ORDER BY 1, 2, a.attnum";
+CROSS JOIN LATERAL (
+    SELECT array_agg(a.attname::text ORDER BY a.attnum) AS names,
+           array_agg(a.atttypid ORDER BY a.attnum) AS type_oids,
+           array_agg(a.atttypmod ORDER BY a.attnum) AS modifiers,
+           array_agg(format_type(a.atttypid, a.atttypmod) ORDER BY a.attnum) AS type_sqls,
+           array_agg((SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
+                      WHERE y.oid = a.atttypid) ORDER BY a.attnum) AS type_names,
+           array_agg(CASE WHEN a.atttypid >= 16384 THEN (
+               SELECT n.nspname::text FROM pg_type y JOIN pg_namespace n ON n.oid = y.typnamespace
+               WHERE y.oid = a.atttypid AND NOT EXISTS (
+                   SELECT FROM pg_depend WHERE classid = 'pg_type'::regclass
+                      AND objid IN (y.oid, y.typelem) AND deptype = 'e')) END
+               ORDER BY a.attnum) AS type_schemas,
+           array_agg(c.relreplident = 'f' OR EXISTS (
+               SELECT FROM pg_index i
+               WHERE i.indrelid = c.oid AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
+                 AND CASE c.relreplident WHEN 'd' THEN i.indisprimary AND i.indimmediate
+                                         WHEN 'i' THEN i.indisreplident END)
+               ORDER BY a.attnum) AS keys
+    FROM pg_attribute a WHERE {is_published_column}) columns
+ORDER BY 1, 2";
+
+/// One of the arrays of [`COLUMNS`]. They are NULL for a table without columns.
+fn read_array<'a, T: FromSql<'a>>(row: &'a Row, name: &str) -> Vec<T> {
+    row.get::<_, Option<Vec<T>>>(name).unwrap_or_default()
+}
 
 /// Runs a query on `published`, which has one row for each table of `publications`.
 pub(super) async fn query_published(
@@ -189,16 +200,18 @@ impl Published {
     /// Reads the tables of `publications`, ordered by name, without walbraid's and pg_cron's.
     pub async fn read(publisher: &Client, publications: &[String]) -> Result<Vec<Self>, Error> {
         let rows = query_published(publisher, publications, COLUMNS).await?;
-        let oids = rows.iter().filter_map(|row| row.get("atttypid")).collect();
+        let oids = rows
+            .iter()
+            .flat_map(|row| read_array::<Oid>(row, "type_oids"));
+        let oids = Vec::from_iter(BTreeSet::from_iter(oids));
         let types = ValueTypes::read_once(publisher, oids).await?;
-        let oid = |row: &Row| row.get::<_, Oid>("oid");
-        let mut tables = Vec::new();
-        for rows in rows.chunk_by(|one, other| oid(one) == oid(other)) {
-            let mut published = Self::from_rows(rows, &types);
+        let mut tables = Vec::with_capacity(rows.len());
+        for row in rows {
+            let mut published = Self::from_row(&row, &types);
             if published.finds_rows() {
                 let (table, mut inferred) = (&*published.table, None);
-                if rows[0].get("partitioned") && LeafIdentity::is_needed(table) {
-                    let leaves = leaves::identities(publisher, oid(&rows[0])).await?;
+                if row.get("partitioned") && LeafIdentity::is_needed(table) {
+                    let leaves = leaves::identities(publisher, row.get("oid")).await?;
                     inferred = LeafIdentity::infer(table, &leaves);
                 }
                 let columns = inferred.as_ref().unwrap_or(table).columns.iter();
@@ -210,31 +223,33 @@ impl Published {
         Ok(tables)
     }
 
-    fn from_rows(rows: &[Row], types: &ValueTypes) -> Self {
-        let first = &rows[0];
-        let column = |row: &Row| {
-            let column = Column {
-                name: row.get::<_, Option<String>>("attname")?,
-                type_name: row.get("type_name"),
-                type_modifier: row.get("atttypmod"),
-                key: row.get("key"),
-                carrier: Carrier::of(row.get("type_name")),
-            };
-            let details = PublishedColumn {
-                type_sql: row.get("type_sql"),
-                value_type: types.resolve(row.get("atttypid"), column.type_modifier),
-                type_schema: row.get("type_schema"),
-            };
-            Some((column, details))
-        };
-        let (columns, details) = rows.iter().filter_map(column).unzip();
-        let (schema, name): (&str, &str) = (first.get("schemaname"), first.get("tablename"));
+    fn from_row(row: &Row, types: &ValueTypes) -> Self {
+        let names: Vec<&str> = read_array(row, "names");
+        let type_oids: Vec<Oid> = read_array(row, "type_oids");
+        let modifiers: Vec<i32> = read_array(row, "modifiers");
+        let type_sqls: Vec<&str> = read_array(row, "type_sqls");
+        let type_names: Vec<&str> = read_array(row, "type_names");
+        let type_schemas: Vec<Option<&str>> = read_array(row, "type_schemas");
+        let keys: Vec<bool> = read_array(row, "keys");
+        let columns = Vec::from_iter((0..names.len()).map(|at| Column {
+            name: names[at].to_owned(),
+            type_name: type_names[at].to_owned(),
+            type_modifier: modifiers[at],
+            key: keys[at],
+            carrier: Carrier::of(type_names[at]),
+        }));
+        let details = Vec::from_iter((0..names.len()).map(|at| PublishedColumn {
+            type_sql: type_sqls[at].to_owned(),
+            value_type: types.resolve(type_oids[at], modifiers[at]),
+            type_schema: type_schemas[at].map(str::to_owned),
+        }));
+        let (schema, name): (&str, &str) = (row.get("schemaname"), row.get("tablename"));
         Self {
             publisher_name: OnPublisher::new(TableName::new(schema, name)),
             table: Arc::new(Table {
                 schema: schema.to_owned(),
                 name: name.to_owned(),
-                identity: match first.get("relreplident") {
+                identity: match row.get("relreplident") {
                     "n" => Identity::Nothing,
                     "f" => Identity::Full,
                     "i" => Identity::Index,
@@ -243,11 +258,11 @@ impl Published {
                 columns,
             }),
             columns: details,
-            operations: list_operations(first),
+            operations: list_operations(row),
             key: Vec::new(),
-            is_mirrored: first.get("mirrored"),
-            is_filtered: first.get("filtered"),
-            row_filters: first.get("row_filter"),
+            is_mirrored: row.get("mirrored"),
+            is_filtered: row.get("filtered"),
+            row_filters: row.get("row_filter"),
         }
     }
 
