@@ -54,6 +54,15 @@ impl ChangeApplier<'_> {
         Ok(())
     }
 
+    /// Records that all rows of a table are the publisher's, if it is copied automatically. A later
+    /// command that these rows do not allow may then empty it.
+    pub(super) async fn note_published_rows(&mut self, table: &TableName) -> Result<(), Failure> {
+        if let Some(cause) = self.copies.read_cause(self.session, table).await? {
+            cause.published_rows = Some(count_rows(self.session, table).await?);
+        }
+        Ok(())
+    }
+
     /// Records changed columns of a table, if it is copied automatically.
     pub(super) async fn note_columns(
         &mut self,

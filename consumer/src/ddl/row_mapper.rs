@@ -40,6 +40,8 @@ pub(super) struct RowMapper {
     batches: u32,
     /// The tables that were created before their description came.
     pub(super) provisional: BTreeSet<TableName>,
+    /// Those of them that did not exist before, so that no other session can have written to them.
+    pub(super) private: BTreeSet<TableName>,
     /// The tables whose rows were parked.
     pub(super) parked: BTreeSet<TableName>,
     /// The tables that got rows, under every name that they had.
@@ -202,6 +204,7 @@ impl RowMapper {
                 columns.join(", ")
             );
             session.batch_execute(&create).await?;
+            self.private.insert(name.clone());
         } else if has_rows(session, name).await? {
             return Ok(());
         }

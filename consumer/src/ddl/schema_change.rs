@@ -48,6 +48,8 @@ pub(super) struct ChangeApplier<'a> {
     pub(super) reports: &'a mut Vec<DdlReport>,
     /// The tables that were created before their description came.
     pub(super) provisional: &'a mut BTreeSet<TableName>,
+    /// Those of them that have only the rows of this transaction.
+    pub(super) private: &'a mut BTreeSet<TableName>,
 }
 
 impl ChangeApplier<'_> {
@@ -103,6 +105,9 @@ impl ChangeApplier<'_> {
             }
             self.provisional.remove(&subject.table_name());
             self.check_rows(subject, is_created).await?;
+            if self.private.remove(&subject.table_name()) {
+                self.note_published_rows(&subject.table_name()).await?;
+            }
         }
         for subject in &change.subjects {
             if let Some(target) = &subject.target {

@@ -236,6 +236,7 @@ impl DdlTransaction {
             copies: &mut self.copies,
             reports: &mut self.reports,
             provisional: &mut self.rows.provisional,
+            private: &mut self.rows.private,
         };
         applier.end_builds(&pending).await?;
         applier.apply(&self.session.rules).await?;

@@ -162,6 +162,29 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_table_from_a_query_accepts_a_constraint_before_its_copy() {
+        let bed = Bed::new().await;
+        bed.both(MOODS).await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.catch_up().await;
+        let publisher = bed.publisher().await;
+        let script = "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'
+            ALTER TYPE mood ADD VALUE 'sad'
+            INSERT INTO other VALUES (1), (2)";
+        migrate(&publisher, script).await;
+        pipeline.catch_up().await;
+        // The UPDATE is parked for the copy, so the subscriber's rows still have NULL.
+        let migration = "CREATE TABLE made AS SELECT id, NULL::mood AS m FROM other;
+            ALTER TABLE made ADD PRIMARY KEY (id);
+            UPDATE made SET m = 'sad';
+            ALTER TABLE made ALTER m SET NOT NULL";
+        publisher.run(migration).await;
+        assert_same(&bed, &pipeline).await;
+        assert_eq!(copied_again(&bed).await, "made t");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_table_is_copied_if_its_new_column_crosses_a_swap_of_labels() {
         let swap = "ALTER TYPE mood RENAME VALUE 'sad' TO 'swapped';
             ALTER TYPE mood RENAME VALUE 'glad' TO 'sad';
