@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use futures_util::future::try_join_all;
 use tokio_postgres::{Row, Statement};
 use walbraid_catalog::SchemaTranslator;
-use walbraid_reader::config::{Pattern, is_work_table};
+use walbraid_reader::config::is_work_table;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::row::Value;
 use walbraid_schemas::schema_map::OnPublisher;
@@ -20,6 +20,7 @@ use super::align::ServerPair;
 use super::compare::on_both;
 use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
+use crate::operator::options::diagnosis::selects_name;
 use crate::schema::schema_diff::read_translator;
 use crate::servers::published::{explain_publisher_name, read_applied_outlines};
 use crate::servers::session::{OrStop, Session};
@@ -260,21 +261,17 @@ impl DirectHash {
 /// Bounds the nesting of a hash expression.
 const DIRECT_COLUMNS_MAX: usize = 100;
 
-fn is_matched(patterns: &[Pattern], table: &PublishedOutline) -> bool {
-    let name = &table.name;
-    patterns
-        .iter()
-        .any(|one| one.matches_table(&name.schema, &name.name))
-}
-
 /// One outcome for each selected table; those that can be compared are pending.
 pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, Stop> {
     let (publisher, patterns) = (pair.publisher.main(), &pair.options.tables);
     let map = pair.config.schema_map();
     let mut tables = read_applied_outlines(pair.config, publisher).await?;
-    tables.retain(|one| patterns.is_empty() || is_matched(patterns, one));
+    tables.retain(|one| selects_name(patterns, &one.name.schema, &one.name.name));
     for pattern in patterns.chunks(1) {
-        if !tables.iter().any(|one| is_matched(pattern, one)) {
+        if !tables
+            .iter()
+            .any(|one| selects_name(pattern, &one.name.schema, &one.name.name))
+        {
             let message = format!("no replicated table matches \"{}\"", pattern[0]);
             let unknown = Stop::new(StopKind::Usage, message).hint("Names are case-sensitive.");
             return Err(explain_publisher_name(map, &pattern[0].to_string()).unwrap_or(unknown));

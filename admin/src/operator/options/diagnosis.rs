@@ -199,8 +199,10 @@ impl ObstacleWaiver {
 
 /// Whether the `--table` options select the table. Without any, all tables are selected.
 pub fn selects(patterns: &[Pattern], table: &Table) -> bool {
-    patterns.is_empty()
-        || patterns
-            .iter()
-            .any(|one| one.matches_table(&table.schema, &table.name))
+    selects_name(patterns, &table.schema, &table.name)
+}
+
+/// Like [`selects`], for a table of which only the name is known.
+pub(crate) fn selects_name(patterns: &[Pattern], schema: &str, name: &str) -> bool {
+    patterns.is_empty() || patterns.iter().any(|one| one.matches_table(schema, name))
 }

@@ -243,7 +243,8 @@ impl Published {
             value_type: types.resolve(type_oids[at], modifiers[at]),
             type_schema: type_schemas[at].map(str::to_owned),
         }));
-        let (schema, name): (&str, &str) = (row.get("schemaname"), row.get("tablename"));
+        let schema: &str = row.get("schemaname");
+        let name: &str = row.get("tablename");
         Self {
             publisher_name: OnPublisher::new(TableName::new(schema, name)),
             table: Arc::new(Table {
