@@ -175,6 +175,17 @@ mod long {
         }
     }
 
+    /// Sorts adjacent grants. `pg_dump` lists an object's grantees in the order in which they got
+    /// their privileges, which has no effect and is not replicated.
+    fn sort_grants(dump: &str) -> Vec<&str> {
+        let mut lines = Vec::from_iter(dump.lines());
+        let is_grant = |line: &str| line.starts_with("GRANT ");
+        for adjacent in lines.chunk_by_mut(|one, next| is_grant(one) && is_grant(next)) {
+            adjacent.sort_unstable();
+        }
+        lines
+    }
+
     async fn play(seed: u64) {
         eprintln!("seed {seed}");
         let bed = Bed::new().await;
@@ -212,7 +223,8 @@ mod long {
         let pg_dump = Client::find("pg_dump").await;
         let options = "--schema-only --no-publications --schema=public";
         let expected = pg_dump.dump(&bed.publisher_url, options).await;
-        assert_eq!(pg_dump.dump(&bed.subscriber_url, options).await, expected);
+        let found = pg_dump.dump(&bed.subscriber_url, options).await;
+        assert_eq!(sort_grants(&found), sort_grants(&expected));
         pipeline.terminate().await;
     }
 
