@@ -528,7 +528,7 @@ impl<'a> LoadCoordinator<'a> {
         }
         let (next, name) = (Uuid::new_v4(), &table.row.name);
         let snapshot = self.first_failed.remove(&table.row.request);
-        let snapshot = snapshot.or(table.offered.as_ref().map(|copy| copy.lsn));
+        let snapshot = snapshot.or(table.offered_lsn);
         let snapshot = snapshot.filter(|_| self.context.options.replicates_ddl);
         self.first_failed.extend(snapshot.map(|lsn| (next, lsn)));
         if snapshot.is_some_and(|lsn| lsn > self.lanes.reached) {

@@ -182,6 +182,7 @@ impl ChunkFeed {
             let manifest = entry.and_then(|entry| entry.manifest.as_ref());
             table.expected = manifest.map(|manifest| (manifest.chunks, manifest.checksum));
             if let Some(copy) = copy {
+                table.offered_lsn = Some(copy.lsn);
                 let start = start.get_or_insert_with(|| copy.offsets.clone());
                 for (lowest, offset) in start.iter_mut().zip(&copy.offsets) {
                     *lowest = (*lowest).min(*offset);

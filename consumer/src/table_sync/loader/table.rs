@@ -39,6 +39,8 @@ pub(super) struct SyncTable {
     /// The producer's current copy, and its number of chunks and checksum once it is complete.
     pub(super) offered: Option<Arc<TableCopy>>,
     pub(super) expected: Option<(u64, u64)>,
+    /// The snapshot of the last copy on offer. A step can still use a copy that was withdrawn.
+    pub(super) offered_lsn: Option<Lsn>,
     /// The producer's error that was last stored.
     pub(super) reported: Option<String>,
     pub(super) load: Option<TableLoad>,
@@ -64,6 +66,7 @@ impl SyncTable {
             awaits_horizon: false,
             offered: None,
             expected: None,
+            offered_lsn: None,
             reported: None,
             load: None,
             groups: VecDeque::new(),
