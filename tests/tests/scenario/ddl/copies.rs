@@ -1,6 +1,8 @@
 //! Schema changes of tables that are being copied.
 
 mod long {
+    use std::time::Duration;
+
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::log::event;
@@ -63,34 +65,92 @@ mod long {
         pipeline.terminate().await;
     }
 
-    #[tokio::test]
-    async fn a_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
-        let bed = Bed::new().await;
+    /// A stream without a producer, in which `t` awaits a copy and a new column. The lanes reach
+    /// that column only after `blocker` has ended its transaction.
+    async fn hold_schema_change(bed: &Bed, blocker: &Session) -> Pipeline {
         bed.both("CREATE TABLE slow (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY)")
             .await;
-        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let mut pipeline = bed.pipeline_with(&replicating(bed)).await;
         pipeline.catch_up().await;
         pipeline.producer.take().unwrap().terminate().await;
         let resync = ["resync", "--yes", "public.t"];
         pipeline.run(&resync).await.expect(0);
-        let (blocker, subscriber) = (bed.subscriber().await, bed.subscriber().await);
         let is_parked = "SELECT bool_and(parked) FROM walbraid.table_sync WHERE table_name = 't'";
         until("the table is parked", PATIENCE, async || {
-            subscriber.holds(is_parked).await.then_some(())
+            blocker.holds(is_parked).await.then_some(())
         })
         .await;
         blocker.run("BEGIN; INSERT INTO slow VALUES (1)").await;
         let script = "INSERT INTO slow VALUES (1)
             ALTER TABLE t ADD a int; INSERT INTO t VALUES (1, 1)";
         migrate(&bed.publisher().await, script).await;
-        pipeline.start_producer();
+        pipeline
+    }
+
+    async fn assert_only_delayed(bed: &Bed, mut pipeline: Pipeline, blocker: &Session) {
         let consumer = pipeline.consumer();
         consumer.wait_for_log(event("table_copy_delayed")).await;
         let failures = "SELECT sum(failures) FROM walbraid.table_sync";
-        assert_eq!(subscriber.value(failures).await, "0");
+        assert_eq!(bed.subscriber().await.value(failures).await, "0");
         blocker.run("ROLLBACK").await;
-        assert_same(&bed, &pipeline).await;
+        assert_same(bed, &pipeline).await;
         pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
+        let bed = Bed::new().await;
+        let blocker = bed.subscriber().await;
+        let mut pipeline = hold_schema_change(&bed, &blocker).await;
+        pipeline.start_producer();
+        assert_only_delayed(&bed, pipeline, &blocker).await;
+    }
+
+    /// A publisher's session with an open transaction, which delays a copy's snapshot.
+    async fn delay_snapshot(bed: &Bed) -> Session {
+        let session = bed.publisher().await;
+        session.run("BEGIN; SELECT pg_current_xact_id()").await;
+        session
+    }
+
+    async fn wait_until_awaited(session: &Session) {
+        let is_awaited = "SELECT count(*) > 0 FROM pg_locks
+            WHERE NOT granted AND transactionid = pg_current_xact_id()::xid";
+        until("the snapshot waits", PATIENCE, async || {
+            session.holds(is_awaited).await.then_some(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_withdrawn_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
+        let bed = Bed::new().await;
+        let blocker = bed.subscriber().await;
+        let mut pipeline = hold_schema_change(&bed, &blocker).await;
+        // The loader's first step waits for this lock when it reads the table's definition.
+        let subscriber = bed.subscriber().await;
+        subscriber.run("BEGIN; LOCK pg_catalog.pg_range").await;
+        pipeline.consumer().expect_in_log(event("retry_started"));
+
+        // A snapshot waits twice for running transactions. It does not wait for the rename.
+        let first = delay_snapshot(&bed).await;
+        pipeline.start_producer();
+        wait_until_awaited(&first).await;
+        let second = delay_snapshot(&bed).await;
+        first.run("COMMIT").await;
+        wait_until_awaited(&second).await;
+        first.run("BEGIN; ALTER TABLE t RENAME TO u").await;
+        second.run("COMMIT").await;
+        let loader = "pid IN (SELECT pid FROM pg_stat_activity WHERE application_name ~ 'copy$')";
+        wait_for_blocked(&bed.subscriber().await, loader).await;
+        first.run("COMMIT").await;
+
+        let producer = pipeline.producer.as_ref().unwrap();
+        producer.wait_for_log(event("table_read_canceled")).await;
+        // The loader does not report that it has read the withdrawal.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        subscriber.run("COMMIT").await;
+        assert_only_delayed(&bed, pipeline, &blocker).await;
     }
 
     #[tokio::test]
