@@ -29,8 +29,9 @@ PURE_CRATES = ("schemas", "catalog", "producer/decode", "consumer/apply")
 # The tests of these modules run in one process, because they share a Kafka Connect worker or take
 # turns with a topic.
 GROUPS = ("debezium::long::", "debezium::settings::", "demo::")
-# Each test of these modules keeps two cores busy for minutes. Beside another, it misses deadlines.
-HEAVY = ("site::long::", "conflicts::administration::long::", "conflicts::copies::long::")
+# Each of these tests keeps two cores busy for minutes. Beside another, it misses deadlines.
+HEAVY = ("site::long::", "conflicts::administration::long::", "conflicts::copies::long::",
+         "export::late_requests::long::every_kind_of_late_request_")
 # Long tests start within this part of the queue, so that none runs alone at the end.
 LONG_SHARE = 0.8
 # Jobs that took this long start early, the longest first.
