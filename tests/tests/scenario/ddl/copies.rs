@@ -1,7 +1,7 @@
 //! Schema changes of tables that are being copied.
 
 mod long {
-    use std::time::Duration;
+    use std::collections::HashSet;
 
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
@@ -122,6 +122,19 @@ mod long {
         .await;
     }
 
+    /// The loader handles the producer's messages after each poll of its stored requests.
+    async fn wait_for_loader_polls(subscriber: &Session) {
+        const POLLS: usize = 20;
+        let last_poll = "SELECT query_start FROM pg_stat_activity
+            WHERE datname = current_database() AND application_name ~ 'copy control$'";
+        let mut polls = HashSet::new();
+        until("the loader has polled", PATIENCE, async || {
+            polls.insert(subscriber.value(last_poll).await);
+            (polls.len() > POLLS).then_some(())
+        })
+        .await;
+    }
+
     #[tokio::test]
     async fn a_withdrawn_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
         let bed = Bed::new().await;
@@ -147,8 +160,7 @@ mod long {
 
         let producer = pipeline.producer.as_ref().unwrap();
         producer.wait_for_log(event("table_read_canceled")).await;
-        // The loader does not report that it has read the withdrawal.
-        tokio::time::sleep(Duration::from_secs(3)).await;
+        wait_for_loader_polls(&bed.subscriber().await).await;
         subscriber.run("COMMIT").await;
         assert_only_delayed(&bed, pipeline, &blocker).await;
     }
