@@ -398,15 +398,15 @@ async fn a_few_updates_for_each_of_many_tables_share_statements() {
         let place = place.try_into().unwrap();
         changes.extend((0..3).map(|id| update(place, &shape, &[Value::Int(id), Value::Int(1)])));
     }
-    // On a busy host, the round trip is long and needs more changes.
+    // From 1,000 changes on, the round trip of a busy host does not prevent joins.
     let first = table("t0", &["id int8*", "amount int8"]);
-    changes.extend((3..803).map(|id| insert(0, &first, &[Value::Int(id), Value::Int(1)])));
+    changes.extend((3..913).map(|id| insert(0, &first, &[Value::Int(id), Value::Int(1)])));
     bed.log.transaction(&tables, changes).await;
     let (consumer, metrics) = consume(&bed, bed.config());
     bed.drained().await;
     consumer.stop().await;
     assert_eq!(bed.value("SELECT sum(amount) FROM t29").await, "3");
-    assert_eq!(metrics.batched_rows.get(), 890);
+    assert_eq!(metrics.batched_rows.get(), 1_000);
     bed.done().await;
 }
 
