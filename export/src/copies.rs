@@ -22,6 +22,7 @@ use crate::config::ExportConfig;
 use crate::encoders::missing_facts;
 use crate::listing::{DueLsns, LATE_ROWS, finish_copy, mark_table};
 use crate::state::{CopyState, ExportState};
+use crate::turns::TurnDeadline;
 use crate::writer::ExportWriter;
 
 /// How long a copy may take to start before the log says why the export waits.
@@ -172,7 +173,7 @@ impl<'a> CopyExporter<'a> {
         &mut self,
         writer: &mut ExportWriter<'_>,
         is_one_group: bool,
-        deadline: Instant,
+        deadline: TurnDeadline<'_>,
     ) -> Result<bool, Failure> {
         let mut has_work = false;
         let mut groups = [DueCopies::new(), DueCopies::new()];
@@ -213,11 +214,11 @@ impl<'a> CopyExporter<'a> {
             }
         }
         let count = self.rows.iter().flatten().count().max(1);
-        let share = deadline.saturating_duration_since(Instant::now()) / count as u32;
+        let share = deadline.measure_remaining_time() / count as u32;
         for slot in &mut self.rows {
             let Some(rows) = slot else { continue };
             has_work = true;
-            if rows.write_until(writer, Instant::now() + share).await? {
+            if rows.write_until(writer, deadline.begin_step(share)).await? {
                 *slot = None;
             }
         }

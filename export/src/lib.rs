@@ -32,6 +32,7 @@ mod state_topic;
 mod table_topics;
 mod takeover;
 mod topics;
+mod turns;
 mod writer;
 
 #[doc(hidden)]

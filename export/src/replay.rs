@@ -10,7 +10,7 @@
 //! - The replay never passes the main reader, and all positions are in one record.
 //! - No table is held, parked or released inside a split transaction.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
@@ -21,12 +21,8 @@ use crate::copies::{CopyExporter, FailedCopy};
 use crate::links::{BUSY_POLL, LinkExporter, LinkStep, NO_LIMIT};
 use crate::listing::{DueLsns, hold_tables, park_reached_tables, plan_replay, release_tables};
 use crate::state::{ExportState, ExportStop};
+use crate::turns::{TurnDeadline, choose_replay_time};
 use crate::writer::{ExportWriter, ReaderRole};
-
-/// How long each reader has the writer while both have work.
-pub(crate) const TURN_TIME: Duration = Duration::from_millis(250);
-/// The length of the replay's turns while the main reader pauses.
-const SOLE_TURN_TIME: Duration = Duration::from_secs(1);
 
 /// The replay's state after a turn.
 #[derive(Clone, Copy, PartialEq)]
@@ -126,12 +122,8 @@ impl<'a> TableReplay<'a> {
         end_lsn: Lsn,
         covered_lsn: Lsn,
     ) -> Result<ReplayState, Failure> {
-        let time = if self.comes_first {
-            SOLE_TURN_TIME
-        } else {
-            TURN_TIME
-        };
-        let time = time.min(self.context.config.transaction_timeout / 4);
+        let timeout = self.context.config.transaction_timeout;
+        let time = choose_replay_time(self.comes_first, writer.commit_duration, timeout);
         let began = Instant::now();
         let copies = self.copies.poll_copies(&mut writer.state).await?;
         self.is_producer_busy = copies.is_producer_busy;
@@ -149,10 +141,13 @@ impl<'a> TableReplay<'a> {
         } else {
             time
         };
+        let shutdown = &self.context.shutdown;
+        let deadline = TurnDeadline::new(began + share, shutdown);
         let has_replayed = self
-            .replay_changes(writer, &copies.due, end_lsn, covered_lsn, began + share)
+            .replay_changes(writer, &copies.due, end_lsn, covered_lsn, deadline)
             .await?;
-        let deadline = (began + time).max(Instant::now() + time / 2);
+        let end = (began + time).max(Instant::now() + time / 2);
+        let deadline = TurnDeadline::new(end, shutdown);
         let has_rows = self
             .copies
             .write_rows(writer, self.comes_first, deadline)
@@ -173,7 +168,7 @@ impl<'a> TableReplay<'a> {
         due: &DueLsns,
         end_lsn: Lsn,
         covered_lsn: Lsn,
-        deadline: Instant,
+        deadline: TurnDeadline<'_>,
     ) -> Result<bool, Failure> {
         if let Some(split) = writer.state.find_replay().and_then(|one| one.split) {
             self.replay_links(writer, Lsn(split.commit_lsn.0 + 1), end_lsn, deadline)
@@ -212,7 +207,7 @@ impl<'a> TableReplay<'a> {
         writer: &mut ExportWriter<'_>,
         due_lsn: Lsn,
         end_lsn: Lsn,
-        deadline: Instant,
+        deadline: TurnDeadline<'_>,
     ) -> Result<LinkStep, Failure> {
         let Some(progress) = writer.state.find_replay() else {
             return Ok(LinkStep::Idle);
@@ -242,7 +237,7 @@ impl<'a> TableReplay<'a> {
                 LinkStep::Idle => tokio::time::sleep(BUSY_POLL).await,
                 at_limit => break at_limit,
             }
-            if Instant::now() >= deadline {
+            if deadline.is_reached() {
                 break LinkStep::Exported;
             }
         };

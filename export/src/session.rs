@@ -16,16 +16,14 @@ use crate::links::{LinkExporter, LinkStep, NO_LIMIT, choose_pause};
 use crate::listing::{
     InventoryQueue, follow_inventory, follow_requests, settle_renames, settle_unlisted,
 };
-use crate::replay::{TURN_TIME, TableReplay};
+use crate::replay::TableReplay;
 use crate::state::ExportRequest;
 use crate::state_topic::StateReader;
+use crate::turns::{TURN_TIME, choose_extra_work};
 use crate::writer::ExportWriter;
 
 /// During a backlog, commits are this many times rarer.
 const BACKLOG_FACTOR: u32 = 10;
-/// During a backlog, the main reader also works this many times as long as the last commit took.
-const WORK_PER_COMMIT: u32 = 4;
-const EXTRA_WORK_MAX: Duration = Duration::from_secs(5);
 /// How often requests and copies are looked for.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the table topics are compared with the state.
@@ -191,38 +189,9 @@ impl<'a> ExportSession<'a> {
     }
 }
 
-/// How much longer the main reader keeps the writer. With fixed intervals, slow commits would take
-/// most of the time, and a backlog could keep growing.
-fn choose_extra_work(is_idle: bool, commit: Duration, transaction_timeout: Duration) -> Duration {
-    if is_idle {
-        return Duration::ZERO;
-    }
-    (commit * WORK_PER_COMMIT).min(EXTRA_WORK_MAX.min(transaction_timeout / 8))
-}
-
 fn choose_delta_wait(inventory: Option<&Inventory>) -> Duration {
     let large = inventory.filter(|one| !one.is_small());
     large.map_or(Duration::ZERO, |one| {
         DELTA_WAIT + DELTA_WAIT_PER_TABLE * one.count_tables() as u32
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slow_commits_are_rarer_only_during_a_backlog() {
-        let ms = Duration::from_millis;
-        for (is_idle, commit_ms, timeout_ms, expected_ms) in [
-            (true, 800, 900_000, 0),
-            (false, 10, 900_000, 40),
-            (false, 800, 900_000, 3_200),
-            (false, 20_000, 900_000, 5_000),
-            (false, 800, 4_000, 500),
-        ] {
-            let extra = choose_extra_work(is_idle, ms(commit_ms), ms(timeout_ms));
-            assert_eq!(extra, ms(expected_ms), "{commit_ms} ms of {timeout_ms}");
-        }
-    }
 }

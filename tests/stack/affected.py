@@ -296,6 +296,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     "export/src/table_topics": _export("other_cluster refusals routes_and_masks lost_events"),
     "export/src/takeover": _export("refusals exactly_once other_cluster expiry") + _STORED_EXPORT,
     "export/src/topics": _export("services"),
+    "export/src/turns": _export("again broker_limits exactly_once"),
     "export/src/writer": _export("exactly_once outbox positions"),
 
     # Some tests run the commands of a page, or compare its tables with the product.

@@ -1,7 +1,5 @@
 //! Writes the rows of complete copies, a few chunks at a time.
 
-use std::time::Instant;
-
 use walbraid_debezium::SnapshotMark;
 use walbraid_kafka::snapshot::{Chunk, ChunkReader, Fetched};
 use walbraid_reader::error::Failure;
@@ -11,6 +9,7 @@ use super::due::{BATCH_TABLES, DueCopies, DueCopy, list_rows, open_chunks, prepa
 use super::sweep::KeySweep;
 use super::{find_copy, find_request};
 use crate::listing::finish_copy;
+use crate::turns::TurnDeadline;
 use crate::writer::ExportWriter;
 
 /// The rows of copies that became due together.
@@ -45,12 +44,12 @@ impl RowExporter {
     pub(super) async fn write_until(
         &mut self,
         writer: &mut ExportWriter<'_>,
-        deadline: Instant,
+        deadline: TurnDeadline<'_>,
     ) -> Result<bool, Failure> {
         // Since the last call, a table may have gone, or need a later snapshot.
         self.due
             .retain(|_, one| find_request(&writer.state, &one.table) == Some(one.request));
-        while !self.due.is_empty() && Instant::now() < deadline {
+        while !self.due.is_empty() && !deadline.is_reached() {
             if self.reader.is_some() {
                 self.write_next_chunk(writer).await?;
             } else {
@@ -73,7 +72,7 @@ impl RowExporter {
     async fn sweep_until(
         &mut self,
         writer: &mut ExportWriter<'_>,
-        deadline: Instant,
+        deadline: TurnDeadline<'_>,
     ) -> Result<(), Failure> {
         if self.sweep.is_none() {
             self.sweep = KeySweep::open(writer, &mut self.due, &self.ends).await?;

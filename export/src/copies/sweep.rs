@@ -9,7 +9,6 @@ mod table;
 mod topics;
 
 use std::collections::{BTreeSet, HashMap};
-use std::time::Instant;
 
 use walbraid_debezium::EventBuffer;
 use walbraid_kafka::snapshot::{ChunkReader, Fetched};
@@ -22,6 +21,7 @@ use self::topics::SweepClients;
 use super::due::{BATCH_TABLES, DueCopies, list_rows, open_chunks, prepare_outputs};
 use crate::event_output::TableOutput;
 use crate::listing::finish_copy;
+use crate::turns::TurnDeadline;
 use crate::writer::ExportWriter;
 
 /// The sweep of a batch of tables.
@@ -94,7 +94,7 @@ impl KeySweep {
         &mut self,
         writer: &mut ExportWriter<'_>,
         due: &mut DueCopies,
-        deadline: Instant,
+        deadline: TurnDeadline<'_>,
     ) -> Result<bool, Failure> {
         if self.tables.iter().any(|one| !due.contains_key(&one.id)) {
             return Ok(true);

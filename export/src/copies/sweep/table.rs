@@ -1,7 +1,6 @@
 //! Reads one table's topic for a sweep, writes its deletes, and notes why they may not suffice.
 
 use std::ops::Range;
-use std::time::Instant;
 
 use rdkafka::Message;
 use rdkafka::consumer::Consumer;
@@ -23,6 +22,7 @@ use super::topics::{SweepClients, retry_session};
 use crate::copies::due::DueCopy;
 use crate::listing::is_in_shared_topic;
 use crate::state::{CopyStart, RewindCause, SweepOutcome};
+use crate::turns::TurnDeadline;
 use crate::writer::ExportWriter;
 
 /// One table of a sweep.
@@ -237,9 +237,9 @@ impl TopicScan {
         writer: &mut ExportWriter<'_>,
         table: &mut SweptTable,
         keys: &CopiedKeys,
-        deadline: Instant,
+        deadline: TurnDeadline<'_>,
     ) -> Result<bool, Failure> {
-        while Instant::now() < deadline {
+        while !deadline.is_reached() {
             tokio::task::consume_budget().await;
             let has_record = match self.reader.next().await {
                 Ok(Some(record)) => {
