@@ -269,6 +269,15 @@ impl TransactionalProducer {
         Ok(())
     }
 
+    /// Like [`Self::abort`], for a producer that is used again.
+    ///
+    /// A delivery proves that the coordinator has begun the transaction. Until then, it can refuse
+    /// the abort with an error that is fatal for the producer.
+    pub(crate) async fn abort_after_delivery(&self) -> Result<(), Failure> {
+        self.flush_events().await?;
+        self.abort().await
+    }
+
     /// Discards the open transaction, if there is one.
     pub(crate) async fn abort(&self) -> Result<(), Failure> {
         if self.lock_opened_at().take().is_none() {

@@ -508,7 +508,7 @@ impl<'a> ExportWriter<'a> {
     pub(crate) async fn abort(&mut self) -> Result<(), Failure> {
         self.output.uncommitted_events = 0;
         self.output.placeholders.uncommitted = 0;
-        self.output.producer.abort().await
+        self.output.producer.abort_after_delivery().await
     }
 }
 

@@ -1,7 +1,9 @@
 //! Commits to a mock broker that does not store a batch, or closes a connection.
 
+use std::time::Duration;
+
 use rdkafka::mocking::MockCluster;
-use rdkafka::producer::{BaseRecord, DefaultProducerContext};
+use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use walbraid_reader::error::Failure;
 
@@ -47,6 +49,22 @@ async fn no_transaction_follows_an_end_that_was_repeated_on_another_connection()
         let next = producer.commit(&records).await;
         assert_eq!(next.is_ok(), may_continue, "{error:?}, {commits}: {next:?}");
     }
+}
+
+#[tokio::test]
+async fn an_abort_waits_until_a_busy_coordinator_has_begun_the_transaction() {
+    let cluster = MockCluster::new(1).unwrap();
+    let producer = open(&cluster).await;
+    let busy = RDKafkaRespErr::RD_KAFKA_RESP_ERR_CONCURRENT_TRANSACTIONS;
+    cluster.request_errors(RDKafkaApiKey::AddPartitionsToTxn, &[busy; 5]);
+    let topic = &producer.state_topic;
+    producer.send_record(BaseRecord::to(topic)).await.unwrap();
+    producer.abort_after_delivery().await.unwrap();
+
+    let client = producer.client.client();
+    let offsets = client.fetch_watermarks(topic, 0, Duration::from_secs(30));
+    assert!(offsets.unwrap().1 > 0, "the abort has overtaken the record");
+    producer.commit(&[("key".to_owned(), None)]).await.unwrap();
 }
 
 #[tokio::test]
