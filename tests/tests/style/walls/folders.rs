@@ -63,7 +63,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "export/src",
-        "clock config metrics read_back record_hash < exposure letter_case state topics \
+        "clock config metrics read_back record_hash turns < exposure letter_case state topics \
          < context listing prepared producer < registry_watch state_topic table_topics \
          < encoders handover < routing < event_output < writer < links < copies < replay \
          < session < takeover < admin pipeline",
