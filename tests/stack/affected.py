@@ -183,7 +183,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "lane": "consumer:apply consumer:fence consumer:trouble consumer:silence members.rs "
                 "fault:zombies",
         "pipeline": "consumer:member consumer:login members.rs pipeline recovery/on_error",
-        "table_sync": "table_sync first_copy ddl/copies own_rows",
+        "table_sync": "table_sync first_copy ddl/copies own_rows promotion",
         "worker": "consumer:apply consumer:batches consumer:crew consumer:misfortune "
                   "consumer:patience parallel",
     }),

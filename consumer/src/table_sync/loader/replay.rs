@@ -78,6 +78,8 @@ pub(super) struct TableReplay {
     name: TableName,
     changes: ParkedChanges,
     keeps_times: bool,
+    /// False in a promotion, which runs no lanes and replays tables in any state.
+    pub(super) may_restart: bool,
     /// Nothing is parked below this LSN. `None` before the first turn.
     cleared: Option<Lsn>,
     period: Option<BacklogPeriod>,
@@ -91,6 +93,7 @@ impl TableReplay {
             name: row.name.clone(),
             changes: ParkedChanges::new(row.id, snapshot_lsn, replay_from),
             keeps_times: row.horizon.is_some_and(|horizon| horizon.has_peers),
+            may_restart: true,
             cleared: None,
             period: None,
             trend: BacklogTrend::default(),
@@ -182,6 +185,7 @@ impl TableReplay {
             name: self.name.clone(),
             snapshot_lsn: self.changes.snapshot_lsn,
             has_origin: worker.has_origin(),
+            may_restart: self.may_restart,
         };
         let config = engine_config(&context.loader.config, self.keeps_times);
         let mut pass = ReplayPass::new(context, config, scope);

@@ -136,9 +136,6 @@ pub async fn list_changed_tables(session: &Session) -> Result<HashSet<i32>, Fail
 /// The statement that deletes a unit's rows, which commit from `$3` on and below `$1`. It fails
 /// unless they belong to `$4` transactions. With `has_origin`, it sets the commit time to `$2`.
 ///
-/// It also fails if the copy has started again. An automatic copy keeps its parked rows then, but
-/// they may no longer fit the table that has this name.
-///
 /// It writes the marks that `walbraid.mark_at_commit` writes for a lane. The handover clears
 /// those from before the snapshot, which is right only for an UPDATE that found no row.
 pub fn finish_unit_sql(
@@ -147,6 +144,35 @@ pub fn finish_unit_sql(
     (id, table): (i32, &TableName),
     snapshot: Lsn,
     has_origin: bool,
+) -> String {
+    compose_finish(encoding, stream, id, table, snapshot, has_origin, "true")
+}
+
+/// Like [`finish_unit_sql`], but it also fails if the copy has started again. An automatic copy
+/// keeps its parked rows then, but they may no longer fit the table that has this name.
+#[doc(hidden)]
+pub fn finish_catch_up_unit_sql(
+    encoding: &str,
+    stream: &str,
+    id: i32,
+    table: &TableName,
+    snapshot: Lsn,
+    has_origin: bool,
+) -> String {
+    let guard = format!(
+        "EXISTS (SELECT FROM walbraid.table_sync_writer WHERE id = {id} AND state = 'catching_up')"
+    );
+    compose_finish(encoding, stream, id, table, snapshot, has_origin, &guard)
+}
+
+fn compose_finish(
+    encoding: &str,
+    stream: &str,
+    id: i32,
+    table: &TableName,
+    snapshot: Lsn,
+    has_origin: bool,
+    guard: &str,
 ) -> String {
     let stored = |name: &str| quote::literal(&escaped(encoding, name));
     let (schema, name) = (stored(&table.schema), stored(&table.name));
@@ -159,8 +185,7 @@ pub fn finish_unit_sql(
     format!(
         "WITH applied AS (
              DELETE FROM walbraid.parked_writer
-             WHERE table_id = {id} AND commit_lsn >= $3 AND commit_lsn < $1 AND EXISTS (
-                 SELECT FROM walbraid.table_sync_writer WHERE id = {id} AND state = 'catching_up')
+             WHERE table_id = {id} AND commit_lsn >= $3 AND commit_lsn < $1 AND {guard}
              RETURNING commit_lsn),
          marks AS (
              INSERT INTO walbraid.out_of_sync_writer AS m
