@@ -22,20 +22,21 @@ pub(crate) struct ParkedSource {
     pub(crate) snapshot_lsn: Lsn,
     /// Whether the session has a replication origin, which it needs to set a commit's timestamp.
     pub(crate) has_origin: bool,
-    /// Whether a lane can start the table's copy again meanwhile.
-    pub(crate) may_restart: bool,
+    /// Whether the replay belongs to state `catching_up`, and must end with it.
+    pub(crate) is_catching_up: bool,
 }
 
 impl ParkedSource {
     pub(crate) fn prepare(&self, session: &mut WriterSession, stream: &str) {
-        let encoding = &session.encoding;
-        let id = self.table_id;
-        let lsn = self.snapshot_lsn;
-        let sql = if self.may_restart {
-            parked::finish_catch_up_unit_sql(encoding, stream, id, &self.name, lsn, self.has_origin)
-        } else {
-            parked::finish_unit_sql(encoding, stream, (id, &self.name), lsn, self.has_origin)
-        };
+        let sql = parked::compose_unit_end(
+            &session.encoding,
+            stream,
+            self.table_id,
+            &self.name,
+            self.snapshot_lsn,
+            self.has_origin,
+            self.is_catching_up,
+        );
         session.sender.parse(PROGRESS, &sql, &PARAMETER_TYPES);
     }
 }

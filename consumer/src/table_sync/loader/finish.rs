@@ -103,7 +103,6 @@ async fn finish_table(
     };
     let cause = CopyCause::read(control, row.id).await?;
     let mut replay = TableReplay::new(row, snapshot_lsn.unwrap_or(cause.outdated_lsn));
-    replay.may_restart = false;
     replay.drain(reading, worker, &AtomicU64::new(0)).await?;
     steps::make_one_ready(control, row).await
 }

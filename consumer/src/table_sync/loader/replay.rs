@@ -26,6 +26,7 @@ use super::context::LoaderContext;
 use super::parked::{ParkedChanges, ParkedCursor, ReplayContext};
 use super::sessions::{LoaderSession, ReplayWorker};
 use super::store::SyncRow;
+use crate::table_sync::State;
 use crate::worker::parked::ParkedSource;
 
 /// How long one table may keep a session before others get their turn.
@@ -78,8 +79,8 @@ pub(super) struct TableReplay {
     name: TableName,
     changes: ParkedChanges,
     keeps_times: bool,
-    /// False in a promotion, which runs no lanes and replays tables in any state.
-    pub(super) may_restart: bool,
+    /// False only in a promotion, which also replays tables in earlier states.
+    is_catching_up: bool,
     /// Nothing is parked below this LSN. `None` before the first turn.
     cleared: Option<Lsn>,
     period: Option<BacklogPeriod>,
@@ -93,7 +94,7 @@ impl TableReplay {
             name: row.name.clone(),
             changes: ParkedChanges::new(row.id, snapshot_lsn, replay_from),
             keeps_times: row.horizon.is_some_and(|horizon| horizon.has_peers),
-            may_restart: true,
+            is_catching_up: row.state == State::CatchingUp,
             cleared: None,
             period: None,
             trend: BacklogTrend::default(),
@@ -185,7 +186,7 @@ impl TableReplay {
             name: self.name.clone(),
             snapshot_lsn: self.changes.snapshot_lsn,
             has_origin: worker.has_origin(),
-            may_restart: self.may_restart,
+            is_catching_up: self.is_catching_up,
         };
         let config = engine_config(&context.loader.config, self.keeps_times);
         let mut pass = ReplayPass::new(context, config, scope);

@@ -145,35 +145,29 @@ pub fn finish_unit_sql(
     snapshot: Lsn,
     has_origin: bool,
 ) -> String {
-    compose_finish(encoding, stream, id, table, snapshot, has_origin, "true")
+    compose_unit_end(encoding, stream, id, table, snapshot, has_origin, false)
 }
 
-/// Like [`finish_unit_sql`], but it also fails if the copy has started again. An automatic copy
-/// keeps its parked rows then, but they may no longer fit the table that has this name.
+/// Like [`finish_unit_sql`]. With `is_catching_up`, it also fails once the copy has started again.
+/// An automatic copy keeps its parked rows then, but they may no longer fit the table of this name.
 #[doc(hidden)]
-pub fn finish_catch_up_unit_sql(
+pub fn compose_unit_end(
     encoding: &str,
     stream: &str,
     id: i32,
     table: &TableName,
     snapshot: Lsn,
     has_origin: bool,
+    is_catching_up: bool,
 ) -> String {
-    let guard = format!(
-        "EXISTS (SELECT FROM walbraid.table_sync_writer WHERE id = {id} AND state = 'catching_up')"
-    );
-    compose_finish(encoding, stream, id, table, snapshot, has_origin, &guard)
-}
-
-fn compose_finish(
-    encoding: &str,
-    stream: &str,
-    id: i32,
-    table: &TableName,
-    snapshot: Lsn,
-    has_origin: bool,
-    guard: &str,
-) -> String {
+    let guard = if is_catching_up {
+        format!(
+            "AND EXISTS (
+                 SELECT FROM walbraid.table_sync_writer WHERE id = {id} AND state = 'catching_up')"
+        )
+    } else {
+        String::new()
+    };
     let stored = |name: &str| quote::literal(&escaped(encoding, name));
     let (schema, name) = (stored(&table.schema), stored(&table.name));
     let stream = quote::literal(stream);
@@ -185,7 +179,7 @@ fn compose_finish(
     format!(
         "WITH applied AS (
              DELETE FROM walbraid.parked_writer
-             WHERE table_id = {id} AND commit_lsn >= $3 AND commit_lsn < $1 AND {guard}
+             WHERE table_id = {id} AND commit_lsn >= $3 AND commit_lsn < $1 {guard}
              RETURNING commit_lsn),
          marks AS (
              INSERT INTO walbraid.out_of_sync_writer AS m
