@@ -186,6 +186,8 @@ TABLE: dict[str, tuple[str, ...]] = {
         "table_sync": "table_sync first_copy ddl/copies own_rows promotion",
         "worker": "consumer:apply consumer:batches consumer:crew consumer:misfortune "
                   "consumer:patience parallel",
+        "worker/parked": "consumer:apply consumer:batches consumer:crew consumer:misfortune "
+                         "consumer:patience parallel table_sync ddl/copies promotion",
     }),
     **_map_modules("consumer/subscriber/src", {
         "conflicts": "consumer:schema/tombstones conflicts.rs conflicts/long conflicts/untracked",
@@ -198,6 +200,8 @@ TABLE: dict[str, tuple[str, ...]] = {
         "prepared": "consumer:recovery consumer:twophase fault:twophase",
         "sequences": "sequences fault:sequences",
         "store": "consumer:schema consumer:fence compatibility:",
+        "store/parked": "consumer:schema consumer:fence compatibility: table_sync "
+                        "ddl/copies promotion",
     }),
     **_map_modules("export/debezium/src", {
         "field_type": "debezium.rs",
