@@ -179,6 +179,7 @@ TABLE: dict[str, tuple[str, ...]] = {
     }),
     **_map_modules("consumer/src", {
         "ddl": "ddl.rs ddl/rows ddl/transactions ddl/index_builds own_rows.rs recipes/archive",
+        "ddl/foreign_keys": "ddl.rs ddl/rows ddl/copies setup_migrations",
         "intake": "consumer:apply consumer:large consumer:twophase delay exclusion",
         "lane": "consumer:apply consumer:fence consumer:trouble consumer:silence members.rs "
                 "fault:zombies",

@@ -6,7 +6,7 @@ use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
 use walbraid_subscriber::database::catalog::Session;
-use walbraid_subscriber::store::deferred;
+use walbraid_subscriber::store::deferred::{self, KeyIdentity};
 
 use super::describe::quote_table;
 use super::steps::attempt;
@@ -43,7 +43,25 @@ pub(super) async fn postpone_check(
     let select = "SELECT oid, conrelid, conname::text FROM pg_constraint
                   WHERE conrelid = to_regclass($1) AND conname = (parse_ident($2))[1]::name";
     let row = session.query_one(select, &[&table, &key]).await?;
-    let (oid, relation): (u32, u32) = (row.try_get(0)?, row.try_get(1)?);
+    store_validation(session, stream, &KeyIdentity::read(&row)?).await
+}
+
+/// Updates the postponed checks of keys that were renamed, or rebuilt for a column's new type.
+/// A check finds its key by OID or by name, so it would lose one to which both have happened.
+pub(super) async fn follow_changed_keys(session: &Session, stream: &str) -> Result<(), Failure> {
+    for key in deferred::take_outdated_validations(session, stream).await? {
+        store_validation(session, stream, &key).await?;
+    }
+    Ok(())
+}
+
+async fn store_validation(
+    session: &Session,
+    stream: &str,
+    key: &KeyIdentity,
+) -> Result<(), Failure> {
+    let oid = key.oid;
+    let relation = key.relation;
     // By then the key may have another name or another OID, or be gone.
     let body = format!(
         "DECLARE one record; BEGIN FOR one IN SELECT conrelid, conname FROM pg_constraint \
@@ -51,13 +69,13 @@ pub(super) async fn postpone_check(
          AND NOT EXISTS (SELECT FROM pg_constraint WHERE oid = {oid})) LOOP \
          EXECUTE format('ALTER TABLE %s VALIDATE CONSTRAINT %I', one.conrelid::regclass, \
          one.conname); END LOOP; END",
-        literal(row.try_get(2)?)
+        literal(&key.name)
     );
     let validation = DeferredStatement::unrelated(format!("DO {}", literal(&body)));
     deferred::insert_validation(session, stream, oid, &validation.encode()).await
 }
 
-/// Does that for every valid key from and to `table`. Returns whether it has any.
+/// Calls [`postpone_check`] for every valid key from and to `table`. Returns whether it has any.
 pub(super) async fn postpone_checks(
     session: &Session,
     stream: &str,

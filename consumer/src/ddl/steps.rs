@@ -89,6 +89,9 @@ impl ChangeApplier<'_> {
                 self.run_step(step).await?;
             }
         }
+        if !plan.steps.is_empty() {
+            foreign_keys::follow_changed_keys(self.session, &self.context.config.stream).await?;
+        }
         Ok(())
     }
 

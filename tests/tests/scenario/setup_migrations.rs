@@ -46,17 +46,12 @@ async fn a_migration_during_setup_arrives() {
     pipeline.terminate().await;
 }
 
-#[tokio::test]
-async fn new_foreign_keys_fit_the_statements_that_wait_for_the_copy() {
+/// Has the subscriber apply `script` before the first copy. Its last line must create `late`.
+async fn migrate_before_copy(schema: &str, script: &str) {
     let bed = Bed::new().await;
-    bed.publisher().await.run(SCHEMA).await;
+    bed.publisher().await.run(schema).await;
     let mut pipeline = bed.not_set_up(&replicating(&bed));
     pipeline.run(&["setup", "--create-schema"]).await.expect(0);
-    let script = "INSERT INTO parent VALUES (1, 1); INSERT INTO child VALUES (1, 1)
-        ALTER TABLE child ADD FOREIGN KEY (code) REFERENCES parent (code)
-        ALTER TABLE work DROP CONSTRAINT reused
-        ALTER TABLE work ADD CONSTRAINT reused FOREIGN KEY (id) REFERENCES child NOT VALID
-        CREATE TABLE late (id int PRIMARY KEY REFERENCES other (code))";
     migrate(&bed.publisher().await, script).await;
     // No copy gets its snapshot while this transaction is open.
     let blocker = bed.publisher().await;
@@ -75,6 +70,29 @@ async fn new_foreign_keys_fit_the_statements_that_wait_for_the_copy() {
     blocker.run("COMMIT").await;
     assert_same(&bed, &pipeline).await;
     pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn new_foreign_keys_fit_the_statements_that_wait_for_the_copy() {
+    let script = "INSERT INTO parent VALUES (1, 1); INSERT INTO child VALUES (1, 1)
+        ALTER TABLE child ADD FOREIGN KEY (code) REFERENCES parent (code)
+        ALTER TABLE work DROP CONSTRAINT reused
+        ALTER TABLE work ADD CONSTRAINT reused FOREIGN KEY (id) REFERENCES child NOT VALID
+        CREATE TABLE late (id int PRIMARY KEY REFERENCES other (code))";
+    migrate_before_copy(SCHEMA, script).await;
+}
+
+#[tokio::test]
+async fn a_foreign_key_that_is_renamed_and_rebuilt_before_the_copy_is_validated() {
+    let schema = "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1);
+        CREATE TABLE child (id int PRIMARY KEY, a int CONSTRAINT one REFERENCES parent,
+                            b int CONSTRAINT two REFERENCES parent);
+        INSERT INTO child VALUES (1, 1, 1)";
+    let script = "ALTER TABLE child RENAME CONSTRAINT one TO renamed_first
+        ALTER TABLE child ALTER a TYPE bigint, ALTER b TYPE bigint
+        ALTER TABLE child RENAME CONSTRAINT two TO rebuilt_first
+        CREATE TABLE late (id int PRIMARY KEY)";
+    migrate_before_copy(schema, script).await;
 }
 
 #[tokio::test]

@@ -231,6 +231,29 @@ pub async fn insert_all(
     Ok(())
 }
 
+/// The facts by which a validation finds its foreign key.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct KeyIdentity {
+    /// The constraint's OID.
+    pub oid: u32,
+    /// The OID of its table.
+    pub relation: u32,
+    /// Its unquoted name.
+    pub name: String,
+}
+
+impl KeyIdentity {
+    /// Reads a row with the columns `oid`, `conrelid` and `conname` of `pg_constraint`.
+    pub fn read(row: &Row) -> Result<Self, Failure> {
+        Ok(Self {
+            oid: row.try_get("oid")?,
+            relation: row.try_get("conrelid")?,
+            name: row.try_get("conname")?,
+        })
+    }
+}
+
 /// Stores a statement that validates the constraint with this OID once all tables are ready.
 pub async fn insert_validation(
     sql: &Sql,
@@ -253,6 +276,22 @@ pub async fn delete_stale_validations(session: &Session, stream: &str) -> Result
                       WHERE conrelid = key_relation AND (oid = key_oid OR conname = key_name))";
     session.query(delete, &[&stream]).await?;
     Ok(())
+}
+
+/// Deletes the validations whose constraint now has another name or OID, and returns those
+/// constraints. The caller must store new validations in the same transaction.
+pub async fn take_outdated_validations(
+    session: &Session,
+    stream: &str,
+) -> Result<Vec<KeyIdentity>, Failure> {
+    let delete = "DELETE FROM walbraid.deferred_ddl_writer USING pg_constraint k
+                  WHERE stream = $1 AND k.conrelid = key_relation AND CASE
+                      WHEN k.oid = key_oid THEN k.conname <> key_name
+                      ELSE k.conname = key_name
+                          AND NOT EXISTS (SELECT FROM pg_constraint WHERE oid = key_oid) END
+                  RETURNING k.oid, k.conrelid, k.conname::text";
+    let rows = session.query(delete, &[&stream]).await?;
+    rows.iter().map(KeyIdentity::read).collect()
 }
 
 /// Stores statements that wait until all tables are ready and every lane has reached `lsn`.
