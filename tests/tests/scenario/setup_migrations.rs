@@ -1,6 +1,7 @@
 //! The application migrates during `setup` and the first copy, and `setup` foresees obstacles.
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::process::Outcome;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, until};
@@ -43,6 +44,50 @@ async fn a_migration_during_setup_arrives() {
     pipeline.start_producer();
     pipeline.start_consumer();
     assert_same(&bed, &pipeline).await;
+    pipeline.terminate().await;
+}
+
+/// Makes the capture's audit wait for advisory lock 1, after it has taken its snapshot.
+const PAUSE_AUDIT: &str = "
+    ALTER FUNCTION walbraid_ddl.find_unseen RENAME TO find_unseen_at_once;
+    CREATE FUNCTION walbraid_ddl.find_unseen(tops oid[])
+    RETURNS TABLE (unseen oid, is_reshaped boolean, keeps_parts boolean)
+    LANGUAGE sql STABLE SET lock_timeout = 0 AS $$
+        SELECT pg_advisory_xact_lock_shared(1);
+        SELECT * FROM walbraid_ddl.find_unseen_at_once(tops) $$;
+    SELECT pg_advisory_lock(1)";
+
+#[tokio::test]
+async fn a_table_that_is_dropped_during_the_audit_of_setup_causes_no_marks() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    publisher.run(SCHEMA).await;
+    publisher.run("INSERT INTO parent VALUES (1, 1, 1)").await;
+    let mut pipeline = bed.not_set_up(&replicating(&bed));
+    let capture = pipeline.run(&["setup", "--print-capture"]).await.expect(0);
+    publisher.run(&capture.stdout).await;
+    publisher.run(PAUSE_AUDIT).await;
+    // The capture also misses a table that is created beside its installation.
+    let unseen = "SET event_triggers = off; CREATE TABLE brief (id int); RESET event_triggers";
+    publisher.run(unseen).await;
+    let migration = async {
+        let is_paused = "SELECT EXISTS (
+            SELECT FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid)))";
+        until("the audit has its snapshot", PATIENCE, async || {
+            publisher.holds(is_paused).await.then_some(())
+        })
+        .await;
+        migrate(&publisher, "DROP TABLE brief\nSELECT pg_advisory_unlock(1)").await;
+    };
+    let setup = pipeline.run(&["setup", "--create-schema=all"]);
+    tokio::join!(setup, migration).0.expect(0);
+    let replacement = "ALTER TABLE parent DROP tag; ALTER TABLE parent ADD tag int";
+    publisher.run(replacement).await;
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    assert_same(&bed, &pipeline).await;
+    let marks = pipeline.consumer().count_in_log(event("table_out_of_sync"));
+    assert_eq!(marks, 0);
     pipeline.terminate().await;
 }
 
@@ -129,7 +174,6 @@ mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::clients::Client;
-    use walbraid_tests::log::event;
     use walbraid_tests::soak;
     use walbraid_tests::stack::Stack;
 

@@ -17,13 +17,18 @@ const AUDIT_TIME_MAX: Duration = Duration::from_secs(240);
 /// How long audits may fail before that is logged as a warning.
 const FAILING_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// An audit skips an object that a migration has locked.
+/// An audit skips an object that a migration has locked, and is repeated if it found a difference.
 const COMPLETION_ATTEMPTS_MAX: u32 = 20;
 const COMPLETION_PAUSE: Duration = Duration::from_millis(50);
 
 /// The audit gives way to a migration that holds a row of the shadow.
 const SETTINGS: &str =
     "SET default_transaction_isolation = 'repeatable read'; SET lock_timeout = 50";
+
+/// Audits one batch. The audit has a transaction id only if it has changed the shadow.
+const AUDIT_BATCH: &str = "
+SELECT last, has_skipped OR pg_current_xact_id_if_assigned() IS NOT NULL AS needs_repetition
+FROM walbraid_ddl.audit($1)";
 
 /// Builds the query for [`read_catalog_version`]. The omitted catalogs hold data, not definitions.
 const VERSION_QUERY: &str = "
@@ -79,7 +84,10 @@ pub async fn complete_shadow(settings: &Publisher) {
     }
 }
 
-/// Returns the version of the catalog if all of it has been audited.
+/// Returns the version of the catalog if all of it has been audited and equals the shadow.
+///
+/// An audit that finds a difference proves nothing. It stores the object as its snapshot shows it,
+/// although a migration may have dropped the object since. Only the next audit removes those rows.
 async fn audit_catalog(
     settings: &Publisher,
     audited: Option<String>,
@@ -93,10 +101,9 @@ async fn audit_catalog(
     }
     let mut next = (version.is_some() && version != audited).then_some(0_u32);
     while let Some(after) = next {
-        let select = "SELECT last, has_skipped FROM walbraid_ddl.audit($1)";
-        let row = sql.query_one(select, &[&after]).await?;
-        next = row.try_get(0)?;
-        if row.try_get(1)? {
+        let row = sql.query_one(AUDIT_BATCH, &[&after]).await?;
+        next = row.try_get("last")?;
+        if row.try_get("needs_repetition")? {
             version = None;
         }
     }
