@@ -15,6 +15,7 @@ mod enum_labels;
 mod foreign_keys;
 mod index_builder;
 mod index_builds;
+mod inherited_checks;
 mod moves;
 mod needed_enums;
 mod other_streams;

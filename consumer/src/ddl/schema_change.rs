@@ -87,6 +87,7 @@ impl ChangeApplier<'_> {
         }
         let mut created = BTreeSet::new();
         if change.subjects.iter().any(|one| !one.objects.is_empty()) {
+            self.rebuild_inherited_checks().await?;
             created = self.apply_objects(&planner).await?;
         }
         self.apply_access(&planner, access).await?;

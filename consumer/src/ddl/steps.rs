@@ -306,7 +306,7 @@ fn describe_dependents(refusal: &DbError) -> Option<String> {
     Some(format!("The subscriber reports: {objects}. "))
 }
 
-fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
+pub(super) fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
     let remedy = match refusal.code().code() {
         "42501" => "The apply role must own the object, and may need CREATE on its schema.",
         code if code.starts_with("22") || code.starts_with("23") || NO_CAST.contains(&code) => {

@@ -82,6 +82,27 @@ async fn migrations_arrive_and_only_an_irreproducible_rewrite_is_copied() {
 }
 
 #[tokio::test]
+async fn an_inherited_check_becomes_not_valid_with_its_column_rewritten() {
+    let bed = Bed::new().await;
+    let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+    let script = r#"CREATE TABLE sales (id int PRIMARY KEY, cents int) PARTITION BY RANGE (id)
+        ALTER TABLE sales ADD CONSTRAINT "It's paid" CHECK (cents > 0) NOT VALID
+        COMMENT ON CONSTRAINT "It's paid" ON sales IS 'it''s kept'
+        CREATE TABLE rest PARTITION OF sales DEFAULT PARTITION BY RANGE (id)
+        CREATE TABLE leaf PARTITION OF rest DEFAULT
+        INSERT INTO sales VALUES (1, 5)
+        ALTER TABLE sales ALTER cents TYPE int USING cents * 100"#;
+    migrate(&bed.publisher().await, script).await;
+    assert_same(&bed, &pipeline).await;
+    let checks = "SELECT conrelid::regclass::text, convalidated::text,
+                         obj_description(oid, 'pg_constraint')
+                  FROM pg_constraint WHERE conname LIKE '%paid' ORDER BY 1";
+    let expected = bed.publisher().await.rows(checks).await;
+    assert_eq!(bed.subscriber().await.rows(checks).await, expected);
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
 async fn a_kind_that_is_not_carried_is_reported() {
     let bed = Bed::new().await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
