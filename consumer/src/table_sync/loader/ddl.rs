@@ -95,20 +95,25 @@ pub(super) async fn attempt(
     } else {
         ""
     };
+    let command = format!("{lock} {}", stored.sql);
     let delete = deferred::delete_sql(row.id);
-    let body = format!("{lock} {}\n; {delete}", stored.sql);
-    attempt_as(sql, context, row, &body, is_part_of_copy).await
+    attempt_as(sql, context, row, &command, &delete, is_part_of_copy).await
 }
 
-/// Like [`attempt`], with the SQL of the transaction, which must delete or replace the row.
+/// Like [`attempt`], with the SQL to run. `bookkeeping` must delete or replace the row.
+///
+/// While `command` waits for its lock, a replicated schema change may run the statement and delete
+/// the row. The attempt is then rolled back, and its error means nothing.
 pub(super) async fn attempt_as(
     sql: &Sql,
     context: &LoaderContext,
     row: &DeferredRow,
-    body: &str,
+    command: &str,
+    bookkeeping: &str,
     is_part_of_copy: bool,
 ) -> Result<bool, Failure> {
-    let batch = format!("{BEGIN}; {body}; COMMIT");
+    let require = deferred::require_sql(row.id);
+    let batch = format!("{BEGIN}; {command}\n; {require}; {bookkeeping}; COMMIT");
     let Err(error) = sql.batch_execute(&batch).await else {
         return Ok(true);
     };
@@ -116,6 +121,9 @@ pub(super) async fn attempt_as(
     let statement = stored.sql.as_str();
     let is_unqualified = error.as_db_error().is_some_and(needs_search_path);
     sql.batch_execute("ROLLBACK").await?;
+    if !deferred::exists(sql, row.id).await? {
+        return Ok(false);
+    }
     match redact(error) {
         Failure::Transient(busy) if busy.cause == Cause::Lock => {
             tracing::info!(

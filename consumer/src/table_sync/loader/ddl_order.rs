@@ -7,7 +7,7 @@
 //!   tables are validated together, which also blocks no writes.
 //!
 //! Each transaction deletes or replaces its statement's row, so another loader can resume. A row is
-//! read again just before it runs, because a replicated schema change may have run it.
+//! read again before and after it runs, because a replicated schema change may have run it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -128,8 +128,9 @@ pub(super) async fn advance(
                 break;
             };
             if let Some((checked_table, key)) = find_separable_key(session, &row).await? {
-                let body = add_unchecked_sql(&row, &checked_table, &key);
-                if !attempt_as(session, context, &row, &body, is_part_of_copy).await? {
+                let add = add_unchecked_sql(&row);
+                let replace = leave_validation_sql(&row, &checked_table, &key);
+                if !attempt_as(session, context, &row, &add, &replace, is_part_of_copy).await? {
                     break;
                 }
                 checks.entry(checked_table).or_default().push(row.id);
@@ -172,12 +173,18 @@ async fn find_separable_key(
     Ok(facts.checked_key.clone().filter(|_| partitioned.is_empty()))
 }
 
-/// The SQL that adds a key as NOT VALID, and leaves its validation in the row.
-fn add_unchecked_sql(row: &DeferredRow, table: &str, key: &str) -> String {
+/// The SQL that adds a key as NOT VALID.
+fn add_unchecked_sql(row: &DeferredRow) -> String {
     let addition = read_statement(row);
+    let add = addition.sql.trim_end().trim_end_matches(';');
+    format!("{add} NOT VALID")
+}
+
+/// The SQL that leaves the validation of the added key in the row.
+fn leave_validation_sql(row: &DeferredRow, table: &str, key: &str) -> String {
     let validate = format!("ALTER TABLE {table} VALIDATE CONSTRAINT {key}");
     let mut validation = DeferredStatement::unrelated(validate);
-    validation.uses = addition.uses;
+    validation.uses = read_statement(row).uses;
     // Such a key cannot be validated. The column is new in PostgreSQL 18.
     let is_unenforced = format!(
         "(SELECT to_jsonb(k) -> 'conenforced' = 'false' FROM pg_constraint k
@@ -185,7 +192,5 @@ fn add_unchecked_sql(row: &DeferredRow, table: &str, key: &str) -> String {
         literal(table),
         literal(key)
     );
-    let replace = deferred::replace_sql(row.id, &validation.encode(), &is_unenforced);
-    let add = addition.sql.trim_end().trim_end_matches(';');
-    format!("{add} NOT VALID; {replace}")
+    deferred::replace_sql(row.id, &validation.encode(), &is_unenforced)
 }

@@ -387,6 +387,21 @@ pub async fn clear_errors(sql: &Sql, stream: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Whether a statement is still stored.
+pub async fn exists(sql: &Sql, id: i32) -> Result<bool, Failure> {
+    let select = "SELECT FROM walbraid.deferred_ddl_writer WHERE id = $1";
+    let rows = sql.query_typed(select, &[(&id, Type::INT4)]).await?;
+    Ok(!rows.is_empty())
+}
+
+/// The SQL that fails a batch if its statement is no longer stored.
+pub fn require_sql(id: i32) -> String {
+    format!(
+        "DO $$ BEGIN IF NOT EXISTS (SELECT FROM walbraid.deferred_ddl_writer WHERE id = {id}) THEN \
+         RAISE 'deferred statement {id} is no longer needed'; END IF; END $$"
+    )
+}
+
 /// The SQL that deletes a statement, for the batch that runs it.
 pub fn delete_sql(id: i32) -> String {
     format!("DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}")

@@ -239,4 +239,38 @@ mod long {
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
+
+    /// The test's transaction does what a schema change does with a statement that waits.
+    #[tokio::test]
+    async fn a_statement_that_a_schema_change_has_run_is_not_repeated() {
+        let create = "CREATE INDEX made ON public.side (id)";
+        for (command, has_index) in [("DROP INDEX made", false), ("SELECT", true)] {
+            let bed = Bed::new().await;
+            bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+            let mut pipeline = bed.set_up(&replicating(&bed)).await;
+            let subscriber = bed.subscriber().await;
+            let defer = format!(
+                "CREATE TABLE side (id int);
+                 INSERT INTO walbraid.deferred_ddl (stream, statement)
+                 SELECT stream, '{create}' FROM walbraid.streams"
+            );
+            subscriber.run(&defer).await;
+            subscriber.run("BEGIN; LOCK side").await;
+            pipeline.start_producer();
+            pipeline.start_consumer();
+            let is_waiting = "SELECT EXISTS (
+                SELECT FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))
+                    AND relation = 'side'::regclass AND mode = 'ShareLock')";
+            until("the loader waits for its lock", PATIENCE, async || {
+                subscriber.holds(is_waiting).await.then_some(())
+            })
+            .await;
+            let change = format!("{create}; DELETE FROM walbraid.deferred_ddl; {command}; COMMIT");
+            subscriber.run(&change).await;
+            pipeline.catch_up().await;
+            pipeline.terminate().await;
+            let exists = "SELECT to_regclass('made') IS NOT NULL";
+            assert_eq!(subscriber.holds(exists).await, has_index, "{command}");
+        }
+    }
 }
