@@ -331,7 +331,7 @@ TABLE: dict[str, tuple[str, ...]] = {
         "start/migration": "tutorials.rs tutorials/extensions",
         "start/replica": "tutorials.rs tutorials/extensions",
     }.items()},
-    **dict.fromkeys(("README.md", "CONTRIBUTING.md", "LICENSE"), ()),
+    **dict.fromkeys(("README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE"), ()),
 
     "bin/demo": _scenarios("scripts"),
     "bin/package": _scenarios("installation first_steps"),

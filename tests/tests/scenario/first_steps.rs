@@ -356,6 +356,7 @@ mod long {
             test -s share/man/man1/walbraid-init.1.gz
             test -s share/zsh/site-functions/_walbraid
             test -s share/doc/walbraid/LICENSE
+            test -s share/doc/walbraid/CHANGELOG.md
             test -s share/doc/walbraid/docs/operations/recovery.md
             env -i bin/walbraid help recovery"#;
         let mut shell = Command::new("sh");
