@@ -3,7 +3,7 @@
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
 
-use crate::{B9A24964, D515E7D3, R72E94695, R543FB8A1, Release};
+use crate::{A6007976, B9A24964, D515E7D3, R72E94695, R543FB8A1, Release};
 
 /// Turns on the replication of schema changes and sequences.
 pub(crate) fn replicate_ddl_and_sequences(config: &mut Config) -> &mut Config {
@@ -61,4 +61,9 @@ async fn schema_changes_are_replicated_through_the_capture_of_72e94695_and_after
 #[tokio::test]
 async fn schema_changes_are_replicated_through_the_capture_of_d515e7d3_and_after_setup() {
     replicate_before_and_after_setup(D515E7D3).await;
+}
+
+#[tokio::test]
+async fn schema_changes_are_replicated_through_the_capture_of_a6007976_and_after_setup() {
+    replicate_before_and_after_setup(A6007976).await;
 }

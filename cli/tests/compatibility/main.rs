@@ -1,4 +1,4 @@
-//! Everything that the releases from dd11ea2 to d515e7d3 offered or stored still works.
+//! Everything that the releases from dd11ea2 to a6007976 offered or stored still works.
 
 #![allow(clippy::unwrap_used)]
 
@@ -37,11 +37,14 @@ const B9A24964: Release = Release("b9a24964");
 const R543FB8A1: Release = Release("543fb8a1");
 const R72E94695: Release = Release("72e94695");
 const D515E7D3: Release = Release("d515e7d3");
-const RELEASES: [Release; 6] = [DD11EA2, DFD883B, B9A24964, R543FB8A1, R72E94695, D515E7D3];
+const A6007976: Release = Release("a6007976");
+const RELEASES: [Release; 7] = [
+    DD11EA2, DFD883B, B9A24964, R543FB8A1, R72E94695, D515E7D3, A6007976,
+];
 /// The releases that also have lists of defaults, routes and the later features.
-const SINCE_DFD883B: [Release; 5] = [DFD883B, B9A24964, R543FB8A1, R72E94695, D515E7D3];
+const SINCE_DFD883B: [Release; 6] = [DFD883B, B9A24964, R543FB8A1, R72E94695, D515E7D3, A6007976];
 /// The releases that have replicated DDL and the export.
-const SINCE_B9A24964: [Release; 4] = [B9A24964, R543FB8A1, R72E94695, D515E7D3];
+const SINCE_B9A24964: [Release; 5] = [B9A24964, R543FB8A1, R72E94695, D515E7D3, A6007976];
 
 impl Release {
     fn locate(self, name: &str) -> PathBuf {

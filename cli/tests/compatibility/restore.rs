@@ -6,7 +6,7 @@ use rdkafka::admin::AdminClient;
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::{Header, OwnedHeaders};
-use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use walbraid_tests::bed::Bed;
@@ -113,13 +113,27 @@ pub(crate) async fn find_topic_id(topic: &Topic) -> String {
     .await
 }
 
-/// Appends the records to a topic that exists.
+/// Appends the records to a topic that exists. If any has the member `commits`, they are written in
+/// transactions that end there, so that the commit markers take their original offsets.
 pub(crate) async fn write_records(topic: &Topic, records: &[Value]) {
-    let producer: FutureProducer = ClientConfig::new()
-        .set("bootstrap.servers", &topic.kafka)
-        .set("enable.idempotence", "true")
-        .create()
-        .unwrap();
+    let mut settings = ClientConfig::new();
+    settings.set("bootstrap.servers", &topic.kafka);
+    settings.set("enable.idempotence", "true");
+    let commits = |record: &Value| record["commits"] == true;
+    if !records.iter().any(commits) {
+        return send_records(&settings.create().unwrap(), topic, records).await;
+    }
+    settings.set("transactional.id", &topic.name);
+    let producer: FutureProducer = settings.create().unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    for transaction in records.split_inclusive(commits) {
+        producer.begin_transaction().unwrap();
+        send_records(&producer, topic, transaction).await;
+        producer.commit_transaction(PATIENCE).unwrap();
+    }
+}
+
+async fn send_records(producer: &FutureProducer, topic: &Topic, records: &[Value]) {
     let mut deliveries = Vec::new();
     for record in records {
         let mut headers = OwnedHeaders::new();

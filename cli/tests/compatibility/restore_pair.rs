@@ -17,6 +17,9 @@ use crate::restore::{find_topic_id, register_schema, side_topic, write_records};
 /// The names of the replication origins contain the OID.
 const CREATE_DATABASE: &str = "CREATE DATABASE released OID 50000 STRATEGY FILE_COPY";
 
+/// The main topic's name in the fixtures. The bed's replaces it.
+const STORED_TOPIC: &str = "released_topic";
+
 /// Stands in for a connection pooler, and notes what it is asked to do.
 const POOLER: &str = r#"echo "$1" >> "$0.log""#;
 
@@ -31,6 +34,22 @@ pub(crate) struct RestoredPair {
 
 fn to_hex(text: &str) -> String {
     String::from_iter(text.bytes().map(|byte| format!("{byte:02x}")))
+}
+
+/// An export's state has the size of each partition's last event, which names the topic once.
+fn resize_last_events(record: &mut Value, topic: &str) {
+    if !record["key"]
+        .as_str()
+        .is_some_and(|key| key.starts_with("offsets/"))
+    {
+        return;
+    }
+    let mut offsets: Value = record["text"].as_str().unwrap().parse().unwrap();
+    for end in offsets["ends"].as_object_mut().unwrap().values_mut() {
+        let stored = usize::try_from(end["bytes"].as_u64().unwrap()).unwrap();
+        end["bytes"] = (stored + topic.len() - STORED_TOPIC.len()).into();
+    }
+    record["text"] = offsets.to_string().into();
 }
 
 impl RestoredPair {
@@ -64,7 +83,7 @@ impl RestoredPair {
             ("kafka.example:9092", &bed.topic.kafka),
             ("http://registry.example", &bed.stack.addresses.registry_url),
             ("/etc/walbraid", self.folder.to_str().unwrap()),
-            ("released_topic", &bed.topic.name),
+            (STORED_TOPIC, &bed.topic.name),
         ];
         self.replacements = Vec::from(names.map(|(old, new)| (old.into(), new.into())));
         let stored = self.fixture.read("../system-identifiers.txt");
@@ -125,7 +144,10 @@ impl RestoredPair {
 
     async fn fill_topics(&self) {
         let has_registry = self.fixture.read("walbraid.toml").contains("[registry]");
-        let records = self.read_json_lines("records.jsonl");
+        let mut records = self.read_json_lines("records.jsonl");
+        for record in &mut records {
+            resize_last_events(record, &self.bed.topic.name);
+        }
         let restore = async |stored: Value| {
             let topic = side_topic(&self.bed.topic, stored["suffix"].as_str().unwrap());
             let mut own = records.clone();

@@ -4,7 +4,7 @@
 
 use walbraid_consumer::schema::STEPS;
 
-use crate::{B9A24964, D515E7D3, DFD883B, R72E94695, R543FB8A1};
+use crate::{A6007976, B9A24964, D515E7D3, DFD883B, R72E94695, R543FB8A1};
 
 /// 64-bit FNV-1a, which does not depend on the code under test.
 fn checksum(text: &str) -> u64 {
@@ -21,6 +21,7 @@ fn released_schema_steps_never_change_in_place() {
         (R543FB8A1, 5),
         (R72E94695, 6),
         (D515E7D3, 7),
+        (A6007976, 8),
     ] {
         let pinned = release.read("schema-steps.txt");
         let pinned = Vec::from_iter(pinned.lines());
@@ -31,8 +32,8 @@ fn released_schema_steps_never_change_in_place() {
                 format!("{version} {} {:016x}", step.len(), checksum(step)),
                 pinned,
                 "the SQL of version {version} of the walbraid schema is released and must not \
-                 change, not even in a comment. Restore it, and make the change in version 8, with \
-                 a migration from version 7."
+                 change, not even in a comment. Restore it, and make the change in version 9, with \
+                 a migration from version 8."
             );
         }
     }

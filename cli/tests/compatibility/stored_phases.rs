@@ -1,5 +1,5 @@
-//! In the states in which 72e94695 and d515e7d3 left a stream, the commands give those releases'
-//! results.
+//! In the states in which 72e94695 and later releases left a stream, the commands give those
+//! releases' results.
 //!
 //! The `README.md` in each release's folder describes its fixtures.
 
@@ -25,8 +25,23 @@ async fn a_released_stream_without_a_registry_is_applied_and_exported() {
     assert_as_released(Release("d515e7d3/unregistered")).await;
 }
 
+#[tokio::test]
+async fn a_stream_that_a_released_cutover_left_active_is_reported_and_torn_down() {
+    assert_as_released(Release("a6007976/cut_over")).await;
+}
+
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn a_released_export_continues_its_held_table_with_the_stored_lsns_of_changes() {
+        assert_as_released(Release("a6007976/held")).await;
+    }
+
+    #[tokio::test]
+    async fn a_released_scrub_continues_its_pass_and_keeps_its_accepted_differences() {
+        assert_as_released(Release("a6007976/scrubbing")).await;
+    }
 
     #[tokio::test]
     async fn a_released_end_of_a_stream_refuses_setup_until_teardown() {

@@ -1,5 +1,5 @@
 //! Repeats the commands and queries of a fixture's `transcript.txt`, and compares their results
-//! with the release's. The READMEs of 72e94695 and d515e7d3 describe the form.
+//! with the release's. The READMEs of 72e94695 and later releases describe the form.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use walbraid_tests::bed::Bed;
 use walbraid_tests::committed::CommittedReader;
 use walbraid_tests::process::{Process, run, signal_process};
+use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::Release;
 use crate::offered::{add_fields, missing};
@@ -32,8 +33,8 @@ async fn end_process(mut process: Process, manner: &str) -> i32 {
     process.end().await
 }
 
-/// The key and the value of the JSON event at `SUFFIX NUMBER`, without its source and its times.
-async fn describe_event(bed: &Bed, place: &str) -> String {
+/// The key and the value of the JSON event at `SUFFIX NUMBER`, as an array.
+async fn read_event(bed: &Bed, place: &str) -> Option<Value> {
     let (suffix, number) = place.split_once(' ').unwrap();
     let collect = |all: &mut Vec<_>, record| {
         all.push(record);
@@ -41,15 +42,38 @@ async fn describe_event(bed: &Bed, place: &str) -> String {
     };
     let reader = CommittedReader::open(&side_topic(&bed.topic, suffix));
     let records = reader.read(Vec::new(), collect).await;
-    let Some(record) = records.get(number.parse::<usize>().unwrap()) else {
+    let record = records.get(number.parse::<usize>().unwrap())?;
+    let parse = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap();
+    Some(json!([
+        record.key().map(parse),
+        record.payload().map(parse)
+    ]))
+}
+
+/// An event without its source and its times.
+async fn describe_event(bed: &Bed, place: &str) -> String {
+    let Some(mut event) = read_event(bed, place).await else {
         return "absent".to_owned();
     };
-    let parse = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap();
-    let mut value = record.payload().map(parse);
-    if let Some(Value::Object(members)) = &mut value {
+    if let Value::Object(members) = &mut event[1] {
         members.retain(|name, _| name != "source" && !name.starts_with("ts_"));
     }
-    json!([record.key().map(parse), value]).to_string()
+    event.to_string()
+}
+
+/// An event's `source.lsn` and `source.sequence`.
+async fn describe_position(bed: &Bed, place: &str) -> String {
+    let event = read_event(bed, place).await.unwrap_or_default();
+    let source = &event[1]["source"];
+    json!([source["lsn"], source["sequence"]]).to_string()
+}
+
+async fn wait_on_subscriber(bed: &Bed, condition: &str) {
+    let subscriber = bed.subscriber().await;
+    until(condition, PATIENCE, async || {
+        subscriber.holds(condition).await.then_some(())
+    })
+    .await;
 }
 
 /// The order of a JSON object's members does not count.
@@ -75,6 +99,11 @@ pub(crate) async fn assert_transcript(fixture: Release, bed: &Bed, folder: &Path
             "logged" => output.contains(rest).to_string(),
             "exists" => folder.join(rest).exists().to_string(),
             "event" => describe_event(bed, rest).await,
+            "position" => describe_position(bed, rest).await,
+            "until" => {
+                wait_on_subscriber(bed, rest).await;
+                "reached".to_owned()
+            }
             "start" => {
                 process = Some(start_process(folder, rest));
                 "started".to_owned()
