@@ -1,7 +1,8 @@
 //! Tells quickly whether the definitions that a command has read are still the same.
 //!
 //! A running application changes the catalog all the time, with temporary tables, TRUNCATE and
-//! REFRESH. So do the other users of a partly published database. None of that counts here.
+//! REFRESH. So do the other users of a partly published database, and those of the server's other
+//! databases. None of that counts here.
 
 use std::collections::BTreeSet;
 
@@ -18,10 +19,15 @@ use crate::servers::write_gate::step::GATE_SCHEMA;
 /// Sums hashes of catalog rows. A row's `xmin` stands for its contents, except in `pg_class`, whose
 /// rows also change with a table's files. Relations count in the schemas `$3`, or in all with `$2`.
 /// Types and functions count in every schema but `$1`, because a definition can use any.
+///
+/// Memberships are shared by all databases. One counts if its member has access to an object in
+/// scope, and its group gives any access here. As in the cutover's comparison of roles, the members
+/// that are administrators or walbraid's roles are left out.
 const VERSION: &str = "
-WITH schemas AS MATERIALIZED (
+WITH RECURSIVE schemas AS MATERIALIZED (
     SELECT oid, xmin, $2 OR nspname = ANY ($3::text[]) AS is_in_scope FROM pg_namespace
     WHERE nspname !~ '^pg_' AND nspname <> ALL ($1::text[])),
+schemas_in_scope AS (SELECT oid FROM schemas WHERE is_in_scope),
 relations AS MATERIALIZED (
     SELECT c.oid, row(c.oid, relname, relnamespace, relowner, relpersistence, relrowsecurity,
                       relforcerowsecurity, relreplident, relacl, reloptions)::text AS definition
@@ -50,11 +56,35 @@ schema_parts (namespace, version) AS (
     UNION ALL SELECT defaclnamespace, xmin FROM pg_default_acl
     UNION ALL SELECT typnamespace, e.xmin FROM pg_enum e JOIN pg_type t ON t.oid = enumtypid
     UNION ALL SELECT pronamespace, xmin FROM pg_proc),
+used_roles (id) AS (
+    SELECT DISTINCT refobjid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
+    WHERE datname = current_database() AND (classid, objid) IN (
+        SELECT 'pg_class'::regclass::oid, oid FROM relations
+        UNION ALL SELECT tableoid, oid FROM pg_policy WHERE polrelid IN (SELECT oid FROM relations)
+        UNION ALL SELECT tableoid, oid FROM pg_default_acl
+            WHERE defaclnamespace = 0 OR defaclnamespace IN (TABLE schemas_in_scope)
+        UNION ALL SELECT tableoid, oid FROM pg_namespace WHERE oid IN (TABLE schemas_in_scope)
+        UNION ALL SELECT tableoid, oid FROM pg_type WHERE typnamespace IN (TABLE schemas_in_scope)
+        UNION ALL SELECT tableoid, oid FROM pg_proc
+            WHERE pronamespace IN (TABLE schemas_in_scope))),
+privileged_roles (id) AS (
+    SELECT oid FROM pg_roles
+    WHERE oid < 16384 OR oid IN (TABLE used_roles)
+        OR rolsuper OR rolcreaterole OR rolcreatedb OR rolreplication OR rolbypassrls
+    UNION SELECT member FROM pg_auth_members JOIN privileged_roles ON id = roleid),
+memberships AS MATERIALIZED (
+    SELECT roleid, member, m.xmin FROM pg_auth_members m JOIN pg_roles r ON r.oid = member
+    WHERE roleid IN (TABLE privileged_roles) AND NOT (rolsuper OR rolcreaterole OR rolreplication)
+        AND coalesce(shobj_description(r.oid, 'pg_authid'), '') !~ '(^|\n)walbraid init: '),
+users (id) AS (
+    TABLE used_roles UNION SELECT member FROM memberships JOIN users ON id = roleid),
+users_and_groups (id) AS (
+    TABLE users UNION SELECT roleid FROM memberships JOIN users_and_groups ON id = member),
 versions (version) AS (
     SELECT version FROM relation_parts WHERE relation IN (SELECT oid FROM relations)
     UNION ALL SELECT version FROM schema_parts WHERE namespace IN (SELECT oid FROM schemas)
     UNION ALL SELECT xmin FROM schemas WHERE is_in_scope
-    UNION ALL SELECT xmin FROM pg_auth_members
+    UNION ALL SELECT xmin FROM memberships WHERE member IN (TABLE users_and_groups)
     UNION ALL SELECT xmin FROM pg_cast
     UNION ALL SELECT xmin FROM pg_default_acl WHERE defaclnamespace = 0
     -- The comment on a table's row type holds walbraid's own records.

@@ -33,6 +33,33 @@ async fn interrupt_setup(bed: &Bed, pipeline: &Pipeline, command: &[&str], sql: 
     tokio::join!(pipeline.run(command), migration).0.expect(0)
 }
 
+/// A switch ends at a change of the same schema version.
+#[tokio::test]
+async fn only_a_membership_that_concerns_the_database_counts_as_a_migration() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let name_roles = |sql: &str| sql.replace('@', &format!("{}_", bed.name));
+    let publisher = bed.publisher().await;
+    let roles = "CREATE ROLE @app; CREATE ROLE @client IN ROLE @app; CREATE ROLE @other;
+        CREATE ROLE @group; CREATE ROLE @admin CREATEROLE IN ROLE @app; GRANT SELECT ON t TO @app";
+    publisher.run(&name_roles(roles)).await;
+    let pipeline = bed.not_set_up(&replicating(&bed));
+    let unrelated = "GRANT pg_monitor TO @other, @admin; GRANT @group TO @other, @app;
+        SET ROLE @other; CREATE TEMP TABLE scratch (); RESET ROLE";
+    for (change, counts) in [
+        (unrelated, false),
+        ("GRANT @app TO @other", true),
+        ("GRANT pg_write_all_data TO @client", true),
+        ("GRANT pg_read_all_data TO @group", true),
+        ("REVOKE @app FROM @client", true),
+    ] {
+        let setup = interrupt_setup(&bed, &pipeline, &["setup"], &name_roles(change)).await;
+        let has_warned = setup.stderr.contains("schema changed during setup");
+        assert_eq!(has_warned, counts, "{change}");
+        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    }
+}
+
 #[tokio::test]
 async fn a_migration_during_setup_arrives() {
     let bed = Bed::new().await;
