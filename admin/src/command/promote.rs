@@ -34,6 +34,7 @@ use crate::command::cutover::materialized_views::{self, ViewList};
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::operator::Operator;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::operator::options::promotion::PromoteArgs;
 use crate::servers::published::describe_search_path;
 use crate::servers::startup::refusal::PATIENCE;
@@ -293,19 +294,18 @@ impl PromoteCommand<'_> {
         found.extend(gate::check_watch(config).await);
         found.extend(gate::check_target(config).await?);
         if let Some(text) = describe_search_path(config.schema_map()) {
-            operator.report(&format!("warning   {text}"));
+            if self.options.switch {
+                let text = format!("{text} The switched clients would otherwise use other tables.");
+                found.push(CutoverObstacle::new(ObstacleKind::Schema, "map", text));
+            } else {
+                operator.report(&format!("warning   {text}"));
+            }
         }
         let scope = PromotionScope::read(stream).await?;
         found.extend(gate::check_promoted_roles(sql, &scope.foreign, operator).await?);
         let views = ViewList::of_subscriber(sql, &scope.relations, &scope.foreign).await?;
         let copies = report.history.is_some().then_some(copies);
         found.extend(obstacles::find_stored(stream, (&scope, &views), copies).await?);
-        if scope.has_scheduler {
-            operator.report(
-                "warning   the publisher's pg_cron jobs are missing here, because they are not \
-                 replicated. Schedule or activate them after the promotion.",
-            );
-        }
         let excluded = &config.consumer_options.exclude_tables;
         if !excluded.is_empty() {
             let patterns = Vec::from_iter(excluded.iter().map(ToString::to_string)).join(", ");

@@ -125,6 +125,7 @@ impl Inventory {
             database: self.database.clone(),
             bare_roots: self.bare_roots.clone(),
             omitted: self.omitted,
+            has_large_objects: self.has_large_objects,
             is_streaming: self.is_streaming,
             is_of_clone: self.is_of_clone,
         }

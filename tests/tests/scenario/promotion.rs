@@ -82,6 +82,36 @@ fn list_obstacles(report: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn large_objects_and_scheduled_jobs_are_obstacles() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    bed.both("CREATE TABLE files (id int PRIMARY KEY, content text)")
+        .await;
+    let mut pipeline = bed.pipeline().await;
+    pipeline.consumer().expect_in_log("cron.job");
+    pipeline.catch_up().await;
+    promote(&bed, &pipeline, &["--check"], 0).await;
+
+    // The subscriber knows pg_cron only by the name of its published table.
+    publisher
+        .run(
+            "INSERT INTO files VALUES (1, lo_from_bytea(0, 'text'));
+             CREATE SCHEMA cron; CREATE TABLE cron.job (jobid int PRIMARY KEY)",
+        )
+        .await;
+    until("the inventory arrives", PATIENCE, async || {
+        let rehearsal = pipeline.run(&["promote", "--check", "--json"]).await;
+        let obstacles = list_obstacles(&rehearsal.stdout.parse().unwrap());
+        (obstacles == ["large-objects:", "job:"]).then_some(())
+    })
+    .await;
+    pipeline.terminate().await;
+    promote(&bed, &pipeline, &[], 8).await;
+    let waivers = ["--accept=large-objects", "--accept=job"];
+    promote(&bed, &pipeline, &waivers, 0).await;
+}
+
+#[tokio::test]
 async fn a_backlog_is_applied_and_the_subscriber_is_fenced() {
     let bed = Bed::new().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);

@@ -16,7 +16,6 @@ use crate::command::cutover::unfinished::{describe_deferred, find_invalid_indexe
 use crate::command::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
-use crate::servers::session::Session;
 use crate::text::count_of;
 
 /// Why the subscriber is not the publisher as it was at the wanted commit.
@@ -99,7 +98,7 @@ pub(super) async fn find_stored(
             text,
         ));
     }
-    found.extend(find_unreplicated(sql, scope).await?);
+    found.extend(find_unreplicated(stream, scope).await?);
     let stale = Box::pin(stale::find_for_promotion(
         config,
         sql,
@@ -133,20 +132,33 @@ fn describe_copy(copy: &Progress, ended: Option<&[EndedCopy]>) -> CutoverObstacl
     CutoverObstacle::new(ObstacleKind::Copy, table.to_string(), text)
 }
 
-/// The data that no stream carries, as far as the subscriber's tables suggest it.
+/// The data that no stream carries, as far as the subscriber knows of it.
 async fn find_unreplicated(
-    sql: &Session,
+    stream: &SubscriberStream,
     scope: &PromotionScope,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
+    let sql = &stream.sql;
+    let row = sql.fetch_one(LARGE_OBJECTS, &[&scope.relations]).await?;
+    let has_oid_column: bool = row.get("exists");
+    let is_reported = out_of_sync::publisher_has_large_objects(sql, &stream.config.stream).await?;
     let mut found = Vec::new();
-    if sql
-        .fetch_one(LARGE_OBJECTS, &[&scope.relations])
-        .await?
-        .get(1)
-    {
-        let text = "a table has a column of type oid, and large objects are not replicated. If the \
-                    application uses them, restore them from a backup.";
+    // The first large object can be newer than the producer's last report.
+    if is_reported || has_oid_column {
+        let sign = if is_reported {
+            "the publisher has some"
+        } else {
+            "a table has a column of type oid"
+        };
+        let text = format!(
+            "large objects are not replicated, and {sign}. If the application uses them, restore \
+             them from a backup."
+        );
         found.push(CutoverObstacle::new(ObstacleKind::LargeObjects, "", text));
+    }
+    if scope.has_scheduler {
+        let text = "the publisher's pg_cron jobs are not replicated. Schedule or activate them \
+                    here, and accept this.";
+        found.push(CutoverObstacle::new(ObstacleKind::Job, "", text));
     }
     for row in sql.fetch_all(UNLOGGED, &[&scope.relations]).await? {
         let name = quote::readable(row.get(0), row.get(1));

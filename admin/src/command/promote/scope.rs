@@ -52,10 +52,8 @@ impl PromotionScope {
         let filled = filled_by(sql, &config.stream).await?;
         let named = Vec::from_iter(published.into_iter().flatten().chain(filled));
         let foreign = ForeignSchemas::read(config, sql, &named).await?;
-        let has_scheduler = named
-            .iter()
-            .any(|one| is_scheduler_name(&one.schema, &one.name))
-            || JobTable::read(sql).await?.is_some();
+        let is_scheduler = |one: &TableName| is_scheduler_name(&one.schema, &one.name);
+        let is_scheduler_published = named.iter().any(is_scheduler);
         let named = named.into_iter();
         let (schemas, names): (Vec<_>, Vec<_>) = named.map(|one| (one.schema, one.name)).unzip();
         let members = known_members(sql, &config.stream).await?;
@@ -69,7 +67,7 @@ impl PromotionScope {
             relations: Vec::new(),
             schemas: BTreeSet::new(),
             foreign,
-            has_scheduler,
+            has_scheduler: JobTable::read(sql).await?.is_some(),
         };
         for row in rows {
             let (schema, name, is_table): (&str, &str, bool) = (row.get(1), row.get(2), row.get(3));
@@ -82,6 +80,8 @@ impl PromotionScope {
                     .extend(is_table.then(|| TableName::new(schema, name)));
             }
         }
+        // An application's own table of that name is replicated.
+        scope.has_scheduler |= is_scheduler_published && !scope.tables.iter().any(is_scheduler);
         Ok(scope)
     }
 }

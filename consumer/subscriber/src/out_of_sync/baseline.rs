@@ -45,6 +45,15 @@ pub async fn published_tables(
     Ok(baseline.map(|one| one.inventory.list_targets().cloned().collect()))
 }
 
+/// Whether the producer's last report says that the publisher's database has large objects.
+pub async fn publisher_has_large_objects(client: &Client, stream: &str) -> Result<bool, Failure> {
+    if !marks::is_available(client).await? {
+        return Ok(false);
+    }
+    let baseline = Baseline::load(client, stream).await?;
+    Ok(baseline.is_some_and(|one| one.inventory.has_large_objects))
+}
+
 /// The marks that the consumer will set when it receives `inventory`, which has the subscriber's
 /// names.
 pub async fn pending(

@@ -19,6 +19,9 @@ use crate::source::standby_server::{StandbySession, wait_for_replay};
 const SETTINGS: &str = "set lock_timeout = 50; set row_security = off; \
     set synchronize_seqscans = off; set max_parallel_workers_per_gather = 0";
 
+const DATABASE: &str = "select current_database()::text as name,
+    exists (select from pg_largeobject_metadata) as has_large_objects";
+
 /// How long a survey waits for the standby. A table that it cannot examine counts as having rows.
 const STANDBY_WAIT: Duration = Duration::from_secs(2);
 
@@ -77,10 +80,9 @@ pub(super) async fn take(
     let known: HashMap<u32, &Member> = known.map(|member| (member.oid, member)).collect();
     let mut inventory = Inventory::default();
     inventory.taken = catalog.taken;
-    inventory.database = sql
-        .query_one("select current_database()::text", &[])
-        .await?
-        .try_get(0)?;
+    let database = sql.query_one(DATABASE, &[]).await?;
+    inventory.database = database.try_get("name")?;
+    inventory.has_large_objects = database.try_get("has_large_objects")?;
     inventory.capture = catalog.capture;
     inventory.trails.clone_from(&catalog.trails);
     inventory.last_oid = catalog.tables.last_key_value().map_or(0, |(oid, _)| *oid);

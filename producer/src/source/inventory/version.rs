@@ -78,5 +78,6 @@ fn write_version_query(has_schema_publications: bool) -> String {
     let sum = |from| format!("(select sum(hashtextextended(xmin::text, 0)) from {from})");
     let sums: Vec<String> = catalogs.into_iter().map(sum).collect();
     let sums = sums.join(", ");
-    format!("select row({sums})::text, pg_postmaster_start_time()")
+    let has_large_objects = "exists (select from pg_largeobject_metadata)";
+    format!("select row({sums}, {has_large_objects})::text, pg_postmaster_start_time()")
 }
