@@ -37,7 +37,7 @@ pub trait ProgressDisplay {
 }
 
 /// Fails unless `--yes` was given or the operator accepts the consequence of the action.
-pub(crate) async fn confirm(
+pub async fn confirm(
     operator: &dyn Operator,
     action: &str,
     consequence: &str,

@@ -184,6 +184,12 @@ impl ExportWatch {
         self.state.is_empty()
     }
 
+    /// Whether the export has been set up or has run, and no teardown has removed it since.
+    #[doc(hidden)]
+    pub fn has_export(&self) -> bool {
+        self.state.is_set_up() || !self.state.is_empty()
+    }
+
     /// The topics that have outbox records or messages. Their names can hold routing values.
     #[doc(hidden)]
     pub fn list_routed_topics(&self) -> Vec<String> {

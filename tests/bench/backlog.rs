@@ -26,7 +26,7 @@ pub(crate) async fn drained(bed: &Bed, config: &Config, (first, last): (u64, u64
     let consuming = Process::start(&config, &["consume"]);
     let rate = watch(bed, (first, last), &[("consumer", consuming.pid())]).await;
     consuming.terminate().await;
-    command(&config, &["teardown"]).await.expect(0);
+    command(&config, &["teardown", "--yes"]).await.expect(0);
     rate
 }
 

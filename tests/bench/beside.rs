@@ -155,7 +155,7 @@ async fn measure_ours(
     measure(bed, &name, load, written, tails).await;
     pipeline.catch_up().await;
     pipeline.terminate().await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.run(&["teardown", "--yes"]).await.expect(0);
 }
 
 /// Takes both figures of what carries the changes now, and leaves `bulk` empty on both sides.

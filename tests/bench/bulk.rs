@@ -243,7 +243,7 @@ async fn our_round(bed: &Bed, load: Load, streamed: bool) -> (f64, u64) {
     }
     producing.terminate().await;
     consuming.terminate().await;
-    command(&config, &["teardown"]).await.expect(0);
+    command(&config, &["teardown", "--yes"]).await.expect(0);
     (rate, worst)
 }
 

@@ -273,5 +273,5 @@ async fn finish(bed: &Bed, pipeline: &mut Pipeline) {
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let (wanted, found) = tokio::join!(checksums(&publisher), checksums(&subscriber));
     assert_eq!(wanted, found, "the tables differ");
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.run(&["teardown", "--yes"]).await.expect(0);
 }

@@ -90,7 +90,7 @@ async fn measure_walbraid(bed: &Bed, written: &mut u64) -> (Samples, Samples) {
     let kafka = canary.finish().await;
     pipeline.catch_up().await;
     pipeline.terminate().await;
-    pipeline.run(&["teardown"]).await.expect(0);
+    pipeline.run(&["teardown", "--yes"]).await.expect(0);
     (ours, kafka)
 }
 

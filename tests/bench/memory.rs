@@ -57,6 +57,6 @@ async fn round(bed: &Bed, first: u64, last: u64) -> (u64, u64) {
     let consumer = peak_resident_bytes(consuming.pid()).unwrap();
     producing.terminate().await;
     consuming.terminate().await;
-    command(&config, &["teardown"]).await.expect(0);
+    command(&config, &["teardown", "--yes"]).await.expect(0);
     (producer, consumer)
 }

@@ -57,7 +57,7 @@ pub(crate) async fn run(bed: &Bed) -> bool {
     assert_eq!(publisher.value(sum).await, subscriber.value(sum).await);
     producing.terminate().await;
     consuming.terminate().await;
-    command(&config, &["teardown"]).await.expect(0);
+    command(&config, &["teardown", "--yes"]).await.expect(0);
     println!(
         "bulk row: memory {} MB (ceiling {} MB)",
         worst / 1_000_000,

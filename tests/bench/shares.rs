@@ -97,7 +97,7 @@ impl BacklogStream {
         let lane = explained(&pipeline.config).await;
         self.compare_tables().await;
         // This frees the replication origins for the next stream.
-        self.pipeline.run(&["teardown"]).await.expect(0);
+        self.pipeline.run(&["teardown", "--yes"]).await.expect(0);
         lane
     }
 

@@ -70,7 +70,8 @@ _COMMANDS = {
                         "clone clone_inheritance")
     + ("cli/tests/agreement.rs",),
     "status": _scenarios("commands status_page split recovery/on_error capture/drift") + _INTERFACE,
-    "teardown": _scenarios("leaving advice commands fan_out conflicts/leaving tutorials/reversal"),
+    "teardown": _scenarios("leaving advice commands fan_out conflicts/leaving tutorials/reversal "
+                           "ddl_commands export/outbox"),
     "verify": _scenarios("verify scrub reports conflicts/copies"),
     "wait": _scenarios("wait commands reports conflicts/leaving") + ("cli/tests/agreement.rs",),
 }

@@ -135,7 +135,11 @@ impl MigrationCleanUp {
     }
 
     /// Removes the exports from the servers that they have left. Can be repeated.
-    pub async fn remove_former_exports(&mut self, report: &mut TeardownReport) -> Result<(), Stop> {
+    pub async fn remove_former_exports(
+        &mut self,
+        on_loss: OnLoss,
+        report: &mut TeardownReport,
+    ) -> Result<(), Stop> {
         for file in list_moved(&self.first_path)? {
             let Ok(former) = config::load_other(Path::new(&file)) else {
                 report.kept.push(format!(
@@ -156,7 +160,7 @@ impl MigrationCleanUp {
                 Box::pin(tear_down(
                     &former,
                     &TeardownArgs::default(),
-                    OnLoss::Warn,
+                    on_loss,
                     &mut own,
                 ))
                 .await?;

@@ -26,13 +26,14 @@ pub mod report;
 mod shared;
 mod triggers;
 mod unapplied;
+mod way_back;
 
 use walbraid_consumer::table_sync;
 use walbraid_kafka::snapshot::{Roster, SideTopics, TopicRemoval};
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::{self, Stream};
 
 use self::consumers::{refuse_consumed, refuse_consumed_elsewhere};
@@ -41,6 +42,7 @@ use self::kept_export::ExportFate;
 pub use self::kept_export::remove_subscriber_section;
 use self::report::{NO_DELETION, TeardownReport};
 use self::shared::StreamSharing;
+use self::unapplied::SubscriberLosses;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::operator::options::{TeardownArgs, TeardownCause};
@@ -55,8 +57,9 @@ use crate::stream::stream_state::StreamState;
 /// What to do about unapplied transactions.
 #[derive(Clone, Copy)]
 pub enum OnLoss {
-    /// Ask the operator, and warn if nobody can answer.
+    /// Ask the operator, and refuse if nobody can answer.
     Ask(&'static dyn Operator),
+    /// The user has accepted them with `--yes`.
     Warn,
     /// Do not look for them: the caller drops the tables too.
     Ignore,
@@ -79,7 +82,8 @@ pub async fn tear_down(
     let fate = Box::pin(kept_export::decide_fate(config, options)).await?;
     let export = ExportTeardown::prepare(config, options, fate, on_loss, report).await?;
     if !options.export_only && config.lone_export().is_none() {
-        remove_from(config, options, fate, on_loss, report).await?;
+        let export_lsn = export.as_ref().and_then(|export| export.accounted_lsn);
+        remove_from(config, options, fate, export_lsn, on_loss, report).await?;
         if options.cause == TeardownCause::Command {
             Box::pin(reopening::reopen_databases(config, options, report)).await?;
         }
@@ -124,6 +128,7 @@ pub async fn remove(
         config,
         &options,
         ExportFate::FollowsStream,
+        None,
         on_loss,
         &mut report,
     )
@@ -140,11 +145,13 @@ async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bo
     Ok((subscriber, found))
 }
 
-/// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
+/// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set. An export
+/// that goes with the stream needs what the slot holds after `export_lsn`.
 async fn remove_from(
     config: &Config,
     options: &TeardownArgs,
     fate: ExportFate,
+    export_lsn: Option<Lsn>,
     on_loss: OnLoss,
     report: &mut TeardownReport,
 ) -> Result<(), Stop> {
@@ -181,10 +188,15 @@ async fn remove_from(
             let state =
                 StreamState::read_backlog(config, publisher, &subscriber, &stream, PATIENCE)
                     .await?;
-            let describe = |finding| unapplied::describe_loss(&stream, finding);
-            let mut losses = Vec::from_iter(state.backlog().iter().filter_map(describe));
-            losses.extend(unapplied::name_stored(&subscriber, &stream).await?);
-            unapplied::confirm(&stream.name, &losses, on_loss).await?;
+            let losses = SubscriberLosses {
+                config,
+                subscriber: &subscriber,
+                publisher,
+                stream: &stream,
+                sharing: &sharing,
+                export_lsn,
+            };
+            Box::pin(losses.confirm(state.backlog(), options, on_loss)).await?;
             // A consumer may have started while the question was open.
             refuse_consumed(&subscriber, &stream).await?;
             // Even an open prepared transaction counts, as it can commit after the teardown.
@@ -292,7 +304,7 @@ async fn remove_shared(
             }
             if options.cause != TeardownCause::Reversal {
                 let is_switch = options.cause == TeardownCause::Switch;
-                capture::remove(publisher, is_switch, report).await?;
+                capture::remove(config, publisher, is_switch, report).await?;
             }
         }
         None => {

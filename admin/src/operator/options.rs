@@ -86,7 +86,7 @@ pub struct TeardownArgs {
     /// Removes only the export's position. Its table topics are kept
     #[arg(long, conflicts_with_all = ["without_slot", "all_subscribers"])]
     pub export_only: bool,
-    /// Deletes transactions that have not been applied without asking for confirmation
+    /// Discards unapplied transactions and unexported events without asking for confirmation
     #[arg(long, short)]
     pub yes: bool,
     #[arg(skip)]

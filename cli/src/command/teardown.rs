@@ -35,7 +35,7 @@ pub(crate) async fn run(config: &Config, file: &Path, options: &TeardownArgs) ->
     let mut outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
     let mut commands = Vec::new();
     if let Some(clean_up) = clean_up.as_mut().filter(|_| outcome.is_ok()) {
-        outcome = Box::pin(clean_up.remove_former_exports(&mut report)).await;
+        outcome = Box::pin(clean_up.remove_former_exports(on_loss, &mut report)).await;
         Box::pin(note_departure(config, &mut report)).await;
         match clean_up.write_scripts() {
             Ok(written) => commands = written,

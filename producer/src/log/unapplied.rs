@@ -19,6 +19,30 @@ pub async fn has_only_messages_after(
     applied: Lsn,
     patience: Duration,
 ) -> Result<bool, Stop> {
+    let tail = summarize_tail(kafka, incarnation, lane, applied, patience).await?;
+    Ok(tail.reaches_position && !tail.has_changes)
+}
+
+/// Like [`has_only_messages_after`], for a reader that needs the logical messages too.
+#[doc(hidden)]
+pub async fn has_nothing_after(
+    kafka: &Kafka,
+    incarnation: Incarnation,
+    lane: u32,
+    applied: Lsn,
+    patience: Duration,
+) -> Result<bool, Stop> {
+    let tail = summarize_tail(kafka, incarnation, lane, applied, patience).await?;
+    Ok(tail.reaches_position && !tail.has_changes && !tail.has_messages)
+}
+
+async fn summarize_tail(
+    kafka: &Kafka,
+    incarnation: Incarnation,
+    lane: u32,
+    applied: Lsn,
+    patience: Duration,
+) -> Result<TailSummary, Stop> {
     let reader = LaneReader::new(kafka)?;
     let reader = reader.for_lane(lane, None).within(patience);
     let result = read_tails(&reader, incarnation, applied).await;
@@ -32,6 +56,7 @@ struct TailSummary {
     /// The tail contains a record that directly follows the position, or an earlier link.
     reaches_position: bool,
     has_changes: bool,
+    has_messages: bool,
 }
 
 impl TailSummary {
@@ -42,6 +67,7 @@ impl TailSummary {
                     && part.tables.is_empty()
                     && part.fragment.is_none();
                 self.has_changes |= !is_message && part.commit_lsn >= applied;
+                self.has_messages |= is_message && part.commit_lsn >= applied;
                 part.number == 0
             }
             Body::Heartbeat(_) => true,
@@ -55,7 +81,7 @@ async fn read_tails(
     reader: &LaneReader,
     incarnation: Incarnation,
     applied: Lsn,
-) -> Result<bool, ProducerFailure> {
+) -> Result<TailSummary, ProducerFailure> {
     let offsets = reader.offsets().await?;
     let add = move |summary: &mut TailSummary, found: Found| {
         if found.envelope.incarnation == incarnation {
@@ -64,10 +90,15 @@ async fn read_tails(
     };
     for records in TAIL_RECORDS {
         let tail = offsets.start.max(offsets.end - records)..offsets.end;
-        let summary = reader.fold(tail, TailSummary::default(), add).await?;
+        // A reader without a position needs the whole lane.
+        let start = TailSummary {
+            reaches_position: applied.is_invalid() && tail.start == 0,
+            ..TailSummary::default()
+        };
+        let summary = reader.fold(tail, start, add).await?;
         if summary.has_changes || summary.reaches_position {
-            return Ok(!summary.has_changes);
+            return Ok(summary);
         }
     }
-    Ok(false)
+    Ok(TailSummary::default())
 }

@@ -74,7 +74,7 @@ impl ShareWorkload {
                 let mut pipeline = bed.pipeline_with(&configure_shop(bed)).await;
                 pipeline.run(&SHOP_LOAD).await.expect(0);
                 pipeline.terminate().await;
-                pipeline.run(&["teardown"]).await.expect(0);
+                pipeline.run(&["teardown", "--yes"]).await.expect(0);
             }
         }
     }

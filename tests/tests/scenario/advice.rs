@@ -9,6 +9,8 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::process::run;
 use walbraid_tests::workspace::walbraid;
 
+use crate::ddl_commands::assert_has;
+
 /// Runs teardown on a pseudo-terminal, types `answer`, and returns the exit code and the screen.
 async fn teardown_at_terminal(config: &Path, flags: &[&str], answer: &str) -> (i32, String) {
     let spawn = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
@@ -70,22 +72,51 @@ async fn teardown_asks_only_while_transactions_are_unapplied() {
 }
 
 #[tokio::test]
-async fn teardown_warns_and_continues_in_a_script_or_when_confirmed() {
-    for terminal in [None, Some((&[][..], "y\n")), Some((&["--yes"][..], "n\n"))] {
+async fn teardown_discards_a_backlog_only_when_confirmed() {
+    for (flags, answer) in [(&[][..], "y\n"), (&["--yes"], "n\n")] {
         let bed = Bed::new().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let pipeline = bed.set_up(&bed.config()).await;
         bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-        let (code, text) = match terminal {
-            Some((flags, answer)) => teardown_at_terminal(&pipeline.config, flags, answer).await,
-            None => {
-                let outcome = pipeline.run(&["teardown"]).await;
-                (outcome.code, outcome.stderr)
-            }
-        };
-        assert!(code == 0 && text.contains("holds unapplied"), "{text}");
+        let refusal = pipeline.run(&["teardown"]).await.expect(2).stderr;
+        assert_has(&refusal, &["holds unapplied", "--yes", "walbraid wait"]);
+        assert!(bed.topic.exists().await);
+        let (code, screen) = teardown_at_terminal(&pipeline.config, flags, answer).await;
+        assert!(code == 0 && screen.contains("holds unapplied"), "{screen}");
         assert!(!bed.topic.exists().await);
     }
+}
+
+#[tokio::test]
+async fn a_way_back_needs_no_confirmation_while_its_publisher_has_the_clients() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut pipeline = bed.set_up(&bed.config()).await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    subscriber
+        .run("UPDATE walbraid.streams SET is_reversal = true")
+        .await;
+    publisher.run("INSERT INTO t VALUES (1)").await;
+    pipeline.start_producer();
+    crate::promotion::await_topic(&bed).await;
+    pipeline.terminate().await;
+    publisher.until_free(&bed.name).await;
+    pipeline
+        .run(&["teardown", "--without-slot"])
+        .await
+        .expect(2);
+
+    let change_mark = |action: &str| {
+        format!(
+            "SELECT pg_replication_origin_{action}(concat('walbraid_', oid, '_left:other'))
+             FROM pg_database WHERE datname = current_database()"
+        )
+    };
+    publisher.run(&change_mark("create")).await;
+    pipeline.run(&["teardown"]).await.expect(2);
+    publisher.run(&change_mark("drop")).await;
+    let warning = pipeline.run(&["teardown"]).await.expect(0).stderr;
+    assert_has(&warning, &["holds unapplied"]);
 }
 
 #[tokio::test]

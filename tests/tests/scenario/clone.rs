@@ -76,7 +76,7 @@ mod long {
         assert_has(&joined, &["cannot be proven", "marked  4 tables"]);
         let moved = run(file, &["setup", "--from-clone=0/1"]).await.expect(2);
         assert_has(&moved.stderr, &["has stored position"]);
-        run(file, &["teardown"]).await.expect(0);
+        run(file, &["teardown", "--yes"]).await.expect(0);
     }
 
     /// A copy with the original's configuration cannot end the stream that the original consumes.

@@ -119,11 +119,35 @@ mod long {
         let slot = format!("{}_other", bed.name);
         let create = format!("SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput')");
         publisher.run(&create).await;
-        let kept = pipeline.run(&["teardown"]).await.expect(0);
+        let kept = pipeline.run(&["teardown", "--yes"]).await.expect(0);
         assert_has(&kept.stdout, &["kept DDL capture", &slot]);
         assert_has(&kept.stderr, &["it holds schema changes"]);
         let remove = format!("SELECT pg_drop_replication_slot('{slot}')");
         publisher.run(&remove).await;
+
+        // A stream that has lost its slot still has its publication or its role.
+        let grant = format!(
+            "CREATE ROLE {slot}; GRANT EXECUTE ON FUNCTION walbraid_ddl.connect_producer TO {slot}"
+        );
+        for (sign, create, drop) in [
+            (
+                "publication",
+                format!("CREATE PUBLICATION {slot}"),
+                format!("DROP PUBLICATION {slot}"),
+            ),
+            (
+                "role",
+                grant,
+                format!("DROP OWNED BY {slot}; DROP ROLE {slot}"),
+            ),
+        ] {
+            publisher.run(&create).await;
+            pipeline.run(&["setup"]).await.expect(0);
+            let kept = pipeline.run(&["teardown"]).await.expect(0).stdout;
+            assert_has(&kept, &[&format!("may use it ({sign} \"{slot}\")")]);
+            assert!(publisher.holds(HAS_CAPTURE).await);
+            publisher.run(&drop).await;
+        }
         pipeline.run(&["setup"]).await.expect(0);
         let removed = pipeline.run(&["teardown"]).await.expect(0).stdout;
         assert_has(&removed, &["removed DDL capture"]);

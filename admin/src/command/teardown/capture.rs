@@ -1,19 +1,23 @@
 //! Removes the DDL capture with the last stream that can use it.
 //!
-//! One capture serves all streams of a database, so it stays while the database has another slot.
+//! One capture serves all streams of a database, so it stays while there is a sign of another,
+//! even of one whose slot is lost.
 
 use walbraid_schemas::Stop;
 
 use super::report::TeardownReport;
+use crate::config::Config;
 use crate::servers::copies::copy_targets::list;
 use crate::servers::publisher::capture::{
-    CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, SLOTS_OF_DATABASE,
+    CAPTURE_NAME, INSTALLED_CAPTURE, REMOVAL, select_other_streams,
 };
 use crate::servers::script::run_script;
 use crate::servers::session::Session;
+use crate::text::printable;
 
 /// The stream's own slot must be gone. A switch prints no statements for an administrator.
 pub(super) async fn remove(
+    config: &Config,
     publisher: &Session,
     is_switch: bool,
     report: &mut TeardownReport,
@@ -22,16 +26,16 @@ pub(super) async fn remove(
         report.kept.push(format!("{message}. {hint}"));
     }
     let select = format!(
-        "SELECT ARRAY(SELECT format('\"%s\"', slot_name) FROM ({SLOTS_OF_DATABASE}) s ORDER BY 1)
-         WHERE EXISTS ({INSTALLED_CAPTURE})"
+        "SELECT ARRAY({} ORDER BY 1) AS signs WHERE EXISTS ({INSTALLED_CAPTURE})",
+        select_other_streams(config)
     );
     let Some(row) = publisher.fetch_optional(&select, &[]).await? else {
         return Ok(());
     };
-    let slots: Vec<String> = row.get(0);
-    if !slots.is_empty() {
-        let slots = list(&slots);
-        let kept = format!("{CAPTURE_NAME}: other streams may use it (slots {slots})");
+    let signs: Vec<String> = row.get("signs");
+    if !signs.is_empty() {
+        let signs = printable(&list(&signs));
+        let kept = format!("{CAPTURE_NAME}: other streams may use it ({signs})");
         report.kept.push(kept);
     } else if let Some(refusal) = run_script(publisher, &REMOVAL).await? {
         let kept = format!("{CAPTURE_NAME}: this role may not remove it");

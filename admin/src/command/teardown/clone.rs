@@ -1,7 +1,6 @@
 //! Teardown of a stream that waits for a clone. It does not need a subscriber.
 
-use walbraid_producer::log::reader;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop};
 
 use super::export::{ExportTeardown, find_own_stream};
 use super::kept_export::ExportFate;
@@ -22,20 +21,25 @@ pub(super) async fn remove_unjoined(
     let mut config = config.clone();
     config.sides.subscriber = false;
     let config = &config;
-    let newest = match reader::inspect(&config.producer.kafka).await {
-        Err(stop) if stop.kind == StopKind::TopicMissing => None,
-        end => end?.newest,
-    };
+    let ends = unapplied::read_lane_ends(config).await?;
+    let newest = ends.first().and_then(|end| end.newest.as_ref());
     let incarnation = newest.map(|newest| newest.envelope.incarnation);
     let id = AWAITED_CLONE.to_owned();
     let stream = find_own_stream(config, id, options, incarnation, report).await?;
     let mut export = None;
-    if stream.is_some() {
+    if let Some((stream, sharing, publisher)) = &stream {
         export =
             ExportTeardown::prepare(config, options, ExportFate::FollowsStream, on_loss, report)
                 .await?;
-        let loss = "no clone has applied the changes in the topic";
-        unapplied::confirm(&config.stream, &[loss.to_owned()], on_loss).await?;
+        let mut losses = Vec::from_iter(sharing.describe_abandoned());
+        if unapplied::has_unread_records(config, &ends, Lsn::INVALID).await? {
+            losses.push("no clone has applied the changes in the topic".to_owned());
+        }
+        if let Some(publisher) = publisher {
+            let after = unapplied::find_last_link(&ends).unwrap_or_default();
+            losses.extend(unapplied::inspect_slot(config, publisher, stream, after).await?);
+        }
+        unapplied::confirm(&losses, on_loss).await?;
     }
     if let Some(export) = export {
         Box::pin(export.remove(options, report)).await?;

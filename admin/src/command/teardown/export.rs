@@ -5,7 +5,6 @@
 
 use walbraid_export::{ExportConfig, ExportWatch};
 use walbraid_kafka::snapshot::{Subscriber, TopicRemoval};
-use walbraid_producer::log::survey;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::streams::Stream;
 
@@ -16,10 +15,8 @@ use super::{OnLoss, ending, idle_publisher, open_subscriber, remove_shared, unap
 use crate::config::Config;
 use crate::operator::options::{TeardownArgs, TeardownCause};
 use crate::servers::session::{self, Session};
-use crate::servers::startup::refusal;
 use crate::servers::subscriber::fan_out;
 use crate::stream::export::{read_seal, require_export, roster_id};
-use crate::stream::stream_state::SlotState;
 
 const UNLISTED_HINT: &str = "Check \"kafka.bootstrap.servers\". If the stream's former cluster is \
     gone, run \"walbraid setup\" and repeat the teardown.";
@@ -31,6 +28,8 @@ pub(super) struct ExportTeardown<'a> {
     fate: ExportFate,
     /// Set if the state is to be removed.
     state: Option<ExportWatch>,
+    /// Set if the export owes events. Those up to this position are exported or given up.
+    pub(super) accounted_lsn: Option<Lsn>,
     /// Set if the stream goes with the export.
     stream: Option<(Stream, StreamSharing, Option<Session>)>,
 }
@@ -60,6 +59,8 @@ impl<'a> ExportTeardown<'a> {
             return Ok(None);
         }
         let (mut state, mut exported_lsn) = (ExportWatch::open(export).await?, None);
+        // A sealed export owes no events, and a cutover asks about none.
+        let mut may_lose = options.cause == TeardownCause::Command;
         if let Some(watch) = &mut state {
             if watch.has_exporter().await? {
                 let message = format!("export \"{}\" is running", export.events.topic_prefix);
@@ -68,17 +69,17 @@ impl<'a> ExportTeardown<'a> {
                 ));
             }
             let status = watch.read_status()?;
-            // A sealed export owes no events, and a cutover asks about none.
-            let may_lose = status.end.is_none() && options.cause == TeardownCause::Command;
-            exported_lsn = status.exported_lsn.filter(|_| may_lose);
+            may_lose &= status.end.is_none();
+            // An export that has never run owes all events.
+            exported_lsn =
+                (may_lose && watch.has_export()).then(|| status.exported_lsn.unwrap_or_default());
         }
-        let ends = match survey::inspect_all(&config.producer.kafka, refusal::PATIENCE).await {
-            Err(stop) if stop.kind == StopKind::TopicMissing => Vec::new(),
-            ends => ends?,
-        };
-        let link_lsn = ends.iter().filter_map(|end| end.link_lsn).max();
+        let ends = unapplied::read_lane_ends(config).await?;
+        let link_lsn = unapplied::find_last_link(&ends);
         let mut losses = Vec::new();
-        if let Some((from, to)) = exported_lsn.zip(link_lsn).filter(|(from, to)| from < to) {
+        if let Some((from, to)) = exported_lsn.zip(link_lsn)
+            && unapplied::has_unread_records(config, &ends, from).await?
+        {
             losses.push(format!(
                 "the transactions from {from} to {to} are not exported"
             ));
@@ -90,18 +91,22 @@ impl<'a> ExportTeardown<'a> {
             let id = roster_id(export);
             stream = find_own_stream(config, id, options, incarnation, report).await?;
         }
-        if let Some(((stream, _, Some(publisher)), lsn)) = stream.as_ref().zip(exported_lsn) {
-            let accounted = lsn.max(link_lsn.unwrap_or_default());
-            let slot = SlotState::read(config, publisher, &stream.slot).await?;
-            let found = (slot.peek(config, publisher, accounted, refusal::PATIENCE)).await?;
-            losses.extend(found.and_then(|found| unapplied::describe_loss(stream, &found)));
+        // `--export-only` leaves the slot's events to the teardown that drops the slot.
+        let accounted_lsn = (exported_lsn.is_some() || may_lose && is_alone)
+            .then(|| exported_lsn.max(link_lsn).unwrap_or_default());
+        if let Some((stream, sharing, publisher)) = &stream {
+            if let Some((publisher, after)) = publisher.as_ref().zip(accounted_lsn) {
+                losses.extend(unapplied::inspect_slot(config, publisher, stream, after).await?);
+            }
+            losses.extend(sharing.describe_abandoned());
         }
-        unapplied::confirm(&config.stream, &losses, on_loss).await?;
+        unapplied::confirm(&losses, on_loss).await?;
         Ok(Some(Self {
             config,
             export,
             fate,
             state: state.filter(|_| !keeps_seal),
+            accounted_lsn,
             stream,
         }))
     }

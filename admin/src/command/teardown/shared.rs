@@ -13,6 +13,7 @@ use crate::servers::copies::copy_targets::{list, side_topics};
 use crate::servers::session::Session;
 use crate::servers::subscriber::fan_out::{self, FIRST};
 use crate::stream::export::roster_id;
+use crate::text::printable;
 
 /// This subscriber's place among those of its stream.
 pub(super) struct StreamSharing {
@@ -92,6 +93,15 @@ impl StreamSharing {
     pub(super) fn is_last(&self) -> bool {
         let is_member = self.id == FIRST || self.roster.iter().any(|one| one.id == self.id);
         self.is_forced || is_member && !self.keeps_export && self.others().next().is_none()
+    }
+
+    /// The loss for the other readers, if `--all-subscribers` takes the stream from any.
+    pub(super) fn describe_abandoned(&self) -> Option<String> {
+        let others = Vec::from_iter(self.others().map(name_member));
+        (self.is_forced && !others.is_empty()).then(|| {
+            let others = printable(&list(&others));
+            format!("the stream may hold unread transactions for {others}")
+        })
     }
 
     /// Whether the setup of a subscriber that has left created the topic.

@@ -2,21 +2,21 @@
 
 use std::sync::LazyLock;
 
-use tokio_postgres::types::PgLsn;
 pub(crate) use walbraid_producer::SLOTS_OF_DATABASE;
-use walbraid_producer::config::Publisher;
 use walbraid_producer::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, REMOVE_CAPTURE, capture_script, capture_status,
 };
-use walbraid_schemas::ddl::PREFIX;
-use walbraid_schemas::{Lsn, Stop, StopKind, quote};
+use walbraid_schemas::quote::literal;
+use walbraid_schemas::{Stop, StopKind};
 
+use crate::config::draft::{name_moved, reverse_name};
 use crate::config::{Config, KeylessTables};
 use crate::operator::Operator;
 use crate::servers::publisher::identity_changes::SCHEMA_CHANGES;
 use crate::servers::publisher::keyless;
+use crate::servers::publisher::script_records::select_scripts;
 use crate::servers::publisher::whole_rows::WholeRowRule;
-use crate::servers::script::{do_block, locks, run_script};
+use crate::servers::script::{do_block, locks, run_script, text_array};
 use crate::servers::session::{OrStop, Session};
 
 /// The capture, as the output of a command names it.
@@ -40,6 +40,40 @@ pub(crate) static REMOVAL: LazyLock<String> = LazyLock::new(|| {
 pub(crate) fn drop_schema() -> String {
     let quiet = "PERFORM set_config('client_min_messages', 'warning', true);";
     locks::give_way(&format!("{quiet}\n{REMOVE_CAPTURE}"), SCHEMA_CHANGES)
+}
+
+/// Selects, as `sign`, whatever shows that the database has a stream besides the configured one.
+///
+/// A stream that has lost its slot still needs the capture, and still has its role, its script's
+/// record or its publication. Other tools have publications too. So if `init` has prepared the
+/// configured stream, and therefore probably the others, only those known as walbraid's count.
+pub(crate) fn select_other_streams(config: &Config) -> String {
+    let settings = &config.producer.publisher;
+    let role = literal(settings.connect.user());
+    let publications = text_array(&settings.publications);
+    let own_script = literal(&format!("publisher {}", config.stream));
+    let first_script = literal(&format!("subscriber {}", reverse_name(&config.stream)));
+    let moved_script = literal(&format!("publisher {}", name_moved(&config.stream)));
+    format!(
+        "WITH scripts AS (
+    SELECT rolname, name, name IN ({own_script}, {first_script}, {moved_script}) AS is_own
+    FROM ({}) listed, substr(script, length(current_database()) + 2) name
+    WHERE starts_with(script, current_database()::text || ' '))
+SELECT format('slot \"%s\"', slot_name) AS sign FROM ({SLOTS_OF_DATABASE}) slots
+UNION SELECT format('role \"%s\"', rolname) FROM scripts
+    WHERE starts_with(name, 'publisher ') AND NOT is_own
+UNION SELECT format('role \"%s\"', rolname)
+    FROM pg_proc, aclexplode(proacl) JOIN pg_roles r ON r.oid = grantee
+    WHERE pronamespace = to_regnamespace('walbraid_ddl') AND proname = 'connect_producer'
+        AND grantee <> proowner AND rolname <> {role}
+UNION SELECT format('publication \"%s\"', pubname) FROM pg_publication
+    WHERE pubname <> ALL ({publications}) AND (starts_with(pubname, 'walbraid')
+        OR NOT EXISTS (SELECT FROM scripts WHERE is_own)
+        OR pubname IN (SELECT enumlabel FROM pg_enum JOIN pg_type t ON t.oid = enumtypid
+            WHERE typnamespace = to_regnamespace('walbraid_ddl')
+                AND typname = 'keyless_publication'))",
+        select_scripts()
+    )
 }
 
 /// The reason why the capture must be installed again.
@@ -230,31 +264,4 @@ fn ask_administrator(role: &str, defect: CaptureDefect, refusal: &str) -> Stop {
             defect.describe()
         ))
         .hint(format!("{ADMINISTRATOR_HINT} Then repeat this command."))
-}
-
-/// Whether the first messages of an idle slot include a schema change after `applied`. It may
-/// concern only tables that the stream does not publish.
-pub(crate) async fn slot_has_schema_changes(
-    publisher: &Session,
-    settings: &Publisher,
-    applied: Lsn,
-) -> Result<bool, tokio_postgres::Error> {
-    // A logical message is its tag, a flag, an LSN, and the prefix.
-    let select = "
-        SELECT EXISTS (
-            SELECT FROM pg_logical_slot_peek_binary_changes($1, NULL, 10000, VARIADIC $2::text[])
-            GROUP BY xid HAVING max(lsn) > $3 AND bool_or(
-                chr(get_byte(data, 0)) = 'M' AND substr(data, 11, length($4::bytea)) = $4))";
-    let names = settings.publications.iter();
-    let names = Vec::from_iter(names.map(|name| quote::identifier(name))).join(",");
-    let mut options = vec!["proto_version", "1", "messages", "true"];
-    options.extend(["publication_names", &names]);
-    if settings.local_origin_only {
-        options.extend(["origin", "none"]);
-    }
-    let (applied, prefix) = (PgLsn::from(applied.0), format!("{PREFIX}\0").into_bytes());
-    let row = publisher
-        .query_one(select, &[&settings.slot, &options, &applied, &prefix])
-        .await?;
-    row.try_get(0)
 }

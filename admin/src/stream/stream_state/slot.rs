@@ -6,15 +6,38 @@ use tokio_postgres::types::PgLsn;
 use walbraid_producer::inspect;
 use walbraid_producer::source::slot::{self, Slot};
 use walbraid_producer::source::standby_server;
-use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::ddl::PREFIX;
+use walbraid_schemas::{Lsn, Stop, quote};
 
 use super::{BacklogFinding, poll_within};
 use crate::config::Config;
-use crate::servers::publisher::capture::slot_has_schema_changes;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::startup::refusal::PATIENCE;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
+
+/// The most protocol messages that a search for logical messages decodes.
+const PEEKED_MESSAGES_MAX: i32 = 10_000;
+
+/// A logical message is its tag, a flag, an LSN, and the prefix. One outside a transaction has
+/// xid 0.
+const MESSAGE_PREFIXES: &str = "
+WITH messages AS MATERIALIZED (
+    SELECT CASE WHEN xid = 0 THEN lsn ELSE max(lsn) OVER (PARTITION BY xid::text) END AS end_lsn,
+        CASE WHEN chr(get_byte(data, 0)) = 'M'
+            THEN substr(data, 11, position(decode('00', 'hex') IN substr(data, 11)) - 1)
+        END AS prefix
+    FROM pg_logical_slot_peek_binary_changes($1, NULL, $2::int4, VARIADIC $3::text[]))
+SELECT ARRAY(SELECT DISTINCT prefix FROM messages WHERE end_lsn > $4 AND prefix IS NOT NULL)
+        AS prefixes,
+    (SELECT count(*) FROM messages) < $2::int4 AS is_complete";
+
+/// The logical messages at the start of a slot's backlog.
+pub(crate) struct SlotMessages {
+    pub(crate) prefixes: Vec<String>,
+    /// Whether the whole backlog was decoded.
+    pub(crate) is_complete: bool,
+}
 
 /// A slot as the publisher or its standby lists it.
 pub struct SlotState {
@@ -101,8 +124,8 @@ impl SlotState {
                 Some(true) => Ok(Some(BacklogFinding::RowsInSlot)),
                 None => Ok(unread("its backlog is too long to inspect")),
                 Some(false) if config.producer_options.replicates_ddl => {
-                    let has_ddl = slot_has_schema_changes(server, &settings, after).await;
-                    let has_ddl = has_ddl.or_stop(server.server())?;
+                    let messages = self.peek_messages(config, publisher, after).await?;
+                    let has_ddl = messages.prefixes.iter().any(|prefix| prefix == PREFIX);
                     Ok(has_ddl.then_some(BacklogFinding::SchemaChangesInSlot))
                 }
                 Some(false) => Ok(None),
@@ -118,6 +141,36 @@ impl SlotState {
         let now = Self::read(config, publisher, &self.name).await?;
         let has_moved = now.confirmed_lsn() != self.confirmed_lsn();
         Ok(found.or(unread("a producer has read it meanwhile").filter(|_| has_moved)))
+    }
+
+    /// Lists the logical messages after `after`, in a slot that [`Self::peek`] could read.
+    pub(crate) async fn peek_messages(
+        &self,
+        config: &Config,
+        publisher: &Session,
+        after: Lsn,
+    ) -> Result<SlotMessages, Stop> {
+        let settings = &config.producer.publisher;
+        let names = settings.publications.iter();
+        let names = Vec::from_iter(names.map(|name| quote::identifier(name))).join(",");
+        let mut options = vec!["proto_version", "1", "messages", "true"];
+        options.extend(["publication_names", &names]);
+        if settings.local_origin_only {
+            options.extend(["origin", "none"]);
+        }
+        let after = PgLsn::from(after.0);
+        let server = publisher.slot_server().await?;
+        let row = server
+            .fetch_one(
+                MESSAGE_PREFIXES,
+                &[&self.name, &PEEKED_MESSAGES_MAX, &options, &after],
+            )
+            .await?;
+        let prefixes = row.get::<_, Vec<&[u8]>>("prefixes").into_iter();
+        Ok(SlotMessages {
+            prefixes: Vec::from_iter(prefixes.map(|one| String::from_utf8_lossy(one).into_owned())),
+            is_complete: row.get("is_complete"),
+        })
     }
 }
 

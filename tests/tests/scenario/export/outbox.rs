@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
 
-use super::{alone, read_marks, start, wait};
+use super::{alone, read_marks, start, wait, with_subscriber};
 use crate::debezium::topics::EventReader;
 
 pub(super) const OUTBOX: &str = "
@@ -56,6 +56,43 @@ pub(super) async fn read_outbox(bed: &Bed) -> BTreeMap<String, Vec<u64>> {
             .push(event.value.as_u64().unwrap());
     }
     found
+}
+
+#[tokio::test]
+async fn teardown_discards_no_event_unasked() {
+    let row = format!("{}; DELETE FROM outbox", insert("'a'", 1));
+    for (has_subscriber, event) in [
+        (false, row),
+        (false, emit("a", "k", 1)),
+        (true, emit("a", "k", 1)),
+    ] {
+        let bed = Bed::new().await;
+        bed.both(OUTBOX).await;
+        let publisher = bed.publisher().await;
+        let config = if has_subscriber {
+            with_subscriber(&bed)
+        } else {
+            alone(&bed)
+        };
+        let mut pipeline = bed.set_up(&with_outbox(config, &bed)).await;
+        publisher.run(&event).await;
+        let refusal = pipeline.run(&["teardown"]).await.expect(2).stderr;
+        assert!(refusal.contains("slot \""), "{refusal}");
+
+        pipeline.start_producer();
+        crate::promotion::await_topic(&bed).await;
+        pipeline.terminate().await;
+        publisher.until_free(&bed.name).await;
+        let refusal = pipeline.run(&["teardown"]).await.expect(2).stderr;
+        assert!(refusal.contains("not exported"), "{refusal}");
+
+        let process = start(&pipeline, "run");
+        wait(&pipeline).await;
+        process.terminate().await;
+        publisher.until_free(&bed.name).await;
+        assert_eq!(read_outbox(&bed).await["a k"], [1]);
+        pipeline.run(&["teardown"]).await.expect(0);
+    }
 }
 
 #[tokio::test]
