@@ -80,6 +80,9 @@ pub struct ExportedTable {
     /// Set if a person must finish the mark's repair.
     #[doc(hidden)]
     pub rewind: Option<TableRewind>,
+    /// Whether a user has chosen to keep keys that a repair would delete.
+    #[doc(hidden)]
+    pub has_kept_keys: bool,
 }
 
 /// The place at which a table's readers must restart, after they have been emptied.
@@ -131,6 +134,10 @@ impl ExportWatch {
         let tables = state.tables().iter();
         let shown =
             tables.filter(|(_, one)| one.listing == TableListing::Listed || one.mark.is_some());
+        let is_being_cleared = |name: &TableName| {
+            let mut requests = state.requests.values();
+            requests.any(|one| matches!(one, ExportRequest::ClearMark { table } if table == name))
+        };
         let tables = shown.map(|(name, table)| ExportedTable {
             name: name.clone(),
             copied_rows: table
@@ -147,6 +154,8 @@ impl ExportWatch {
                     offsets: rewind.start.offsets.clone(),
                     hint: describe_rewind(rewind),
                 }),
+            has_kept_keys: !self.config.is_outbox(name)
+                && (table.has_kept_keys || table.has_marked_keys() && is_being_cleared(name)),
         });
         let renamed = state
             .tables()

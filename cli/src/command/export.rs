@@ -3,6 +3,7 @@
 //! A request waits in the export's state topic, so the exporter need not be running.
 
 use walbraid_admin::config::Config;
+use walbraid_admin::operator::confirm;
 use walbraid_admin::servers::copies::copy_targets::list;
 use walbraid_admin::stream::export::{require_export, require_state};
 use walbraid_export::{ExportConfig, ExportRequest, ExportStatus, send_requests};
@@ -12,6 +13,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::ExportArgs;
 use crate::report::hint::advice;
+use crate::report::terminal::Terminal;
 
 pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Stop> {
     let export = require_export(config)?;
@@ -20,6 +22,7 @@ pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Sto
         return accept_schemas(export, &status, &options.accept_schema).await;
     }
     let again = select_tables(&status, &options.again)?;
+    confirm_deletion(&status, &again, options.yes).await?;
     let cleared = select_tables(&status, &options.clear_mark)?;
     let what = match (&again[..], &cleared[..]) {
         ([], []) => "start again".to_owned(),
@@ -45,6 +48,29 @@ pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Sto
         "asked the exporter to {what}; \"walbraid wait\" returns when it has"
     ));
     Ok(())
+}
+
+/// Fails unless the user gives up the keys that `--clear-mark` has kept in these tables.
+async fn confirm_deletion(
+    status: &ExportStatus,
+    again: &[TableName],
+    yes: bool,
+) -> Result<(), Stop> {
+    let keeping = status.tables.iter().filter(|one| one.has_kept_keys);
+    let keeping = Vec::from_iter(
+        keeping
+            .map(|one| &one.name)
+            .filter(|one| again.contains(one)),
+    );
+    if keeping.is_empty() {
+        return Ok(());
+    }
+    let consequence = format!(
+        "Readers may have rows of {} that were kept with --clear-mark. This deletes every row \
+         that the publisher no longer has.",
+        list(&keeping)
+    );
+    confirm(&Terminal, "export --again", &consequence, yes).await
 }
 
 async fn accept_schemas(

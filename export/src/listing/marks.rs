@@ -105,6 +105,7 @@ pub(super) fn add_mark<'s>(
 pub(super) fn begin_repair(state: &mut ExportState, table: &TableName) {
     let entry = state.change_table(table);
     entry.request_rows();
+    entry.has_kept_keys = false;
     if let Some(copy) = &mut entry.copy {
         copy.is_repair = true;
     }
@@ -117,6 +118,7 @@ pub(super) fn begin_repair(state: &mut ExportState, table: &TableName) {
 /// Carries out `export --clear-mark`, which also confirms a rewind.
 pub(super) fn clear_mark(state: &mut ExportState, table: &TableName) {
     let entry = state.change_table(table);
+    entry.has_kept_keys |= entry.has_marked_keys();
     if let Some(rewind) = entry.mark.take().and_then(|mark| mark.rewind) {
         entry.repaired_from = Some(rewind.start);
     }

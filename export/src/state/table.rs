@@ -47,6 +47,9 @@ pub(crate) struct TableState {
     /// Set if its topic may not add up to the table.
     #[serde(flatten, with = "super::mark")]
     pub(crate) mark: Option<TableMark>,
+    /// Whether a user has cleared a mark, so that readers may keep keys that the table lacks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_kept_keys: bool,
     /// The OID of the table whose changes the topic has, and the commit of the first one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) identity: Option<(u32, Lsn)>,
@@ -120,6 +123,12 @@ impl TableState {
     /// Whether its events are known to have a key.
     pub(crate) fn has_key(&self) -> bool {
         self.find_key().is_some_and(|key| !key.is_empty())
+    }
+
+    /// Whether clearing its mark would leave readers with keys that a later repair deletes.
+    pub(crate) fn has_marked_keys(&self) -> bool {
+        let mut marks = self.mark.iter();
+        self.has_key() && marks.any(|one| one.rewind.is_none() && one.damage > MarkDamage::Values)
     }
 
     /// Requests all of its rows from a new snapshot, in place of any running copy.

@@ -320,7 +320,14 @@ mod long {
             .run(&["export", "--clear-mark", "public.p"])
             .await
             .expect(0);
+        let again = ["export", "--again", "*", "--yes"];
+        let refusal = pipeline.run(&again[..3]).await.expect(2).stderr;
+        assert!(refusal.contains("rows of public.p that"), "{refusal}");
         assert!(!wait(&pipeline).await.contains(MARKED));
+        pipeline.run(&again[..3]).await.expect(2);
+        pipeline.run(&again).await.expect(0);
+        wait(&pipeline).await;
+        pipeline.run(&again[..3]).await.expect(0);
         process.terminate().await;
         publisher.run(&format!("DROP ROLE {role}")).await;
     }

@@ -128,6 +128,26 @@ fn a_repair_clears_a_mark_unless_readers_may_keep_stale_rows() {
 }
 
 #[test]
+fn cleared_stale_keys_count_as_kept_until_the_next_repair() {
+    for (damage, has_key, expected) in [
+        (MarkDamage::Values, true, false),
+        (MarkDamage::StaleKeys, true, true),
+        (MarkDamage::LostKeys, true, true),
+        (MarkDamage::StaleKeys, false, false),
+    ] {
+        let (mut export, table) = (TestExport::with_table(), name_table("t"));
+        export.change_table().schemas.key = Some(Vec::from_iter(has_key.then(|| "id".to_owned())));
+        add_mark(&mut export.state, &table, damage, "a cause");
+        for _ in 0..2 {
+            clear_mark(&mut export.state, &table);
+            assert_eq!(export.change_table().has_kept_keys, expected, "{damage:?}");
+        }
+        begin_repair(&mut export.state, &table);
+        assert!(!export.change_table().has_kept_keys);
+    }
+}
+
+#[test]
 fn a_reset_marks_the_present_tables_that_have_events() {
     use TableListing::{Gone, Listed, Unlisted};
     for (listing, has_events, expected) in [

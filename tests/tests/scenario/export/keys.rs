@@ -242,7 +242,8 @@ mod long {
         // No delete can remove a key of another format, whether or not the table was marked.
         for format in ["json", "avro"] {
             bed.write(config.text("export", "format", format), "walbraid");
-            pipeline.run(&["export", "--again", "t"]).await.expect(0);
+            let again = ["export", "--again", "t", "--yes"];
+            pipeline.run(&again).await.expect(0);
             let exporter = start_marking(&pipeline, "export");
             let report = wait(&pipeline).await;
             assert!(
