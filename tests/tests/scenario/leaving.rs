@@ -211,6 +211,84 @@ async fn the_undo_keeps_what_the_role_had_before_and_what_another_stream_needs()
     assert_same_lines(&before, &dump_servers(&bed, &programs).await);
 }
 
+#[tokio::test]
+async fn the_capture_stays_for_a_stream_without_a_slot_but_not_for_another_tool() {
+    let programs = Client::find("pg_dump").await;
+    let bed = bed_for(&programs).await;
+    let publisher = bed.publisher().await;
+    let options = ["--set=ddl.mode=replicate"];
+    let first = InitializedStream::new(&bed, &programs, "first", &options).await;
+    let second = InitializedStream::new(&bed, &programs, "second", &options).await;
+    publisher.run("CREATE PUBLICATION of_another_tool").await;
+    for stream in [&first, &second] {
+        stream.run_script("publisher", &[]).await.expect(0);
+    }
+    let triggers = "SELECT count(*) FROM pg_event_trigger";
+    first.run_script("publisher", &["--undo"]).await.expect(0);
+    assert_eq!(publisher.value(triggers).await, "4");
+    second.run_script("publisher", &["--undo"]).await.expect(0);
+    assert!(
+        publisher
+            .holds("SELECT to_regnamespace('walbraid_ddl') IS NULL")
+            .await
+    );
+}
+
+#[tokio::test]
+async fn a_role_that_cannot_be_dropped_keeps_only_what_its_objects_need() {
+    let programs = Client::find("pg_dump").await;
+    let bed = bed_for(&programs).await;
+    let (role, subscriber) = (&bed.name, bed.subscriber().await);
+    let owner = format!("{role}_app");
+    bed.both(&format!(
+        "CREATE ROLE {owner}; CREATE TABLE t (id int PRIMARY KEY); ALTER TABLE t OWNER TO {owner}"
+    ))
+    .await;
+    let options = ["--goal=migration", "--owner", &owner];
+    let stream = InitializedStream::new(&bed, &programs, role, &options).await;
+    let access = format!(
+        "SELECT (rolcanlogin, rolreplication OR rolbypassrls, ARRAY(
+            SELECT roleid::regrole FROM pg_auth_members WHERE member = r.oid))
+         FROM pg_roles r WHERE rolname = '{role}'"
+    );
+    for (object, definition, groups) in [
+        ("FUNCTION f()", "RETURNS int RETURN 1", ""),
+        ("VIEW v", "AS TABLE t", owner.as_str()),
+    ] {
+        stream.run_script("subscriber", &[]).await.expect(0);
+        assert!(subscriber.value(&access).await.starts_with("(t,t,"));
+        let create = format!("CREATE {object} {definition}; ALTER {object} OWNER TO {role}");
+        subscriber.run(&create).await;
+        let undone = stream.run_script("subscriber", &["--undo"]).await.expect(0);
+        assert_has(&undone.stderr, &["REASSIGN OWNED"]);
+        assert_eq!(
+            subscriber.value(&access).await,
+            format!("(f,f,{{{groups}}})")
+        );
+    }
+    subscriber
+        .run("TABLE v; DROP VIEW v; DROP FUNCTION f")
+        .await;
+    stream.run_script("subscriber", &["--undo"]).await.expect(0);
+    assert!(subscriber.rows(&access).await.is_empty());
+}
+
+#[tokio::test]
+async fn the_undo_does_not_lock_out_an_application_whose_role_walbraid_has_used() {
+    let programs = Client::find("pg_dump").await;
+    let bed = bed_for(&programs).await;
+    let (role, subscriber) = (&bed.name, bed.subscriber().await);
+    let options = ["--goal=migration", "--owner", role];
+    let stream = InitializedStream::new(&bed, &programs, role, &options).await;
+    stream.run_script("subscriber", &[]).await.expect(0);
+    subscriber
+        .run(&format!("CREATE TABLE t (); ALTER TABLE t OWNER TO {role}"))
+        .await;
+    stream.run_script("subscriber", &["--undo"]).await.expect(0);
+    let can_login = format!("SELECT rolcanlogin FROM pg_roles WHERE rolname = '{role}'");
+    assert!(subscriber.holds(&can_login).await);
+}
+
 mod long {
     use super::*;
 

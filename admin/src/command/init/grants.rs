@@ -76,11 +76,14 @@ pub fn undo_statements(
     let request = &request.name_schemas_on(server, config.schema_map());
     let script = GrantScript::build(server, config, request)?;
     let summary = ScriptSummary::new(server, config, request, &script.scopes.words);
+    let application_roles = [&request.owners[..], &request.roles[..]].concat();
     Ok(format!(
         "-- On the {}, as its administrator. Removes what init's script added.\n{}{}",
         server.name(),
         summary.describe_undo(),
-        script.scopes.undo(server, config, script.reverse.as_ref())
+        script
+            .scopes
+            .undo(server, config, script.reverse.as_ref(), &application_roles)
     ))
 }
 

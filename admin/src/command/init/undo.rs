@@ -7,6 +7,9 @@
 //!
 //! The record is the last line of the role's comment. No dump of the database contains it, and it
 //! ends with the role. Without a record, the undo removes no privilege and only lists them.
+//!
+//! A role that the script has created cannot be dropped while it owns an object. It therefore loses
+//! its login, each attribute and each membership in a step of its own.
 
 mod remaining_export;
 
@@ -29,6 +32,13 @@ use crate::servers::script::locks::{self, TableLock};
 use crate::servers::script::{PIN_SEARCH_PATH, attempt, do_block, mark_fixed_part, text_array};
 
 const HIDE_NOTICES: &str = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true);";
+
+const CAPTURE_TRIGGERS: &str =
+    "SELECT FROM pg_event_trigger WHERE starts_with(evtname, 'walbraid_ddl_')";
+
+const REFUSE_KEPT_LOGIN: &str = "RAISE insufficient_privilege USING
+                    MESSAGE = format('role \"%s\" can still log in', role_name), DETAIL = SQLERRM,
+                    HINT = 'Run this script again, as the administrator who created the role.';";
 
 /// Selects the statements of `undo/remove.sql` for each table.
 const TABLE_STATEMENTS: &str = "SELECT id, id::regclass::text, string_agg(statement, '; ')
@@ -114,11 +124,13 @@ impl ScriptScopes {
 
     /// The undo. It fails while the stream or its reverse exists, which need the privileges and
     /// the publications. A slot that teardown has left to the export is a [`RemainingExport`].
+    /// The script's role keeps its login if it is among the `application_roles`.
     pub(super) fn undo(
         &self,
         server: SqlServer,
         config: &Config,
         reverse: Option<&Config>,
+        application_roles: &[String],
     ) -> String {
         let mut parts = vec![(server, config)];
         parts.extend(reverse.map(|reverse| (server.reverse(), reverse)));
@@ -134,8 +146,11 @@ impl ScriptScopes {
             }
             refusals.extend(["\n", &refusal]);
             if let SqlServer::Publisher = server {
-                first += &if_capture_is_unused(DROP_CAPTURE_TRIGGERS);
-                let removal = if_capture_is_unused(&capture::drop_schema());
+                let others = capture::select_other_streams(config);
+                first += &if_capture_is_unused(&others, DROP_CAPTURE_TRIGGERS);
+                // The first step has decided, while the script's record still existed.
+                let users = format!("SELECT FROM ({SLOTS_OF_DATABASE}) s UNION {CAPTURE_TRIGGERS}");
+                let removal = if_capture_is_unused(&users, &capture::drop_schema());
                 last = do_block(&format!("{PIN_SEARCH_PATH}{removal}"));
                 let rule = config.export.as_ref().map(WholeRowRule::select_nothing);
                 if let Some((rule, export)) = rule.zip(export.as_ref()) {
@@ -173,7 +188,7 @@ impl ScriptScopes {
             "IF is_last_pass THEN\n    RAISE WARNING '%', SQLERRM;\nEND IF;\nis_complete := false;",
         );
         let revoke = locks::change_tables(TABLE_STATEMENTS, TableLock::AgainstDdl, &revoke);
-        let mut removal = include_str!("undo/remove.sql").replace("{revoke on tables}", &revoke);
+        let mut removal = build_removal(&revoke, application_roles, REFUSE_KEPT_LOGIN);
         if let Some(export) = &export {
             removal = export.protect(&self.role, &self.words, &removal);
         }
@@ -236,8 +251,7 @@ pub(super) fn select_publisher_scripts() -> String {
 /// A block for a clone that undoes those scripts from their records, and commits nothing. The
 /// clone's own script has taken over its stream's record, and keeps the scopes that it uses.
 pub(super) fn undo_inherited_scripts() -> String {
-    let removal =
-        include_str!("undo/remove.sql").replace("{revoke on tables}", "EXECUTE one.statements;");
+    let removal = build_removal("EXECUTE one.statements;", &[], "NULL;");
     let shared = "ARRAY['ROLE ' || role_name::text]";
     format!(
         "DECLARE inherited record; is_complete boolean; is_last_pass boolean := true;
@@ -276,12 +290,20 @@ pub(super) fn select_subscriber_roles() -> String {
     )
 }
 
-/// A statement that runs `statements` if the database has a capture, and no slot that may need it.
-fn if_capture_is_unused(statements: &str) -> String {
+/// A statement that runs `statements` if the database has a capture, and `users` selects no row.
+fn if_capture_is_unused(users: &str, statements: &str) -> String {
     format!(
-        "\nIF EXISTS ({INSTALLED_CAPTURE})\n    AND NOT EXISTS ({SLOTS_OF_DATABASE})\n\
+        "\nIF EXISTS ({INSTALLED_CAPTURE})\n    AND NOT EXISTS ({users})\n\
          THEN\n{statements}\nEND IF;"
     )
+}
+
+/// `undo/remove.sql`. `on_kept_login` runs if a role that was to be dropped can still log in.
+fn build_removal(revoke: &str, application_roles: &[String], on_kept_login: &str) -> String {
+    include_str!("undo/remove.sql")
+        .replace("{revoke on tables}", revoke)
+        .replace("{on kept login}", on_kept_login)
+        .replace("{application roles}", &text_array(application_roles))
 }
 
 /// Fails if the server still has the stream.

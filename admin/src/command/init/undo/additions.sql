@@ -67,10 +67,10 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
         format('DROP SCHEMA %I', nspname), false,
         EXISTS (SELECT FROM pg_depend WHERE (refclassid, refobjid, deptype) = (n.tableoid, n.oid, 'n'))
     FROM pg_namespace n
-    UNION ALL SELECT 'C ' || role_name, 'REPLICATION ' || role_name, NULL,
+    UNION ALL SELECT 'C replication', 'REPLICATION ' || role_name, NULL,
         format('ALTER ROLE %I NOREPLICATION', role_name), false, false
     FROM pg_roles WHERE rolname = role_name AND rolreplication
-    UNION ALL SELECT 'C ' || role_name, 'BYPASSRLS ' || role_name, NULL,
+    UNION ALL SELECT 'C bypassrls', 'BYPASSRLS ' || role_name, NULL,
         format('ALTER ROLE %I NOBYPASSRLS', role_name), false, false
     FROM pg_roles WHERE rolname = role_name AND rolbypassrls
     UNION ALL SELECT 'A', concat_ws(' ', datname, 'SETTING', role_name), NULL,
@@ -79,7 +79,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
     WHERE pg_get_userbyid(setrole) = role_name AND datname = current_database()
         AND 'session_replication_role=replica' = ANY (setconfig)
-    UNION ALL SELECT 'C ' || role_name, 'PARAMETER ' || role_name, NULL,
+    UNION ALL SELECT 'C parameter', 'PARAMETER ' || role_name, NULL,
         format('REVOKE SET ON PARAMETER session_replication_role FROM %I', role_name), false, false
     WHERE 'session_replication_role' = ANY (settable)
     UNION ALL SELECT 'A', concat_ws(' ', datname, 'TEMP SETTING', role_name), NULL,
@@ -88,13 +88,16 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
     WHERE pg_get_userbyid(setrole) = role_name AND datname = current_database()
         AND 'temp_file_limit=2GB' = ANY (setconfig)
-    UNION ALL SELECT 'C ' || role_name, 'TEMP PARAMETER ' || role_name, NULL,
+    UNION ALL SELECT 'C temp parameter', 'TEMP PARAMETER ' || role_name, NULL,
         format('REVOKE SET ON PARAMETER temp_file_limit FROM %I', role_name), false, false
     WHERE 'temp_file_limit' = ANY (settable)
-    UNION ALL SELECT 'C ' || role_name, concat_ws(' ', 'MEMBER', role_name, pg_get_userbyid(roleid)),
+    UNION ALL SELECT CASE WHEN EXISTS (SELECT FROM pg_shdepend
+            WHERE (refobjid, classid, deptype) = (roleid, 'pg_class'::regclass, 'o'))
+            THEN 'C owner ' ELSE 'C group ' END || roleid,
+        concat_ws(' ', 'MEMBER', role_name, pg_get_userbyid(roleid)),
         NULL, format('REVOKE %s FROM %I', roleid::regrole, role_name), false, false
     FROM pg_auth_members WHERE pg_get_userbyid(member) = role_name
-    UNION ALL SELECT CASE rolname WHEN role_name THEN 'C ' ELSE 'D ' END || rolname,
+    UNION ALL SELECT CASE rolname WHEN role_name THEN 'D ' ELSE 'E ' END || rolname,
         'ROLE ' || rolname, oid, format('DROP ROLE %I', rolname), false, oid IN (TABLE state_role)
     FROM pg_roles
 ), hashed AS (

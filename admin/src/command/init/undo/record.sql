@@ -26,4 +26,10 @@ ELSIF password_hash IS NOT NULL AND role_name <> current_user THEN
 END IF;
 PERFORM set_config('walbraid.is_own_role', (role_name <> current_user AND NOT (ledger -> 'before')
     @> to_jsonb(hashtextextended(format('ROLE %sDROP ROLE %I', role_name, role_name), 0)))::text, true);
+-- An undo that could not drop the role has taken its login.
+IF current_setting('walbraid.is_own_role')::boolean
+    AND EXISTS (SELECT FROM pg_roles WHERE rolname = role_name AND NOT rolcanlogin)
+THEN
+    EXECUTE format('ALTER ROLE %I LOGIN', role_name);
+END IF;
 END;
