@@ -6,7 +6,8 @@
 //!    cannot add to it. A gap must be accepted first, because the missing records may yet arrive.
 //! 4. *Prepare:* prepared transactions, copies, sequences and materialized views, in that order.
 //!
-//! Every step can be repeated. After the verdict "safe", a repetition changes nothing.
+//! Every step can be repeated. After the verdict "safe", a repetition only closes a publisher that
+//! has come back.
 
 mod history;
 mod obstacles;
@@ -136,6 +137,9 @@ impl PromoteCommand<'_> {
             report.history = Some(sealed.history);
         }
         if self.options.check || sealed.as_ref().is_some_and(|one| one.is_finished) {
+            if !self.options.check {
+                Box::pin(publisher::close_reachable(&self.stream, self.operator)).await;
+            }
             return self.prepare(report, &[], true).await;
         }
         let config = &self.stream.config;
@@ -152,7 +156,12 @@ impl PromoteCommand<'_> {
         if is_safe {
             Box::pin(gate::open_subscriber(config, sql, self.operator)).await?;
         }
-        Ok(promotions::finish(sql, name, is_safe).await?)
+        promotions::finish(sql, name, is_safe).await?;
+        // Otherwise the publisher has just been found to be lost.
+        if is_safe && (self.options.force || self.target.is_some()) {
+            Box::pin(publisher::close_reachable(&self.stream, self.operator)).await;
+        }
+        Ok(())
     }
 
     /// Returns the stream's phase, or fails if the promotion would contradict it.

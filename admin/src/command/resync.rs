@@ -13,7 +13,7 @@ use walbraid_subscriber::store::streams::{Stream, StreamEnd};
 
 use crate::command::schema::restore::{self, SchemaRestorer};
 use crate::config::Config;
-use crate::operator::options::ResyncArgs;
+use crate::operator::options::{ResyncArgs, SqlServer};
 use crate::operator::{Operator, confirm};
 use crate::schema::row_loss::RowLoss;
 use crate::schema::writers::{self, SharedTable};
@@ -22,6 +22,7 @@ use crate::servers::published::{explain_publisher_name, locate_tables};
 use crate::servers::publisher::capture::{self, CAPTURE_NAME};
 use crate::servers::session::{self, Session};
 use crate::servers::subscriber::location;
+use crate::servers::write_gate::WriteGate;
 use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
 use crate::stream::recovery::{self, RecoveryAction, export_loss};
 
@@ -105,6 +106,14 @@ pub async fn request_copies(
     confirm(operator, "resync", &consequences.join(" "), options.yes).await?;
     if let Some(action) = &recovery {
         Box::pin(action.require_deletion(config)).await?;
+    }
+    // A promotion may have closed the publisher.
+    if end.is_some()
+        && WriteGate::new(config, SqlServer::Publisher)
+            .reopen()
+            .await?
+    {
+        operator.report("reopened  the publisher to writes");
     }
     if is_whole {
         repair_capture(config, operator).await?;

@@ -244,7 +244,7 @@ pub(super) async fn note_closed_subscriber(
 }
 
 /// Names the data of the database that the stream does not move.
-pub(super) async fn find_unpublished(
+pub(crate) async fn find_unpublished(
     config: &Config,
     publisher: &Session,
 ) -> Result<Option<String>, Stop> {

@@ -1,4 +1,4 @@
-//! Refuses a promotion while the publisher shows signs of life.
+//! Refuses a promotion while the publisher shows signs of life, and closes it after one.
 //!
 //! This host may be the only one that cannot reach the publisher, so a growing topic counts too.
 
@@ -9,10 +9,15 @@ use walbraid_producer::log::survey::inspect_all;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::APPLICATION;
+use super::history::SubscriberStream;
+use crate::command::cutover::gate::find_unpublished;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::servers::session;
+use crate::operator::options::SqlServer;
+use crate::servers::session::{self, Session};
 use crate::servers::startup::refusal::PATIENCE;
+use crate::servers::startup::same_database;
+use crate::servers::write_gate::WriteGate;
 
 /// The topic must stand still for this long.
 const QUIET_PERIOD: Duration = Duration::from_millis(1_200);
@@ -62,4 +67,45 @@ pub(super) async fn await_last_record(config: &Config, mut ends: Vec<LaneEnd>) -
         .hint(format!(
             "Try again when the producer has finished. {USE_CUTOVER}"
         )))
+}
+
+/// Closes the publisher to writes if it answers. The promotion stands without that.
+pub(super) async fn close_reachable(stream: &SubscriberStream, operator: &dyn Operator) {
+    let config = &stream.config;
+    if !config.sides.publisher {
+        return;
+    }
+    let connection = tokio::time::timeout(PATIENCE, session::primary(config, APPLICATION));
+    let Ok(Ok(publisher)) = connection.await else {
+        return;
+    };
+    operator.report(&match close_whole(stream, &publisher).await {
+        Ok(None) => "closed    the publisher to writes".to_owned(),
+        Ok(Some(cause)) => format!("note      the publisher stays open to writes, because {cause}"),
+        Err(stop) => format!(
+            "failed    to close the publisher to writes: {}. Revoke the applications' access.",
+            stop.message
+        ),
+    });
+}
+
+/// Returns the reason if the database must stay open.
+async fn close_whole(
+    stream: &SubscriberStream,
+    publisher: &Session,
+) -> Result<Option<String>, Stop> {
+    let config = &stream.config;
+    // The publisher's address may lead to the promoted server by now, or to a new one.
+    let system = session::identify(config).await?.system_identifier;
+    if system != stream.stream.publisher_system_identifier
+        || same_database::is_same(publisher, &stream.sql).await?
+    {
+        return Ok(Some("\"publisher.url\" leads to another server".to_owned()));
+    }
+    let unpublished = find_unpublished(config, publisher).await?;
+    if unpublished.is_none() {
+        let mut gate = WriteGate::new(config, SqlServer::Publisher);
+        gate.close(&[]).await?;
+    }
+    Ok(unpublished)
 }
