@@ -114,7 +114,7 @@ pub(crate) enum CliCommand {
     Schema(schema::SchemaCommand),
     /// Prints the topic's transactions with table and column names
     Tail(Tail),
-    /// Drains the stream, sets the sequences, and says whether it is safe to switch
+    /// Compares the rows, closes the publisher to writes, and ends the stream
     Cutover(diagnosis::CutoverArgs),
     /// Makes the subscriber writable after losing the publisher, or just before a mistake
     Promote(PromoteArgs),

@@ -109,7 +109,7 @@ async fn follow_stream(
         };
         let is_replaced = shutdown.run_until_cancelled(generation.is_replaced(&config));
         if !matches!(is_replaced.await, Some(Ok(true))) {
-            return Err(explain_end(&config, stop, &shutdown).await);
+            return Err(explain_end(&config, stop).await);
         }
         tracing::info!(
             event = "stream_recreated",

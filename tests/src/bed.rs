@@ -393,6 +393,17 @@ impl Pipeline {
         self.consumer = Some(Process::start(&self.config, &["consume"]));
     }
 
+    /// Waits until the processes have exited with 0, as they do after a cutover.
+    pub async fn await_end(&mut self) {
+        self.witness = None;
+        for mut process in [self.producer.take(), self.consumer.take()]
+            .into_iter()
+            .flatten()
+        {
+            assert_eq!(process.expect_in_log("").end().await, 0);
+        }
+    }
+
     /// Stops what runs, cleanly; what the witness saw was a prefix each time.
     pub async fn terminate(&mut self) {
         self.witness = None;

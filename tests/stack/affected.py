@@ -56,7 +56,7 @@ _COMMANDS = {
     + _faults("settings.rs") + ("cli/tests/agreement.rs",),
     "cutover": _scenarios("cutover tutorials.rs tutorials/reversal tutorials/remedies "
                           "tutorials/switch switch_commands unfinished_switch clone_inheritance "
-                          "tutorials/extensions"),
+                          "tutorials/extensions tutorials/endings"),
     "doctor": _scenarios("doctor") + _INTERFACE,
     "init": _scenarios("init_scripts first_steps keyless leaving tutorials.rs tutorials/remedies "
                        "tutorials/extensions clone_inheritance")

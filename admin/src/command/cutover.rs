@@ -1,8 +1,7 @@
-//! `walbraid cutover`: drains the stream, prepares the subscriber, and lists all obstacles.
+//! `walbraid cutover`: lists all obstacles, and then ends the stream and closes the publisher.
 //!
-//! Only `--reverse`, [`switch`], `exports`, `readers` and `jobs` change the publisher. The command
-//! checks for writes again after the slow steps. If the stream cannot be drained, the remaining
-//! steps are only rehearsed.
+//! This module examines both servers, which is all that a rehearsal does. [`switch`] takes the
+//! steps. A plain cutover is a switch without commands: a person stops and starts the clients.
 
 mod database;
 mod drain;
@@ -14,14 +13,16 @@ mod left_behind;
 pub(crate) mod materialized_views;
 pub mod obstacle;
 mod pending;
+mod quiet;
 mod readers;
 mod relations;
+mod reporter;
 mod reverse;
 mod roles;
+pub mod rows;
 mod schema;
 pub(crate) mod sequence_writer;
 mod sequences;
-mod sizes;
 pub(crate) mod stale;
 mod successor_file;
 pub mod switch;
@@ -29,24 +30,22 @@ pub(crate) mod unfinished;
 pub(crate) mod unreplicated;
 mod writes;
 
-use std::cell::Cell;
-
 use tokio_postgres::error::SqlState;
 use walbraid_producer::inspect;
-use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::inspect::Published;
-use walbraid_subscriber::store::scrubs;
-use walbraid_subscriber::store::streams::StreamEnd;
 
 use self::exports::ExportMove;
 use self::materialized_views::ViewList;
-use self::obstacle::{CutoverObstacle, describe_refusal};
+use self::obstacle::{CutoverObstacle, add_new, describe_refusal};
+use self::quiet::QuietStart;
 use self::relations::CutoverScope;
+use self::reporter::DistinctReporter;
 use self::reverse::ReverseStream;
 use self::sequences::SequencePlan;
+use self::switch::progress::SwitchProgress;
 use self::unreplicated::UnreplicatedData;
 use crate::command::verify::outcome::VerifyReport;
-use crate::command::verify::{self, UnequalTable};
 use crate::command::wait;
 use crate::config::Config;
 use crate::operator::Operator;
@@ -54,21 +53,17 @@ use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWai
 use crate::schema::ddl::pending::PendingProbe;
 use crate::schema::ddl::reports;
 use crate::schema::schema_diff::SchemaComparer;
-use crate::servers::extensions::jobs::resume_paused;
-use crate::servers::published::describe_search_path;
 use crate::servers::publisher::coverage::EmptyPublications;
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::subscriber::scrub::ScrubReport;
 use crate::servers::subscriber::{delay, statistics};
-use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
+use crate::stream::lifecycle::{self, StreamCommand};
 
 const APPLICATION: &str = "walbraid cutover";
 
-const STOP_WRITES: &str = "Stop the applications that write to the publisher, and try again.";
 const LOCKED: &str = "an open or prepared transaction holds an exclusive lock on a published \
     table. \"walbraid doctor\" names it.";
 
-/// Shows the result of `--verify`.
+/// Shows the result of the comparison of rows.
 pub type ShowRows<'a> = &'a dyn Fn(&VerifyReport<'_>, &VerifyArgs);
 
 /// How the subscriber's sequences and materialized views are treated.
@@ -76,9 +71,7 @@ pub type ShowRows<'a> = &'a dyn Fn(&VerifyReport<'_>, &VerifyArgs);
 enum PreparationMode {
     /// Nothing is changed.
     Rehearsal,
-    /// The publisher's writes have stopped.
-    Cutover,
-    /// The publisher still takes writes, and the reverse stream is prepared.
+    /// The publisher is still open, and the reverse stream is prepared.
     Switch,
 }
 
@@ -94,40 +87,32 @@ struct CutoverProcedure<'a> {
     start: Lsn,
     reverse: Option<ReverseStream>,
     moves: Vec<ExportMove>,
-    has_handed_over: Cell<bool>,
+    quiet_start: Option<QuietStart>,
 }
 
-/// Returns the obstacles, and the error of a step that failed. With `--switch`, this only
-/// rehearses; [`switch::switch_clients`] does the rest.
+/// Cuts over, continues an unfinished cutover, or rehearses one. `progress` is also valid after an
+/// error.
 pub async fn cut_over(
     config: &Config,
     options: &CutoverArgs,
     operator: &'static dyn Operator,
     show_rows: ShowRows<'_>,
-) -> Result<(Vec<CutoverObstacle>, Result<(), Stop>), Stop> {
+    progress: &mut SwitchProgress,
+) -> Result<(), Stop> {
     refuse_settings(config, options)?;
-    let mut procedure = CutoverProcedure::open(config, options, operator, show_rows).await?;
-    let mut obstacles = Vec::new();
-    let has_paused_jobs =
-        !procedure.expects_writes() && Box::pin(procedure.jobs().pause(&options.accepted)).await?;
-    let outcome = match procedure.read_tables(&mut obstacles).await {
-        Ok(true) => Ok(Box::pin(procedure.run(&mut obstacles)).await),
-        unread => unread.map(|_| Ok(())),
-    };
-    if !procedure.expects_writes() && !procedure.has_handed_over.get() {
-        Box::pin(procedure.report_decided_moves()).await;
+    let mut config = config.clone();
+    if !options.switch {
+        config.cutover.omit_commands(options.timeout);
     }
-    let sessions = (&procedure.publisher, &procedure.subscriber);
-    if has_paused_jobs
-        && !procedure.has_handed_over.get()
-        && let Err(stop) = Box::pin(resume_paused(sessions, &config.stream, operator)).await
-    {
-        operator.report(&format!(
-            "failed    to resume pg_cron's jobs: {}. `walbraid setup` resumes them.",
-            stop.message
-        ));
+    if !options.check {
+        let switching = switch::switch_clients(&config, options, operator, show_rows, progress);
+        return Box::pin(switching).await;
     }
-    Ok((obstacles, outcome?))
+    let mut procedure = CutoverProcedure::open(&config, options, operator, show_rows).await?;
+    if Box::pin(procedure.examine(progress)).await? && options.switch {
+        Box::pin(procedure.rehearse_pause(&mut progress.obstacles)).await?;
+    }
+    Ok(())
 }
 
 fn refuse_settings(config: &Config, options: &CutoverArgs) -> Result<(), Stop> {
@@ -136,10 +121,10 @@ fn refuse_settings(config: &Config, options: &CutoverArgs) -> Result<(), Stop> {
         let message = "a stream with \"subscriber.schemas\" cannot be reversed";
         return Err(Stop::new(StopKind::Usage, message).hint("Omit --reverse."));
     }
-    match options.switch {
-        true => switch::require_settings(config),
-        false => Ok(()),
+    if options.switch {
+        switch::require_settings(config)?;
     }
+    Ok(())
 }
 
 /// Whether every step has run, and every obstacle is waived.
@@ -152,7 +137,7 @@ pub fn is_clear(
 }
 
 impl<'a> CutoverProcedure<'a> {
-    /// Connects. [`Self::read_tables`] must follow.
+    /// Connects. [`Self::examine`] must follow.
     async fn open(
         config: &'a Config,
         options: &'a CutoverArgs,
@@ -164,29 +149,13 @@ impl<'a> CutoverProcedure<'a> {
         let command = StreamCommand::Cutover {
             reverse: reverse.is_some(),
         };
-        if let Err(refusal) = lifecycle::require_stream(config, &subscriber, command).await {
-            // A reversal may have been killed between its fence and the export's hand-over.
-            if let Some(reverse) = reverse.as_ref().filter(|_| !options.check)
-                && let Ok(StreamPhase::Ended(ending)) =
-                    lifecycle::read_stored_phase(config, &subscriber).await
-                && ending.record.end == StreamEnd::Reversed
-            {
-                Box::pin(reverse.continue_export(config)).await?;
-            }
-            return Err(refusal);
-        }
+        lifecycle::require_stream(config, &subscriber, command).await?;
         let moves = ExportMove::plan_all(config, options)?;
         let publisher = session::primary(config, APPLICATION).await?;
-        // For a switch, this is an obstacle.
-        if !options.switch
-            && let Some(text) = describe_search_path(config.schema_map())
-        {
-            operator.report(&format!("warning   {text}"));
-        }
         Ok(Self {
             config,
             options,
-            operator,
+            operator: DistinctReporter::wrap(operator),
             show_rows,
             publisher,
             subscriber,
@@ -194,7 +163,7 @@ impl<'a> CutoverProcedure<'a> {
             start: Lsn::INVALID,
             reverse,
             moves,
-            has_handed_over: Cell::new(false),
+            quiet_start: None,
         })
     }
 
@@ -213,38 +182,40 @@ impl<'a> CutoverProcedure<'a> {
         Ok(true)
     }
 
-    /// Adds the obstacles to `found`, where they stay if a later step fails.
-    async fn run(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
-        if !Box::pin(self.await_stream(found)).await? {
-            return Ok(());
+    /// Finds the obstacles before anything is changed. They stay in `progress` if a later step
+    /// fails. Returns false if a lock has prevented that.
+    async fn examine(&mut self, progress: &mut SwitchProgress) -> Result<bool, Stop> {
+        let found = &mut progress.obstacles;
+        self.quiet_start = self.start_quiet_period().await?;
+        if !self.read_tables(found).await? {
+            return Ok(false);
         }
-        // This comes first, because it clears the marks of equal tables.
-        self.compare_rows(found).await?;
-        // The other checks would wait for the same lock.
-        if found.iter().any(|one| one.kind == ObstacleKind::Writes) && !self.is_clear(found) {
-            return Ok(());
-        }
-        if self.expects_writes() {
-            Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
-            if self.options.switch {
-                Box::pin(self.rehearse_switch(found)).await?;
+        Box::pin(self.await_stream(found)).await?;
+        match Box::pin(self.list_obstacles(found)).await {
+            Err(stop) if stop.kind == StopKind::OpenTransactions => {
+                let text = describe_refusal(stop);
+                found.push(CutoverObstacle::new(ObstacleKind::Writes, "", text));
+                return Ok(false);
             }
-            return Ok(());
+            listed => listed?,
         }
-        let (unreplicated, _) = Box::pin(self.prepare(found, PreparationMode::Cutover)).await?;
-        found.extend(Box::pin(jobs::runs::end_runs(&self.publisher)).await?);
-        self.drain(found).await?;
-        self.recheck_unreplicated(&unreplicated, found).await?;
-        if let Some(reverse) = self.reverse.as_ref().filter(|_| self.is_clear(found)) {
-            Box::pin(self.switch_direction(reverse, &unreplicated, found)).await?;
-        } else if self.is_clear(found) {
-            Box::pin(self.move_exports(&unreplicated, found)).await?;
+        let rows = Box::pin(self.compare_rows(found)).await?;
+        if rows.has_cleared_marks {
+            found.retain(|one| !one.is_about_rows());
+            let mut latest = Vec::new();
+            Box::pin(self.list_obstacles(&mut latest)).await?;
+            add_new(found, latest);
         }
-        if self.is_clear(found) {
-            scrubs::store_cutover(&self.subscriber, &self.config.stream, true).await?;
-            self.hand_over(found).await?;
-        }
-        Ok(())
+        progress.rows = rows.evidence;
+        add_new(found, rows.obstacles);
+        Box::pin(self.require_quiet(found)).await?;
+        Ok(true)
+    }
+
+    /// Finds the obstacles that need no comparison of rows.
+    async fn list_obstacles(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
+        Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
+        Box::pin(self.examine_clients(found)).await
     }
 
     /// Whether the applications may be writing to the publisher.
@@ -256,54 +227,23 @@ impl<'a> CutoverProcedure<'a> {
         is_clear(found, &self.options.accepted, &Ok(()))
     }
 
-    /// The first drain. If that fails, this lists the other obstacles, and does not return true.
-    async fn await_stream(&self, found: &mut Vec<CutoverObstacle>) -> Result<bool, Stop> {
+    /// The first drain. If that fails, this still lists the other obstacles.
+    async fn await_stream(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
         let operator = self.operator;
-        if self.expects_writes() {
-            operator.report("waiting   for the stream to catch up");
-        } else {
-            let seconds = self.options.quiet_period.as_secs_f64();
-            operator.report(&format!(
-                "waiting   for {seconds} s without writes, and for the stream to drain"
-            ));
-            tokio::time::sleep(self.options.quiet_period).await;
+        operator.report("waiting   for the stream to catch up");
+        let Err(cause) = self.catch_up().await else {
+            return Ok(());
+        };
+        operator.report(&format!("failed    {}", cause.message));
+        if let Err(stop) = Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await {
+            operator.report(&format!("skipped   further checks: {}", stop.message));
         }
-        let drained = self.drain(found).await;
-        if let Err(stop) = &drained {
-            operator.report(&format!("failed    {}", stop.message));
-        }
-        if drained.is_err() || !found.is_empty() {
-            if let Err(stop) = Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await {
-                operator.report(&format!("skipped   further checks: {}", stop.message));
-            }
-            return drained.map(|()| false);
-        }
-        if !self.expects_writes() {
-            operator.report("drained   the subscriber has flushed every transaction");
-        }
-        Ok(true)
+        Err(cause)
     }
 
-    /// Open transactions come first: one that commits after that check is found in the topic.
-    async fn drain(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
-        let timeout = Some(self.options.timeout);
-        if self.expects_writes() {
-            return wait::wait(self.config, None, timeout, self.operator)
-                .await
-                .map(drop);
-        }
-        let (publisher, patience) = (&self.publisher, self.options.timeout);
-        let mut writes =
-            writes::uncommitted(self.config, publisher, &self.tables, patience).await?;
-        if writes.is_empty() {
-            wait::wait(self.config, None, timeout, self.operator).await?;
-            writes.extend(writes::committed(self.config, &self.subscriber, self.start).await?);
-        }
-        found.extend(writes.into_iter().map(|what| {
-            let text = format!("the publisher still takes writes: {what}. {STOP_WRITES}");
-            CutoverObstacle::new(ObstacleKind::Writes, "", text)
-        }));
-        Ok(())
+    async fn catch_up(&self) -> Result<(), Stop> {
+        let waiting = wait::wait(self.config, None, Some(self.options.timeout), self.operator);
+        Box::pin(waiting).await.map(drop)
     }
 
     /// Finds the large objects and unlogged rows that have appeared since [`Self::prepare`].
@@ -318,8 +258,8 @@ impl<'a> CutoverProcedure<'a> {
         Ok(())
     }
 
-    /// Examines both catalogs, sets the sequences and refreshes the materialized views. For a
-    /// switch, it also returns the plan with which to set the sequences again.
+    /// Examines both catalogs, sets the sequences and refreshes the materialized views. Unless
+    /// this is a rehearsal, it also returns the plan with which to set the sequences again.
     async fn prepare(
         &self,
         found: &mut Vec<CutoverObstacle>,
@@ -340,7 +280,7 @@ impl<'a> CutoverProcedure<'a> {
         found.extend(Box::pin(finding).await?);
         found.extend(Box::pin(self.jobs().prepare(is_rehearsal)).await?);
         found.extend(gate::check_watch(config).await);
-        obstacle::add_new(
+        add_new(
             found,
             unfinished::obstacles(config, subscriber, &scope).await?,
         );
@@ -355,8 +295,10 @@ impl<'a> CutoverProcedure<'a> {
                 SequencePlan::prepare(config, sessions, tables, operator).await?;
             (Some(plan), obstacles)
         } else {
-            let advancing = sequences::advance(config, sessions, tables, is_rehearsal, operator);
-            (None, advancing.await?)
+            (
+                None,
+                sequences::rehearse(config, sessions, tables, operator).await?,
+            )
         };
         found.extend(obstacles);
         statistics::collect(subscriber, &scope.on_subscriber, is_rehearsal, operator).await?;
@@ -376,11 +318,11 @@ impl<'a> CutoverProcedure<'a> {
             found.push(CutoverObstacle::new(kind, "publication", text));
         }
         found.extend(Box::pin(self.examine_readers()).await?);
-        if mode != PreparationMode::Switch && !awaits_schema {
+        if is_rehearsal && !awaits_schema {
             self.rehearse_moves(found).await;
         }
         match &self.reverse {
-            Some(_) if mode == PreparationMode::Switch => {}
+            Some(_) if !is_rehearsal => {}
             Some(_) if awaits_schema => {
                 operator.report("skipped   the check of the reverse stream");
             }
@@ -388,61 +330,6 @@ impl<'a> CutoverProcedure<'a> {
             None => {}
         }
         Ok((unreplicated, plan))
-    }
-
-    async fn compare_rows(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
-        if !self.options.verify {
-            self.operator
-                .report("skipped   the comparison of rows (--verify)");
-            let scrub = ScrubReport::read(self.config, &self.subscriber).await?;
-            self.operator
-                .report(&format!("rows      {}", scrub.describe_comparison()));
-            let sessions = (&self.publisher, &self.subscriber);
-            let finding = sizes::find_obstacles(
-                self.config,
-                sessions,
-                &self.tables,
-                self.options.timeout,
-                self.operator,
-            );
-            found.extend(Box::pin(finding).await.or_else(sizes::describe_lock)?);
-            return Ok(());
-        }
-        // The comparison clears only the marks that exist before it. `prepare` reports a failure.
-        gate::check_watch(self.config).await;
-        let options = VerifyArgs::with_timeout(self.options.timeout);
-        let show = |report: &VerifyReport<'_>| (self.show_rows)(report, &options);
-        let stores_result = !self.options.check;
-        let unequal =
-            verify::unequal_tables(self.config, &options, stores_result, self.operator, &show)
-                .await?;
-        // `prepare` reports the gaps.
-        let is_reported = |one: &UnequalTable| one.is_different || !one.is_gap;
-        for table in unequal.into_iter().filter(is_reported) {
-            let name = table.name;
-            let text = match table.error.filter(|_| !table.is_gap) {
-                None => unfinished::describe_difference(&name),
-                Some(stop) if stop.kind == StopKind::SubscriberShape => format!(
-                    "table {name} was not compared: {}. {}",
-                    stop.message,
-                    stop.hint.unwrap_or_default()
-                ),
-                Some(stop) => return Err(stop),
-            };
-            found.push(CutoverObstacle::new(ObstacleKind::Rows, name, text));
-        }
-        for published in self.tables.iter().filter(|table| !table.is_mirrored()) {
-            let Table { schema, name, .. } = published.table();
-            if !self.config.consumer_options.excludes(schema, name) {
-                let name = quote::readable(schema, name);
-                let text = format!(
-                    "table {name} was not compared, because its publication omits INSERT, UPDATE \
-                     or DELETE. Check it with `walbraid verify --table`."
-                );
-                found.push(CutoverObstacle::new(ObstacleKind::Rows, name, text));
-            }
-        }
-        Ok(())
     }
 }
 

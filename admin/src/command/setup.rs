@@ -60,7 +60,7 @@ use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::store::schema::{self, Installed};
 use walbraid_subscriber::store::schema_maps::SchemaClaim;
-use walbraid_subscriber::store::scrubs::store_cutover;
+use walbraid_subscriber::store::scrubs::clear_cutover;
 use walbraid_subscriber::store::streams::{self, Announced, Stream};
 use walbraid_wire::replication::SystemIdentity;
 
@@ -173,7 +173,7 @@ async fn set_up(
         operator,
     ))
     .await?;
-    store_cutover(&subscriber, &config.stream, false).await?;
+    clear_cutover(&subscriber, &config.stream).await?;
     if tracking::track_deletes(config).await? {
         made.say(true, "triggers that track deletes on the subscriber");
     }

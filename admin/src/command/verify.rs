@@ -2,14 +2,15 @@
 //!
 //! `align` opens two matching snapshots, `plan` builds each table's SQL, `compare` finds the rows
 //! that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted, so
-//! neither keys nor collations matter. `record` stores the result, and [`scrub`] repeats the
-//! comparison in the background.
+//! neither keys nor collations matter. `record` and `earlier` store the result, and [`scrub`]
+//! repeats the comparison in the background.
 
 mod accounting;
 mod align;
 pub mod compare;
 mod conversion;
 mod directions;
+mod earlier;
 mod in_flight;
 pub mod outcome;
 mod plan;
@@ -17,7 +18,7 @@ mod recheck;
 mod record;
 mod repair;
 mod row_writer;
-pub(crate) mod sample;
+mod sample;
 pub mod scrub;
 mod side;
 mod snapshot;
@@ -25,6 +26,10 @@ mod standby;
 mod tolerance;
 pub mod verdict;
 
+use std::collections::HashMap;
+use std::time::{Duration, SystemTime};
+
+use tokio::time::{Instant, timeout_at};
 use walbraid_consumer::table_sync::{self, OtherWriters};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::out_of_sync::MarkSnapshot;
@@ -33,6 +38,7 @@ use walbraid_subscriber::store::scrubs::tables::DifferenceCounts;
 
 use self::align::ServerPair;
 use self::directions::OtherDirections;
+use self::earlier::ActivityList;
 use self::outcome::{VerifyOutcome, VerifyStatus};
 use self::plan::ComparisonPlan;
 use self::tolerance::RowTolerance;
@@ -46,6 +52,33 @@ use crate::stream::lifecycle::{self, StreamCommand};
 /// How often a table is compared again because it was truncated or rewritten meanwhile.
 const ROUNDS_MAX: u32 = 10;
 
+/// The time for all optional tables together.
+const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// No server reads a larger table in that time, so it is not begun. This is 1 GiB on each side.
+const OPTIONAL_PAGES_MAX: u64 = 2 * 131_072;
+
+/// The tables that a comparison must read. It reads the others if that takes little time.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub enum RequiredTables {
+    All,
+    /// Those without an earlier result that still counts.
+    Unproven,
+    None,
+}
+
+/// The result of a comparison.
+pub struct VerifySummary {
+    pub unequal: Vec<UnequalTable>,
+    /// The number of tables whose rows were compared.
+    pub compared: usize,
+    /// The number of optional tables that were left out.
+    pub(crate) postponed: usize,
+    /// The time of the oldest earlier result that stands in for one of those.
+    pub(crate) earlier_time: Option<SystemTime>,
+    pub(crate) has_cleared_marks: bool,
+}
+
 /// A table that differs, or that could not be compared.
 pub struct UnequalTable {
     pub name: String,
@@ -53,16 +86,18 @@ pub struct UnequalTable {
     /// The error is that the stream does not carry all its rows.
     pub(crate) is_gap: bool,
     pub(crate) is_different: bool,
+    /// Its publication or another writer can explain the difference.
+    pub(crate) is_as_intended: bool,
 }
 
 /// Compares, and repairs if asked to. `show` gets the result, and the differences before a repair.
-pub async fn unequal_tables(
+pub async fn compare_tables(
     config: &Config,
     options: &VerifyArgs,
-    stores_result: bool,
+    required: RequiredTables,
     operator: &'static dyn Operator,
     show: &dyn Fn(&VerifyReport<'_>),
-) -> Result<Vec<UnequalTable>, Stop> {
+) -> Result<VerifySummary, Stop> {
     if options.repair && config.consumer_options.may_be_two_way() {
         return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
             .detail("A difference can be a local change that has not reached the other node.")
@@ -78,34 +113,31 @@ pub async fn unequal_tables(
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;
     let directions = OtherDirections::find(&pair).await?;
     let started_at = scrubs::read_clock(&pair.control).await?;
-    let mut clears_marks = stores_result;
-    // A change that is on its way to both servers can still make a marked table differ.
-    if clears_marks
-        && !marks.is_empty()
-        && let Err(stop) = directions.wait(&pair).await
-    {
-        tracing::warn!(
-            event = "marks_not_cleared",
-            detail = stop.detail,
-            "marks are not cleared: {}",
-            stop.message
-        );
-        clears_marks = false;
-    }
+    let clears_marks = marks.is_empty() || await_directions(&pair, &directions).await;
     let mut aligned = None;
     if config.producer_options.replicates_ddl {
         // The plans need the tables of a migration that is still on its way.
         aligned = Some(pair.align(None).await?);
     }
     let mut tables = plan::read(&pair).await?;
+    let activity = ActivityList::read(&pair, &tables).await?;
+    let mut earlier = HashMap::new();
+    if required == RequiredTables::Unproven {
+        earlier = activity.find_valid_results(&pair).await?;
+    }
+    let find_time = |one: &VerifyOutcome| earlier.get(&one.plan.as_ref()?.oids[1]).copied();
+    for table in &mut tables {
+        table.is_optional = required == RequiredTables::None || find_time(table).is_some();
+    }
     let mut lsn = compare_pending(&pair, &mut tables, aligned).await?;
+    let is_postponed = |one: &mut VerifyOutcome| one.status == VerifyStatus::Postponed;
+    let postponed = Vec::from_iter(tables.extract_if(.., is_postponed));
     if pair.may_be_two_way() {
         in_flight::clear(&pair, &directions, &mut tables).await?;
     }
     // A repair can be declined or interrupted.
-    if stores_result {
-        Box::pin(record::mark_different(&pair, &mut tables, lsn)).await?;
-    }
+    Box::pin(record::mark_different(&pair, &mut tables, lsn)).await?;
+    activity.store_results(&pair, &tables).await?;
     if options.repair {
         repair::refuse_shared(&pair, &mut tables).await?;
     }
@@ -127,23 +159,66 @@ pub async fn unequal_tables(
             }
         }
         lsn = compare_pending(&pair, &mut tables, None).await?.max(lsn);
+        activity.store_results(&pair, &tables).await?;
     }
     if clears_marks {
         record::clear_marks(&pair, &mut tables, &marks).await?;
     }
     accounting::add_gaps(&pair, &mut tables).await?;
-    if stores_result {
+    if postponed.is_empty() {
         record::store_time(&pair, &tables, started_at).await?;
     }
-    show(&VerifyReport::new(&pair, &tables, lsn));
+    if !tables.is_empty() || postponed.is_empty() {
+        show(&VerifyReport::new(&pair, &tables, lsn));
+    }
+    let is_compared = |one: &&VerifyOutcome| one.compared_at.is_some();
+    Ok(VerifySummary {
+        compared: tables.iter().filter(is_compared).count(),
+        postponed: postponed.len(),
+        earlier_time: postponed.iter().filter_map(find_time).min(),
+        has_cleared_marks: tables.iter().any(|one| one.is_unmarked),
+        unequal: list_unequal(tables),
+    })
+}
+
+/// A change that is on its way to both servers can still make a marked table differ. Returns false
+/// if such changes may remain.
+async fn await_directions(pair: &ServerPair<'_>, directions: &OtherDirections) -> bool {
+    let Err(stop) = directions.wait(pair).await else {
+        return true;
+    };
+    tracing::warn!(
+        event = "marks_not_cleared",
+        detail = stop.detail,
+        "marks are not cleared: {}",
+        stop.message
+    );
+    false
+}
+
+fn list_unequal(mut tables: Vec<VerifyOutcome>) -> Vec<UnequalTable> {
     tables.retain(|table| table.status == VerifyStatus::Different || table.error.is_some());
-    let unequal = |one: VerifyOutcome| UnequalTable {
+    let describe = |one: VerifyOutcome| UnequalTable {
         name: one.name,
         error: one.error,
         is_gap: one.is_gap,
         is_different: one.status == VerifyStatus::Different,
+        is_as_intended: one.is_as_intended,
     };
-    Ok(tables.into_iter().map(unequal).collect())
+    tables.into_iter().map(describe).collect()
+}
+
+/// Runs the first pass of an optional table. Returns `None` if it does not end by the deadline.
+async fn sum_until(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+    deadline: Instant,
+) -> Option<Result<compare::BucketSums, Stop>> {
+    if Instant::now() >= deadline || plan.pages > OPTIONAL_PAGES_MAX {
+        return None;
+    }
+    let sums = compare::sum_sides(pair, plan);
+    timeout_at(deadline, sums).await.ok()
 }
 
 /// Returns the LSN of the last comparison. `aligned` is the LSN of snapshots that are open already.
@@ -156,6 +231,7 @@ async fn compare_pending(
     let config = pair.config;
     let writers =
         OtherWriters::read(&pair.control, &config.stream, &config.consumer_options).await?;
+    let mut deadline = None;
     for round in 1..=ROUNDS_MAX {
         let mut pending = Vec::from_iter(
             tables
@@ -165,6 +241,8 @@ async fn compare_pending(
         if pending.is_empty() && aligned.is_none() {
             break;
         }
+        // The optional tables come last, from the smallest on.
+        pending.sort_by_key(|one| Some(one.plan.as_ref().filter(|_| one.is_optional)?.pages));
         pair.meter.expect(
             pending
                 .iter()
@@ -186,10 +264,19 @@ async fn compare_pending(
                 Stop::new(StopKind::WaitTimedOut, format!("table {name} {why}"))
                     .hint("Run walbraid wait, and then verify it again.")
             };
-            let compared = match copies.iter().any(|copy| copy.table == *name) {
-                true => Err(busy("is still being copied")),
-                false => compare::table(pair, plan).await,
+            let sums = if copies.iter().any(|copy| copy.table == *name) {
+                Some(Err(busy("is still being copied")))
+            } else if table.is_optional {
+                let deadline = deadline.get_or_insert_with(|| Instant::now() + OPTIONAL_TIME_MAX);
+                sum_until(pair, plan, *deadline).await
+            } else {
+                Some(compare::sum_sides(pair, plan).await)
             };
+            let Some(sums) = sums else {
+                table.status = VerifyStatus::Postponed;
+                continue;
+            };
+            let compared = async { compare::table(pair, plan, sums?).await }.await;
             match compared {
                 Ok(Some(comparison)) => {
                     let mut counts = comparison.count_differences();
@@ -205,7 +292,8 @@ async fn compare_pending(
                     table.compared_at = Some(compared_at);
                     table.record(comparison);
                 }
-                Ok(None) if round < ROUNDS_MAX => {}
+                // No earlier result stands for a table that has been rewritten.
+                Ok(None) if round < ROUNDS_MAX => table.is_optional = false,
                 Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
                 Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),
                 Err(stop) => table.fail(stop),

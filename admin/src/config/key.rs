@@ -175,7 +175,7 @@ const KEYS: &[ConfigKey] = &[
     key(
         "publisher.on_switch",
         Choice(&["read_only", "refuse_writers"]),
-        Default("read_only"),
+        Default("refuse_writers"),
         "",
     ),
     key("kafka.topic", Text, Required, ""),

@@ -3,16 +3,20 @@
 use std::process::ExitCode;
 
 use walbraid_admin::command::cutover::cut_over;
+use walbraid_admin::command::cutover::rows::RowEvidence;
 use walbraid_admin::command::cutover::switch::progress::{ClientLocation, SwitchProgress};
-use walbraid_admin::command::cutover::switch::switch_clients;
 use walbraid_admin::command::verify::outcome::VerifyReport;
 use walbraid_admin::config::{Config, StreamServers};
 use walbraid_admin::operator::options::diagnosis::{CutoverArgs, VerifyArgs};
 use walbraid_schemas::Stop;
 
 use crate::command::verify;
+use crate::report::hint::advice;
 use crate::report::output;
 use crate::report::switch::{SwitchReport, choose_operator};
+
+const CONTINUATION: &str = "note      if this was only a test, see `walbraid help \
+    verify-and-cutover undo-a-cutover`. `--check` tests without ending the stream.";
 
 pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCode, Stop> {
     let show_rows = |rows: &VerifyReport<'_>, verify_options: &VerifyArgs| {
@@ -21,17 +25,14 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
         }
     };
     let (operator, mut progress) = (choose_operator(options.json), SwitchProgress::default());
-    let outcome = if options.switch && !options.check {
-        let switching = switch_clients(config, options, operator, &show_rows, &mut progress);
-        Box::pin(switching).await
-    } else {
-        let (obstacles, outcome) = match cut_over(config, options, operator, &show_rows).await {
-            Err(stop) if options.json => (Vec::new(), Err(stop)),
-            result => result?,
-        };
-        progress.obstacles = obstacles;
-        outcome
-    };
+    let outcome = Box::pin(cut_over(
+        config,
+        options,
+        operator,
+        &show_rows,
+        &mut progress,
+    ))
+    .await;
     let report = SwitchReport {
         obstacles: &progress.obstacles,
         accepted: &options.accepted,
@@ -41,19 +42,31 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
     };
     if options.json {
         let mut value = report.to_json();
+        value["rows"] = progress.rows.to_json();
         if options.switch {
             value["switch"] = progress.to_json();
         }
         output::json(&value);
     } else {
         report.print_obstacles();
-        report.print_verdict(match (options.switch, options.check, report.is_clear()) {
-            (true, false, is_clear) => {
-                describe_switch(progress.clients, progress.is_complete, is_clear)
-            }
-            (true, true, true) => "The rehearsal passed. Run the command without --check.",
-            (_, is_rehearsal, is_clear) => describe_verdict(is_rehearsal, is_clear),
-        });
+        let is_clear = report.is_clear();
+        let mut verdict = if options.check {
+            describe_rehearsal(options.switch, is_clear)
+        } else if options.switch {
+            describe_switch(progress.clients, progress.is_complete, is_clear)
+        } else {
+            describe_cutover(progress.clients, progress.is_complete, is_clear)
+        }
+        .to_owned();
+        if let Some(sentence) = progress.rows.describe().filter(|_| is_clear) {
+            verdict = format!("{verdict} {sentence}");
+        }
+        let is_first_run = progress.rows != RowEvidence::Unknown;
+        let is_plain = !options.check && !options.switch && options.reverse.is_none();
+        if is_clear && is_plain && is_first_run {
+            advice(CONTINUATION);
+        }
+        report.print_verdict(&verdict);
     }
     report.conclude()
 }
@@ -89,14 +102,42 @@ fn describe_switch(
     }
 }
 
-fn describe_verdict(is_rehearsal: bool, is_clear: bool) -> &'static str {
-    match (is_rehearsal, is_clear) {
-        (true, true) => "The rehearsal passed. Stop the writes, and run cutover without --check.",
-        (true, false) => "The rehearsal failed. Nothing was changed.",
-        (false, true) => {
+/// The verdict of a cutover without `--switch`.
+fn describe_cutover(
+    clients: Option<ClientLocation>,
+    is_complete: bool,
+    is_clear: bool,
+) -> &'static str {
+    match clients {
+        _ if is_clear && is_complete => {
             "It is safe to switch to the subscriber. Do not write to the publisher again."
         }
-        (false, false) => "It is NOT safe to switch.",
+        _ if is_clear => {
+            "It is safe to switch to the subscriber. Do not write to the publisher again. To \
+             remove the stream, stop its processes and run the command again."
+        }
+        None | Some(ClientLocation::Publisher) => "It is NOT safe to switch.",
+        Some(ClientLocation::Paused) => {
+            "It is NOT safe to switch. The publisher may be closed to writes: repeat the command."
+        }
+        Some(ClientLocation::Subscriber) if is_complete => {
+            "The stream has ended, so only the subscriber may take writes. The problems above \
+             remain."
+        }
+        Some(ClientLocation::Subscriber) => {
+            "The stream has ended, but the cutover is NOT complete. Fix the cause, and run the \
+             command again. Do not write to the publisher."
+        }
+    }
+}
+
+fn describe_rehearsal(is_switch: bool, is_clear: bool) -> &'static str {
+    if !is_clear {
+        "The rehearsal failed. Nothing was changed."
+    } else if is_switch {
+        "The rehearsal passed. Run the command without --check."
+    } else {
+        "The rehearsal passed. Stop the writes, and run cutover without --check."
     }
 }
 
@@ -124,14 +165,24 @@ mod tests {
 
     #[test]
     fn only_a_clear_cutover_is_called_safe() {
-        for (is_rehearsal, is_clear, start) in [
-            (false, true, "It is safe to switch to the subscriber."),
-            (false, false, "It is NOT safe to switch."),
-            (true, true, "The rehearsal passed."),
-            (true, false, "The rehearsal failed. Nothing was changed."),
+        use ClientLocation::{Paused, Publisher, Subscriber};
+        for (clients, is_complete, is_clear, part) in [
+            (Some(Subscriber), true, true, "It is safe to switch"),
+            (None, true, true, "It is safe to switch"),
+            (Some(Subscriber), false, true, "stop its processes"),
+            (Some(Subscriber), true, false, "problems above remain"),
+            (Some(Subscriber), false, false, "NOT complete"),
+            (Some(Paused), false, false, "may be closed"),
+            (Some(Publisher), false, false, "NOT safe"),
+            (None, false, false, "NOT safe"),
         ] {
-            let verdict = describe_verdict(is_rehearsal, is_clear);
-            assert!(verdict.starts_with(start), "{verdict}");
+            let verdict = describe_cutover(clients, is_complete, is_clear);
+            assert!(verdict.contains(part), "{verdict}");
+            assert_eq!(verdict.starts_with("It is safe"), is_clear, "{verdict}");
+        }
+        for is_switch in [false, true] {
+            assert!(describe_rehearsal(is_switch, true).starts_with("The rehearsal passed."));
+            assert!(describe_rehearsal(is_switch, false).starts_with("The rehearsal failed."));
         }
     }
 }

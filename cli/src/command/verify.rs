@@ -3,15 +3,15 @@
 use std::process::ExitCode;
 
 use serde_json::{Map, Value, json};
-use walbraid_admin::command::verify;
 use walbraid_admin::command::verify::compare::TableComparison;
 use walbraid_admin::command::verify::outcome::{VerifyOutcome, VerifyReport, VerifyStatus};
 use walbraid_admin::command::verify::verdict::VerifyTotals;
+use walbraid_admin::command::verify::{RequiredTables, compare_tables};
 use walbraid_admin::config::Config;
 use walbraid_admin::operator::options::diagnosis::VerifyArgs;
 use walbraid_admin::servers::copies::copy_targets;
 use walbraid_admin::text::printable;
-use walbraid_schemas::Stop;
+use walbraid_schemas::{Stop, StopKind};
 
 use crate::report::hint::advice;
 use crate::report::output::{self, line};
@@ -25,13 +25,21 @@ const SKIPPED_SEPARATE_MAX: usize = 3;
 
 pub(crate) async fn run(config: &Config, options: &VerifyArgs) -> Result<ExitCode, Stop> {
     let print = |report: &VerifyReport<'_>| print(report, options);
-    let tables = verify::unequal_tables(config, options, true, &Terminal, &print).await?;
-    if let Some(stop) = tables.iter().find_map(|table| table.error.clone()) {
+    let summary = compare_tables(config, options, RequiredTables::All, &Terminal, &print).await?;
+    if let Some(stop) = summary.unequal.iter().find_map(|table| table.error.clone()) {
         return Err(stop);
     }
-    Ok(match tables.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => NegativeVerdict::Different.into(),
+    if summary.compared == 0 {
+        let stop = Stop::new(StopKind::Publication, "no table was compared");
+        return Err(stop.hint(
+            "Name the tables with --table. For an archive, run `walbraid verify --table '*.*' \
+             --ignore-extra`.",
+        ));
+    }
+    Ok(if summary.unequal.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        NegativeVerdict::Different.into()
     })
 }
 
@@ -42,7 +50,7 @@ pub(crate) fn print(report: &VerifyReport<'_>, options: &VerifyArgs) {
     let different = count(VerifyStatus::Different);
     if options.json {
         return output::json(&json!({
-            "equal": different + count(VerifyStatus::Error) == 0,
+            "equal": different + count(VerifyStatus::Error) == 0 && count(VerifyStatus::Equal) > 0,
             "lsn": lsn.to_string(),
             "notes": notes,
             "tables": Value::from_iter(tables.iter().map(|table| describe_as_json(table, options))),
@@ -70,7 +78,7 @@ fn print_tables(tables: &[VerifyOutcome], options: &VerifyArgs) {
     listed.sort_by_key(|table| match table.status {
         VerifyStatus::Different => 0,
         VerifyStatus::Pending | VerifyStatus::Error => 1,
-        VerifyStatus::Skipped => 2,
+        VerifyStatus::Skipped | VerifyStatus::Postponed => 2,
         VerifyStatus::Equal => 3,
     });
     if options.verbose {
@@ -176,7 +184,7 @@ fn print_table(table: &VerifyOutcome, options: &VerifyArgs) {
                 ));
             }
         }
-        VerifyStatus::Pending | VerifyStatus::Error => {}
+        VerifyStatus::Pending | VerifyStatus::Postponed | VerifyStatus::Error => {}
     }
     if table.is_unmarked {
         say("cleared", "the out-of-sync mark");

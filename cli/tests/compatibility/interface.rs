@@ -112,6 +112,9 @@ fn released_configuration_keys_keep_their_defaults() {
     // Since 0.6.0, whoever waits for a flush gets one at once, so the timer is slower.
     assert!(defaults.contains("consumer.flush_interval_ms 1000"));
     defaults.insert("consumer.flush_interval_ms 10".to_owned());
+    // Since 0.7.0, a closed publisher refuses writers.
+    assert!(defaults.contains("publisher.on_switch refuse_writers"));
+    defaults.insert("publisher.on_switch read_only".to_owned());
     for release in SINCE_DFD883B {
         assert_offered(release, "key-defaults.txt", &defaults);
     }

@@ -8,6 +8,7 @@ pub mod ddl_state;
 pub mod deferred;
 #[doc(hidden)]
 pub mod ended_streams;
+pub mod equal_tables;
 pub mod fan_out;
 pub mod former_labels;
 pub(crate) mod inventories;

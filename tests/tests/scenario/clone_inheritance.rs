@@ -137,7 +137,10 @@ mod long {
         let stale = "[--accept stale:side.notes]";
         let marked = ["[--accept mark:public.t]", "walbraid verify", stale];
         for command in ["cutover", "promote"] {
-            let refusal = run(&file, &[command, "--check"]).await.expect(8).stdout;
+            // A comparison would clear the marks.
+            let mut arguments = vec![command, "--check"];
+            arguments.extend((command == "cutover").then_some("--no-verify"));
+            let refusal = run(&file, &arguments).await.expect(8).stdout;
             assert_has(&refusal, &marked);
             assert_eq!(refusal.contains("stale:side.later"), command == "cutover");
             assert!(!refusal.contains("stale:side.empty"), "{refusal}");

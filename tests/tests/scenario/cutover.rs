@@ -35,16 +35,15 @@ async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_col
         "--accept=sequence",
         "--accept=schema",
     ];
-    pipeline
-        .run(&[&command[..], &waivers].concat())
-        .await
-        .expect(0);
-    assert_eq!(subscriber.value("SELECT nextval('t_id_seq')").await, "11");
-    pipeline.terminate().await;
-
+    let command = [&command[..], &waivers].concat();
     publisher.run("BEGIN; TRUNCATE t").await;
     let refusal = pipeline.run(&command).await.expect(8).stdout;
     assert!(refusal.contains("NOT safe"), "{refusal}");
+    publisher.run("ROLLBACK").await;
+
+    pipeline.run(&command).await.expect(0);
+    assert_eq!(subscriber.value("SELECT nextval('t_id_seq')").await, "11");
+    pipeline.await_end().await;
 }
 
 #[tokio::test]
@@ -122,7 +121,7 @@ async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
     assert!(report.contains("accepted  large objects"), "{report}");
     let next = "SELECT (nextval('t_id_seq'), nextval('pooled'), n) FROM a_outer";
     assert_eq!(subscriber.value(next).await, "(2,101,2)");
-    pipeline.terminate().await;
+    pipeline.await_end().await;
 }
 
 mod long {
@@ -158,7 +157,7 @@ mod long {
         let blocker = bed.subscriber().await;
         blocker.run("BEGIN; LOCK seeded").await;
         let locked = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
-        assert!(locked.contains("could not be counted"), "{locked}");
+        assert!(locked.contains("holds a lock"), "{locked}");
         blocker.run("COMMIT").await;
 
         let is_done = Cell::new(false);
@@ -187,7 +186,7 @@ mod long {
         pipeline.run(&accepting).await.expect(0);
         let subscriber = bed.subscriber().await;
         assert_eq!(subscriber.value("SELECT count(*) FROM seeded").await, "101");
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 
     #[tokio::test]
@@ -213,7 +212,7 @@ mod long {
                 .await,
             "2"
         );
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 
     #[tokio::test]
@@ -263,8 +262,13 @@ mod long {
         let mut process = Process::start(&file, &["run"]);
         process.expect_in_log("");
         let cutover = ["cutover", "--verify", "--quiet-period", "0"];
-        run(&file, &cutover).await.expect(0);
-        process.terminate().await;
+        let refusal = run(&file, &cutover).await.expect(8).stdout;
+        let waiver = "--accept=writer:publisher";
+        assert!(refusal.contains("may not close"), "{refusal}");
+        run(&file, &[&cutover[..], &[waiver]].concat())
+            .await
+            .expect(0);
+        assert_eq!(process.end().await, 0);
         let prepared = "SELECT count = 1 AND (SELECT reltuples = 1 FROM pg_class
                         WHERE oid = 'app.t'::regclass) FROM app.total";
         assert!(new.holds(prepared).await);
@@ -278,7 +282,7 @@ mod long {
         assert!(refusal.contains(&remedy), "{refusal}");
         new.run(&remedy).await;
         let removed = run(&file, &["teardown", "--yes"]).await.expect(0).stdout;
-        assert!(removed.contains("removed slot"), "{removed}");
+        assert!(removed.contains("removed the record"), "{removed}");
 
         new.run(&format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES"))
             .await;
@@ -291,7 +295,7 @@ mod long {
         let mut reverse = bed.pipeline_with(&config).await;
         new.run(insert).await;
         reverse.run(&cutover).await.expect(0);
-        reverse.terminate().await;
+        reverse.await_end().await;
         reverse.run(&["teardown", "--yes"]).await.expect(0);
         assert_eq!(old.value(&format!("{insert} RETURNING id")).await, "3");
     }

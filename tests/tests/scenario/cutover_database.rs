@@ -70,6 +70,6 @@ mod long {
         let report = pipeline.run(&command).await.expect(0).stdout;
         assert_has(&report, &["analyzed  2 tables"]);
         assert_eq!(subscriber.value(ANALYZED).await, all);
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 }

@@ -178,16 +178,16 @@ mod long {
         pipeline.catch_up().await;
         for command in [
             &["schema", "diff"][..],
-            &["cutover"],
             &["check"],
             &["verify"],
+            &["cutover"],
         ] {
             let outcome = pipeline.run(command).await.expect(0);
             let output = outcome.stdout + &outcome.stderr;
             assert!(!output.contains("walbraid_ddl"), "{output}");
         }
         assert!(!bed.subscriber().await.holds(HAS_CAPTURE).await);
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 
     #[tokio::test]
@@ -303,8 +303,7 @@ mod long {
         assert_has(&open, &["uncommitted changes to the schema"]);
         publisher.run("ROLLBACK").await;
         let started = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database()
-            AND application_name = 'walbraid cutover' AND query LIKE '%current_wal_insert_lsn%'
-            AND state = 'idle'";
+            AND application_name = 'walbraid verify'";
         let (committed, ()) = tokio::join!(pipeline.run(&["cutover"]), async {
             until("cutover has started", PATIENCE, async || {
                 publisher.holds(started).await.then_some(())

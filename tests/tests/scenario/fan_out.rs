@@ -197,7 +197,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn each_subscriber_is_migrated_and_cut_over_by_itself() {
+    async fn each_subscriber_is_migrated_by_itself_and_only_one_is_cut_over() {
         let bed = Bed::new().await;
         bed.both(TABLE).await;
         let mut first = bed.pipeline().await;
@@ -228,16 +228,16 @@ mod long {
                 .consumer()
                 .expect_in_log(event("table_out_of_sync"));
             pipeline.catch_up().await;
-            let report = pipeline.run(&cutover).await.expect(0).stdout;
-            assert_eq!(report.matches("[--accept reader:").count(), 1, "{report}");
         }
         second.assert_equal(&bed).await;
+        let report = second.pipeline.run(&cutover).await.expect(0).stdout;
+        assert_eq!(report.matches("[--accept reader:").count(), 1, "{report}");
+        let refusal = first.run(&cutover).await.expect(8).stdout;
+        assert_has(&refusal, &["its clients are on another server"]);
         let work = "INSERT INTO added DEFAULT VALUES RETURNING concat(id, (TABLE total))";
-        for subscriber in [bed.subscriber().await, second.bed.subscriber().await] {
-            assert_eq!(subscriber.value(work).await, "22");
-        }
+        assert_eq!(second.bed.subscriber().await.value(work).await, "22");
         first.terminate().await;
-        second.pipeline.terminate().await;
+        second.pipeline.await_end().await;
     }
 
     #[tokio::test]

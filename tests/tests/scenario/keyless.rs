@@ -359,8 +359,7 @@ mod long {
         outcome.expect(0);
         assert_eq!(reader.value(FULL_TABLES).await, "a z");
         reader.run("DELETE FROM a; DELETE FROM z").await;
-        pipeline.consumer().stops(31).await;
-        assert_eq!(pipeline.producer().end().await, 0);
+        pipeline.await_end().await;
         let file = pipeline.config.with_extension("reverse.toml");
         run(&file, &["teardown", "--yes"]).await.expect(0);
     }

@@ -21,6 +21,7 @@ mod copy_commands;
 mod create_schema;
 mod cutover;
 mod cutover_database;
+mod cutover_rows;
 mod ddl;
 mod ddl_commands;
 mod debezium;

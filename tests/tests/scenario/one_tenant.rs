@@ -54,27 +54,18 @@ mod long {
         assert_has(&refusal, &[&format!("pid {pid} "), "did not end in time"]);
         other.run("ROLLBACK").await;
 
-        let is_done = std::cell::Cell::new(false);
-        let cut_over = async {
-            let outcome = pipeline.run(&CUTOVER).await;
-            is_done.set(true);
-            outcome
-        };
-        let (outcome, ()) = tokio::join!(cut_over, async {
-            while !is_done.get() {
-                write_as_other_tenant(&other, &bed.name).await;
-            }
-        });
-        assert_has(&outcome.expect(0).stdout, &["It is safe"]);
-
         // The PREPARE precedes the command, and only its rows decide.
-        for (tenant, code) in [(2, 0), (1, 8)] {
+        for (tenant, is_write) in [(2, false), (1, true)] {
             let gid = &bed.name;
             let insert = format!("INSERT INTO orders (tenant) VALUES ({tenant})");
             other
                 .run(&format!(
                     "{OTHER_TENANT}; {insert}; PREPARE TRANSACTION '{gid}'"
                 ))
+                .await;
+            // Another obstacle keeps the stream from ending.
+            publisher
+                .run("CREATE SEQUENCE other.used; SELECT nextval('other.used')")
                 .await;
             let (outcome, ()) = tokio::join!(pipeline.run(&CUTOVER), async {
                 until("cutover waits for the transaction", PATIENCE, async || {
@@ -83,7 +74,9 @@ mod long {
                 .await;
                 other.run(&format!("COMMIT PREPARED '{gid}'")).await;
             });
-            outcome.expect(code);
+            let report = outcome.expect(8).stdout;
+            assert_eq!(report.contains("still takes writes"), is_write, "{report}");
+            publisher.run("DROP SEQUENCE other.used").await;
         }
 
         other
@@ -97,7 +90,20 @@ mod long {
             other.run("COMMIT").await;
         });
         assert_has(&outcome.expect(8).stdout, &["changed public.orders"]);
-        pipeline.terminate().await;
+
+        let is_done = std::cell::Cell::new(false);
+        let cut_over = async {
+            let outcome = pipeline.run(&CUTOVER).await;
+            is_done.set(true);
+            outcome
+        };
+        let (outcome, ()) = tokio::join!(cut_over, async {
+            while !is_done.get() {
+                write_as_other_tenant(&other, &bed.name).await;
+            }
+        });
+        assert_has(&outcome.expect(0).stdout, &["It is safe", "will not close"]);
+        pipeline.await_end().await;
     }
 
     #[tokio::test]

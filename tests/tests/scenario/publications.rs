@@ -295,7 +295,10 @@ mod long {
         }
         assert_has(&report_of_empty, &["no table is published"]);
         let accepted = ["cutover", "--check", "--accept=schema:publication"];
-        pipeline.run(&accepted).await.expect(0);
+        let uncompared = pipeline.run(&accepted).await.expect(8).stdout;
+        assert_has(&uncompared, &["no table was compared"]);
+        let declined = [&accepted[..], &["--no-verify"]].concat();
+        pipeline.run(&declined).await.expect(0);
 
         let add = "ALTER PUBLICATION everything ADD TABLES IN SCHEMA shop";
         publisher.run(add).await;

@@ -268,5 +268,5 @@ async fn the_whole_schema_is_created_with_its_owners_and_grants() {
          RETURNING concat(id, code, (TABLE app.totals))"
     );
     assert_eq!(subscriber.value(&work).await, "221");
-    pipeline.terminate().await;
+    pipeline.await_end().await;
 }

@@ -63,18 +63,12 @@ async fn a_difference_is_remembered_until_it_is_repaired() {
     let mut pipeline = bed.pipeline_with(&config).await;
     pipeline.catch_up().await;
     let subscriber = bed.subscriber().await;
-    subscriber.run("DELETE FROM t").await;
-    let refused = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
-    assert!(refused.contains("table public.t lacks rows"), "{refused}");
-    assert!(refused.contains("never compared"), "{refused}");
-
-    subscriber
-        .run("INSERT INTO t SELECT generate_series(1, 50), 1")
-        .await;
+    subscriber.run("UPDATE t SET v = 1").await;
     pipeline.run(&["verify", "--table", "t"]).await.expect(7);
     assert!(read_scrub(&pipeline).await["compared_at"].is_null());
     assert_ne!(pipeline.run(&["status", "--strict"]).await.code, 0);
-    pipeline.run(&["cutover", "--check"]).await.expect(8);
+    let rehearsal = ["cutover", "--check", "--no-verify"];
+    pipeline.run(&rehearsal).await.expect(8);
     pipeline
         .run(&["cutover", "--check", "--accept=rows:public.t"])
         .await
@@ -185,7 +179,7 @@ async fn intended_differences_are_named_and_others_are_marked() {
 }
 
 #[tokio::test]
-async fn the_scrub_resumes_after_a_restart_and_rests_after_a_cutover() {
+async fn the_scrub_resumes_after_a_restart_and_rests_after_a_stored_cutover() {
     let bed = Bed::new().await;
     bed.both("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 50000)")
         .await;
@@ -234,16 +228,16 @@ async fn the_scrub_resumes_after_a_restart_and_rests_after_a_cutover() {
         .await
         .expect(0);
 
-    pipeline
-        .run(&["cutover", "--quiet-period=0"])
-        .await
-        .expect(0);
-    subscriber.run("INSERT INTO t VALUES (0)").await;
+    // The plain cutover of 0.6.0 stored this.
+    subscriber
+        .run("UPDATE walbraid.scrubs SET is_cut_over = true")
+        .await;
     until_true(
         &subscriber,
         "SELECT rest_reason LIKE '%cut over%' FROM walbraid.scrubs",
     )
     .await;
+    subscriber.run("INSERT INTO t VALUES (0)").await;
     assert_eq!(list_marks(&subscriber).await, "");
     pipeline.run(&["setup"]).await.expect(0);
     until_true(&subscriber, "SELECT true FROM walbraid.out_of_sync").await;

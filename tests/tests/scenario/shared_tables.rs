@@ -151,7 +151,7 @@ async fn a_table_that_is_published_in_part_is_not_reversed() {
     assert_has(&report, &parts);
     assert!(!report.contains("public.whole"), "{report}");
     pipeline.run(&cutover[..3]).await.expect(0);
-    pipeline.terminate().await;
+    pipeline.await_end().await;
 }
 
 mod long {

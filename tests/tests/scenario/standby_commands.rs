@@ -44,7 +44,7 @@ mod long {
         pipeline.run(&setup).await.expect(0);
         let teardown = [&["teardown", "--yes"], &other[..]].concat();
         let outcome = pipeline.run(&teardown).await.expect(0);
-        let kept = format!("other streams may use it (slots \"{}\")", bed.name);
+        let kept = format!("other streams may use it (slot \"{}\")", bed.name);
         assert_has(&(outcome.stdout + &outcome.stderr), &[&kept]);
         assert_eq!(bed.publisher().await.value(RECORDED_SLOTS).await, "1");
     }
@@ -148,12 +148,11 @@ mod long {
         ];
         let forward = pipeline.config.clone();
         run(&forward, &cutover).await.expect(0);
-        pipeline.consumer().stops(31).await;
-        assert_eq!(pipeline.producer().end().await, 0);
+        pipeline.await_end().await;
         let file = forward.with_extension("reverse.toml");
         assert!(!std::fs::read_to_string(&file).unwrap().contains("standby"));
         assert_eq!(standby.session().await.value(LOGICAL_SLOTS).await, "0");
-        assert_eq!(publisher.value(RECORDED_SLOTS).await, "0");
+        assert_eq!(bed.publisher().await.value(RECORDED_SLOTS).await, "0");
         run(&file, &["teardown", "--yes"]).await.expect(0);
     }
 

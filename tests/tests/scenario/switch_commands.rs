@@ -81,7 +81,7 @@ mod long {
 
         let first = switch.hold_in("pause", &[]).await;
         let second = switch.pipeline.run(&["cutover", "--switch"]).await;
-        assert_has(&second.stops(31), &["another switch"]);
+        assert_has(&second.stops(31), &["another cutover"]);
         subscriber.run(END_SESSIONS).await;
         let (code, output) = switch.release(first).await;
         assert_ne!(code, 0);

@@ -4,6 +4,7 @@
 
 mod blocked_job;
 mod bystanders;
+mod endings;
 mod extensions;
 mod life;
 mod major_upgrade;
@@ -118,7 +119,7 @@ async fn migrate(provider: Option<Provider>, options: &str) {
     let publishes = "SELECT EXISTS (SELECT FROM pg_publication)";
     assert!(!reader.bed.subscriber().await.holds(publishes).await);
     bystanders.pause().await;
-    let switched = reader.follow_until("cutover --verify --reverse").await;
+    let switched = reader.follow_cutover().await;
     assert_has(
         &switched.stdout,
         &["It is safe to switch", "removed   stream"],
@@ -133,7 +134,7 @@ async fn migrate(provider: Option<Provider>, options: &str) {
     expect_warnings(&mut reader, provider);
     assert_no_warning(&reader, "--config walbraid.reverse.toml", provider).await;
     bystanders.pause().await;
-    reader.follow_until("cutover --verify").await;
+    reader.follow_cutover().await;
     reader.assert_equal().await;
     bystanders.resume(&old).await;
     reader.finish().await;

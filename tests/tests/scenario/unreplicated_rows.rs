@@ -45,7 +45,7 @@ mod long {
         pipeline.catch_up().await;
         pipeline.run(&cutover).await.expect(0);
         assert_eq!(bed.subscriber().await.value("TABLE sample").await, "1");
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 
     #[tokio::test]

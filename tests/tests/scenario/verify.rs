@@ -521,9 +521,9 @@ mod long {
         subscriber.run("INSERT INTO hot2 VALUES (30, 0)").await;
         let messages = async {
             loop {
-                publisher
-                    .run("SELECT pg_logical_emit_message(true, 'not', 'a write')")
-                    .await;
+                // The cutover ends this session when it closes the publisher.
+                let emit = "SELECT pg_logical_emit_message(true, 'not', 'a write')";
+                let _ = publisher.try_rows(emit).await;
                 moment(Duration::from_millis(200)).await;
             }
         };
@@ -534,6 +534,6 @@ mod long {
         let next = "SELECT (nextval('\"it''s\"'), nextval('ahead'), nextval('ids'))";
         // The publisher's next value of `ids` is the key of one of the 30 rows.
         assert_eq!(subscriber.value(next).await, "(-41,100,31)");
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 }

@@ -158,7 +158,7 @@ impl<'a> SwitchDrain<'a> {
         if open.is_empty() {
             self.drain(sessions).await.map(Ok)
         } else {
-            Ok(Err(open.into_iter().map(describe_write).collect()))
+            Ok(Err(self.describe_writes(open)))
         }
     }
 
@@ -185,14 +185,11 @@ impl<'a> SwitchDrain<'a> {
         let written = writes::find_applied(self.config, sessions.1, drained, &mut topic).await?;
         // Closing a Kafka client takes too long for the pause.
         self.topic.set(topic);
-        Ok(written.into_iter().map(describe_write).collect())
+        Ok(self.describe_writes(written))
     }
-}
 
-fn describe_write(what: String) -> CutoverObstacle {
-    let text = format!(
-        "the publisher still takes writes: {what}. Make \"cutover.pause_command\" pause every \
-         client that writes replicated rows. {REPEAT}"
-    );
-    CutoverObstacle::new(ObstacleKind::Writes, "", text)
+    fn describe_writes(&self, writes: impl IntoIterator<Item = String>) -> Vec<CutoverObstacle> {
+        let describe = |what| writes::describe_write(self.config, what);
+        writes.into_iter().map(describe).collect()
+    }
 }

@@ -69,21 +69,9 @@ pub(crate) struct GatePlan {
     pub(crate) obstacles: Vec<CutoverObstacle>,
 }
 
-/// Rehearses the closing, and finds the clients that could not follow. Changes nothing.
-pub(crate) async fn rehearse(
-    config: &Config,
-    publisher: &Session,
-    has_pause_command: bool,
-    operator: &dyn Operator,
-) -> Result<GatePlan, Stop> {
-    let mut plan = Box::pin(plan_closing(config, publisher, has_pause_command, operator)).await?;
-    let locked_out = Box::pin(find_locked_out(config, publisher, operator)).await?;
-    plan.obstacles.extend(locked_out);
-    Ok(plan)
-}
-
-/// If only a part of the database moves, the roles that use none of that part stay.
-async fn find_locked_out(
+/// Finds the clients that could not follow a switch. If only a part of the database moves, the
+/// roles that use none of that part stay.
+pub(super) async fn find_locked_out(
     config: &Config,
     publisher: &Session,
     operator: &dyn Operator,
@@ -112,13 +100,14 @@ async fn list_replicated(
     Ok(tables.into_iter().map(|one| (one.schema, one.name)).unzip())
 }
 
-/// Finds out whether the switch closes the publisher, and who could still write.
-async fn plan_closing(
+/// Finds out whether the cutover closes the publisher, and who could still write. Changes nothing.
+pub(super) async fn plan_closing(
     config: &Config,
     publisher: &Session,
-    has_pause_command: bool,
     operator: &dyn Operator,
 ) -> Result<GatePlan, Stop> {
+    // Without commands, a person stops the clients.
+    let are_clients_held = config.cutover.pause.is_some() || !config.cutover.has_commands();
     let stay_open = |obstacles| {
         Ok(GatePlan {
             closes_publisher: false,
@@ -134,21 +123,21 @@ async fn plan_closing(
         ));
     }
     if let Some(cause) = find_unpublished(config, publisher).await? {
-        if !has_pause_command {
+        if !are_clients_held {
             return refuse(format!(
                 "nothing would stop the clients' writes. The publisher must stay open, because \
                  {cause}. Set \"cutover.pause_command\"."
             ));
         }
         operator.report(&format!(
-            "note      the switch will not close the publisher to writes, because {cause}"
+            "note      the cutover will not close the publisher to writes, because {cause}"
         ));
         return stay_open(Vec::new());
     }
     let mut gate = WriteGate::new(config, SqlServer::Publisher);
     if let Some(refusal) = gate.find_refusal(GateStep::Close, &config.stream).await? {
         let text = describe_refusal(refusal);
-        if !has_pause_command {
+        if !are_clients_held {
             return refuse(text + " Otherwise set \"cutover.pause_command\".");
         }
         let text = text + " If you accept this, the publisher stays open.";
@@ -202,7 +191,7 @@ pub(crate) async fn check_watch(config: &Config) -> Vec<CutoverObstacle> {
     Vec::from_iter(write_watch::check_writes(config).await.err().map(describe))
 }
 
-/// Lets the clients write to the subscriber after a safe cutover or promotion.
+/// Lets the clients write to the subscriber after a safe promotion.
 pub(crate) async fn open_subscriber(
     config: &Config,
     subscriber: &Session,
@@ -229,14 +218,14 @@ pub(crate) async fn check_promoted_roles(
     roles::find_read_only_writers(subscriber, foreign).await
 }
 
-/// Says how to run a remedy on a subscriber that a switch has closed.
+/// Says how to run a remedy on a subscriber that a cutover has closed.
 pub(super) async fn note_closed_subscriber(
     subscriber: &Session,
     operator: &dyn Operator,
 ) -> Result<(), Stop> {
     if write_gate::read_closure(subscriber).await?.is_some() {
         operator.report(
-            "note      a switch has closed the subscriber to writes. To run a statement there, \
+            "note      a cutover has closed the subscriber to writes. To run a statement there, \
              connect as an administrator, and begin with: SET default_transaction_read_only = off;",
         );
     }
@@ -329,6 +318,10 @@ async fn list_incoming_streams(config: &Config, publisher: &Session) -> Vec<Stri
     else {
         return Vec::new();
     };
+    // The stream does not carry their rows, which reach the subscriber from their own origin.
+    if config.consumer_options.may_be_two_way() {
+        return Vec::new();
+    }
     let streams = list_others(publisher, &back.stream).await;
     streams.unwrap_or_default()
 }
@@ -342,7 +335,7 @@ fn describe_session(session: &OtherSession) -> CutoverObstacle {
         }
     };
     let text = format!(
-        "the switch cannot end session {} of role {}, which could then write to the closed \
+        "walbraid cannot end session {} of role {}, which could then write to the closed \
          publisher. {remedy}",
         session.pid,
         identifier(&session.role)

@@ -42,14 +42,15 @@ pub(super) struct JobMover<'a> {
 impl JobMover<'_> {
     /// Lists the jobs that cannot move. Unless this is a rehearsal, creates the counterparts.
     pub(super) async fn prepare(&self, is_rehearsal: bool) -> Result<Vec<CutoverObstacle>, Stop> {
-        if let Some(row) = self.publisher.fetch_optional(OTHER_SCHEDULER, &[]).await? {
-            self.operator.report(&format!(
-                "warning   pg_cron keeps its jobs in the publisher's database {}, which walbraid \
-                 does not read. If one works on this database, move it yourself.",
-                row.get::<_, &str>("database")
-            ));
-        }
         let mut plan = self.read_plan().await?;
+        if let Some(row) = self.publisher.fetch_optional(OTHER_SCHEDULER, &[]).await? {
+            let text = format!(
+                "pg_cron keeps its jobs in the publisher's database {}, which walbraid does not \
+                 read. If one works on this database, move it yourself. Then accept this.",
+                row.get::<_, &str>("database")
+            );
+            (plan.obstacles).push(CutoverObstacle::new(ObstacleKind::Job, "database", text));
+        }
         let zones = time_zone::compare_zones(self.publisher, self.subscriber, &plan.moves);
         plan.obstacles.extend(zones.await?);
         // pg_cron refuses a job whose role may not connect, so `finish` creates those.
@@ -176,28 +177,15 @@ impl CutoverProcedure<'_> {
         }
     }
 
-    /// Opens the subscriber and starts the jobs there, once.
-    pub(super) async fn hand_over(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
-        if !self.has_handed_over.replace(true) {
-            Box::pin(gate::open_subscriber(
-                self.config,
-                &self.subscriber,
-                self.operator,
-            ))
-            .await?;
-            self.jobs().finish(found).await;
-            let is_reversed = self.reverse.is_some();
-            if is_reversed || found.iter().any(|one| one.kind == ObstacleKind::Reader) {
-                super::readers::record_departure(
-                    self.config,
-                    &self.publisher,
-                    is_reversed,
-                    self.operator,
-                )
-                .await;
-            }
+    /// Undoes [`JobMover::pause`] after a refusal.
+    pub(super) async fn resume_jobs(&self) {
+        let resuming = jobs::resume_paused(self.sessions(), &self.config.stream, self.operator);
+        if let Err(stop) = Box::pin(resuming).await {
+            self.operator.report(&format!(
+                "failed    to resume pg_cron's jobs: {}. `walbraid setup` resumes them.",
+                stop.message
+            ));
         }
-        Ok(())
     }
 }
 

@@ -28,6 +28,11 @@ impl CutoverObstacle {
         })
     }
 
+    /// Whether a comparison of rows may remove it.
+    pub(super) fn is_about_rows(&self) -> bool {
+        matches!(self.kind, ObstacleKind::Mark | ObstacleKind::Rows)
+    }
+
     /// The names are stable.
     pub fn to_json(&self, accepted: &[ObstacleWaiver], render_hint: fn(&str) -> String) -> Value {
         json!({

@@ -71,10 +71,9 @@ pub(super) async fn find_obstacles(
 pub(super) async fn record_departure(
     config: &Config,
     publisher: &Session,
-    ends_stream: bool,
     operator: &dyn Operator,
 ) {
-    if let Err(stop) = Box::pin(mark_if_read(config, publisher, ends_stream)).await {
+    if let Err(stop) = Box::pin(mark_if_read(config, publisher)).await {
         operator.report(&format!(
             "warning   the streams that stay on the old server may look healthy while it is open, \
              although nothing feeds it: {}",
@@ -83,9 +82,9 @@ pub(super) async fn record_departure(
     }
 }
 
-async fn mark_if_read(config: &Config, publisher: &Session, ends_stream: bool) -> Result<(), Stop> {
+async fn mark_if_read(config: &Config, publisher: &Session) -> Result<(), Stop> {
     // The export of a stream that ends never stays: it continues elsewhere, or ends too.
-    let staying = find_obstacles(config, publisher, ends_stream, &[]).await?;
+    let staying = find_obstacles(config, publisher, true, &[]).await?;
     if staying.is_empty()
         || config.consumer_options.is_two_way()
         || gate::find_unpublished(config, publisher).await?.is_some()

@@ -72,12 +72,13 @@ pub(super) async fn obstacles(
     }
     for object in comparison.source.objects.values() {
         if let Some(schema) = object.former_schema() {
-            operator.report(&format!(
-                "warning   {} keeps the publisher's schema name \"{schema}\". On the subscriber \
-                 it fails, or uses the schema of that name. Change it before the applications \
-                 use it.",
+            let text = format!(
+                "{} keeps the publisher's schema name \"{schema}\". On the subscriber it fails, \
+                 or uses the schema of that name. Accept this, and change it before the \
+                 applications use it.",
                 object.id
-            ));
+            );
+            found.push(CutoverObstacle::new(ObstacleKind::Schema, "map", text));
         }
     }
     Ok(found)

@@ -1,8 +1,8 @@
 //! Sets the subscriber's sequences so that they continue as the publisher's would.
 //!
 //! Sequences correspond by their owning column, or else by name. Column values are used only where
-//! the publisher's sequence cannot be read. A switch sets all sequences before its pause, and in it
-//! only those that have moved since.
+//! the publisher's sequence cannot be read. A cutover sets all sequences before its pause, and in
+//! it only those that have moved since.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use tokio_postgres::types::Oid;
+use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::database::flush::{flush_to_standbys, flush_wal};
 use walbraid_subscriber::inspect::{self, Published};
 use walbraid_subscriber::sequences::next_value::SequenceUses;
@@ -104,19 +104,15 @@ pub(super) struct SequencePlan {
 }
 
 /// Returns the sequences that are missing or cannot be set.
-pub(super) async fn advance(
+pub(super) async fn rehearse(
     config: &Config,
     servers: Servers<'_>,
     tables: (&[Published], &CutoverScope<'_>),
-    is_rehearsal: bool,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
-    let round = match is_rehearsal {
-        true => SequenceRound::Rehearsal,
-        false => SequenceRound::Final,
-    };
     let mut plan = SequencePlan::read(config, servers, tables).await?;
-    plan.follow_all(config, servers.1, round, operator).await
+    plan.follow_all(config, servers.1, SequenceRound::Rehearsal, operator)
+        .await
 }
 
 impl SequencePlan {
@@ -224,18 +220,15 @@ impl SequencePlan {
             let Some(target) = target.as_ref().filter(|_| source.state.is_none()) else {
                 continue;
             };
-            if outcome.from_columns.contains(&target.oid) {
-                operator.report(&format!(
-                    "warning   sequence {} cannot be read on the publisher, so it is only advanced \
-                     past the rows that use it",
-                    quote::readable(&source.schema, &source.name)
-                ));
+            let consequence = if outcome.from_columns.contains(&target.oid) {
+                ", so the numbers of deleted rows could be used again"
             } else {
-                outcome.obstacles.push(source.obstacle(
-                    "cannot be read on the publisher. Grant SELECT on it, and USAGE on its schema, \
-                     to walbraid's role there.",
-                ));
-            }
+                ""
+            };
+            outcome.obstacles.push(source.obstacle(&format!(
+                "cannot be read on the publisher{consequence}. Grant SELECT on it, and USAGE on \
+                 its schema, to walbraid's role there."
+            )));
         }
         (self.without_source).retain(|one| outcome.from_columns.contains(&one.oid));
         if round != SequenceRound::Rehearsal {

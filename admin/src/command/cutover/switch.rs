@@ -1,6 +1,7 @@
-//! `cutover --switch`: moves running clients from the publisher to the subscriber.
+//! The steps that move the clients from the publisher to the subscriber. With `--switch`, commands
+//! pause, redirect and resume them. Otherwise a person has stopped them, and there are no commands.
 //!
-//! 1. [`preparation`] does everything slow, while the clients still write.
+//! 1. [`preparation`] does everything slow, while the publisher is still open.
 //! 2. [`pause`] holds the clients, closes the publisher, drains the stream, and decides. Until the
 //!    decision is stored, every failure resumes the clients on the publisher. Afterwards, they are
 //!    resumed only on the subscriber.
@@ -28,12 +29,12 @@ use walbraid_subscriber::store::switches::{self, SwitchAttempt, SwitchChoices, S
 
 pub use self::commands::{redirect_promoted, require_switch_command};
 use self::pause::SubscriberOpening;
-use self::preparation::DistinctReporter;
 use self::progress::{ClientLocation, SwitchProgress};
 use self::record::RecordSession;
 use super::exports::ExportMove;
 use super::obstacle::CutoverObstacle;
 use super::reverse::ReverseStream;
+use super::rows::RowEvidence;
 use super::{CutoverProcedure, ShowRows, is_clear};
 use crate::config::Config;
 use crate::operator::Operator;
@@ -48,7 +49,7 @@ const RECORD_PATIENCE: Duration = Duration::from_secs(3);
 
 const FAILED_OVER: &str = "the subscriber has failed over during the switch, and may have lost \
     the decision to move the clients. If they point at the subscriber, save what they wrote there, \
-    and point them at the publisher. Then repeat the command with --verify.";
+    and point them at the publisher. Then repeat the command.";
 
 struct SwitchProcedure<'a> {
     config: &'a Config,
@@ -58,15 +59,14 @@ struct SwitchProcedure<'a> {
     progress: &'a mut SwitchProgress,
 }
 
-/// Switches, or continues an unfinished switch. `progress` is also valid after an error.
-pub async fn switch_clients(
+/// Switches, or continues an unfinished switch.
+pub(super) async fn switch_clients(
     config: &Config,
     options: &CutoverArgs,
     operator: &'static dyn Operator,
     show_rows: ShowRows<'_>,
     progress: &mut SwitchProgress,
 ) -> Result<(), Stop> {
-    super::refuse_settings(config, options)?;
     let mut interrupts = Interrupts::listen()?;
     let record = interrupts.end(RecordSession::open(config, operator));
     let record = record.await?;
@@ -84,7 +84,9 @@ pub async fn switch_clients(
 pub(super) fn require_settings(config: &Config) -> Result<(), Stop> {
     if config.consumer_options.may_be_two_way() {
         let stop = Stop::new(StopKind::Usage, "a two-way stream cannot be switched");
-        return Err(stop.hint("Both servers take writes, so move the clients without --switch."));
+        return Err(
+            stop.hint("Both servers take writes, so move the clients first. Then omit --switch.")
+        );
     }
     require_switch_command(config)
 }
@@ -96,11 +98,16 @@ impl SwitchProcedure<'_> {
         interrupts: &mut Interrupts,
     ) -> Result<(), Stop> {
         let (config, operator) = (self.config, self.operator);
+        interrupts.end(Box::pin(self.refuse_other_kind())).await?;
         let attempt = interrupts.end(self.record.take_over()).await?;
         let phase = interrupts.end(self.record.read_phase()).await?;
         self.progress.clients = locate_clients(&phase);
         phase.admit(&config.stream, StreamCommand::Switch)?;
-        if let StreamPhase::Removed(_) = phase {
+        if let StreamPhase::Removed(ending) = &phase {
+            if self.options.reverse.is_some() && ending.record.successor.is_none() {
+                let message = format!("stream \"{}\" has ended without a way back", config.stream);
+                return Err(Stop::new(StopKind::Usage, message).hint("Omit --reverse."));
+            }
             let end = phase.describe(&config.stream).message;
             operator.report(&format!("found     {end}"));
             self.progress.is_complete = true;
@@ -111,6 +118,9 @@ impl SwitchProcedure<'_> {
         };
         let attempt = attempt.ok_or_else(record::describe_lost_record)?;
         operator.report("found     an unfinished switch");
+        if switch.phase.is_decided() && !switch.choices.verify {
+            self.progress.rows = RowEvidence::Declined;
+        }
         if !switch.phase.is_decided() && !interrupts.end(self.trusts_record(&attempt)).await? {
             self.progress.clients = Some(ClientLocation::Paused);
             return Ok(());
@@ -130,6 +140,25 @@ impl SwitchProcedure<'_> {
         Box::pin(self.run_attempt(show_rows, interrupts)).await
     }
 
+    /// Fails if a cutover is unfinished that this command cannot continue.
+    async fn refuse_other_kind(&mut self) -> Result<(), Stop> {
+        match self.record.read_phase().await? {
+            StreamPhase::Switching(switch)
+                if !switch.is_dormant() && switch.choices.has_commands != self.options.switch =>
+            {
+                Err(switch.to_stop())
+            }
+            // That reversal may have been killed between its fence and the export's hand-over.
+            StreamPhase::Ended(ending) if ending.record.end == StreamEnd::Reversed => {
+                match ReverseStream::plan(self.config, self.options)? {
+                    Some(reverse) => reverse.continue_export(self.config).await,
+                    None => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns false, with an obstacle, if a failover may have lost the attempt's decision.
     async fn trusts_record(&mut self, attempt: &SwitchAttempt) -> Result<bool, Stop> {
         let record = self.record.lock_and_read(attempt).await?;
@@ -146,25 +175,36 @@ impl SwitchProcedure<'_> {
         show_rows: ShowRows<'_>,
         interrupts: &mut Interrupts,
     ) -> Result<(), Stop> {
-        let reporter = DistinctReporter::wrap(self.operator);
-        let opening = CutoverProcedure::open(self.config, self.options, reporter, show_rows);
+        let opening = CutoverProcedure::open(self.config, self.options, self.operator, show_rows);
         let mut procedure = interrupts.end(opening).await?;
-        let rehearsal = Box::pin(procedure.rehearse_and_verify(&mut self.progress.obstacles));
-        interrupts.end(rehearsal).await?;
-        if !self.is_clear() {
-            return Ok(());
-        }
-        let attempt = interrupts.end(self.begin(&procedure)).await?;
+        // The jobs are among the writers that must have stopped.
+        let has_paused_jobs = !self.options.switch
+            && Box::pin(procedure.jobs().pause(&self.options.accepted)).await?;
+        let mut attempt = None;
         let outcome = async {
+            interrupts
+                .end(Box::pin(procedure.examine(self.progress)))
+                .await?;
+            if !self.is_clear() {
+                return Ok(());
+            }
+            let attempt = attempt.insert(interrupts.end(self.begin(&procedure)).await?);
             let preparation = Box::pin(procedure.prepare_pause(&mut self.progress.obstacles));
             let Some(ready) = interrupts.end(preparation).await? else {
                 return Ok(());
             };
-            Box::pin(self.pause_and_switch(&procedure, ready, &attempt, interrupts)).await
+            Box::pin(self.pause_and_switch(&procedure, ready, attempt, interrupts)).await
         };
         let outcome = outcome.await;
+        let is_refused = self.progress.clients == Some(ClientLocation::Publisher);
+        if has_paused_jobs && is_refused {
+            procedure.resume_jobs().await;
+        }
         drop(procedure);
-        if self.progress.clients != Some(ClientLocation::Publisher) {
+        let Some(attempt) = attempt else {
+            return outcome;
+        };
+        if !is_refused {
             outcome?;
             return interrupts.end(Box::pin(self.complete(&attempt))).await;
         }
@@ -182,7 +222,8 @@ impl SwitchProcedure<'_> {
         let reverse_file = procedure.reverse.as_ref().map(ReverseStream::record_path);
         let export_files = procedure.moves.iter().map(ExportMove::record_path);
         let choices = SwitchChoices {
-            verify: self.options.verify,
+            has_commands: self.options.switch,
+            verify: !self.options.no_verify,
             reverse_file: reverse_file.transpose()?,
             config_file: (procedure.reverse.as_ref()).and_then(ReverseStream::forward_path),
             accepted: Vec::from_iter(self.options.accepted.iter().map(spell_waiver)),

@@ -10,15 +10,13 @@ use super::relations::CutoverScope;
 use crate::operator::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver};
 use crate::servers::session::{OrStop, Session};
 
-/// The number of large objects, and whether a table has a column of type `oid`, or of a domain or
-/// an array of it.
-pub(crate) const LARGE_OBJECTS: &str = "
+/// Whether a table has a column of type `oid`, or of a domain or an array of it.
+pub(crate) const OID_COLUMNS: &str = "
 WITH RECURSIVE types (oid) AS (
     SELECT 'oid'::regtype::oid
     UNION SELECT t.oid FROM pg_type t JOIN types b ON b.oid IN (t.typbasetype, t.typelem))
-SELECT (SELECT count(*) FROM pg_largeobject_metadata),
-       EXISTS (SELECT FROM pg_attribute
-               WHERE attrelid = ANY ($1) AND attnum > 0 AND atttypid IN (TABLE types))";
+SELECT EXISTS (SELECT FROM pg_attribute
+    WHERE attrelid = ANY ($1) AND attnum > 0 AND atttypid IN (TABLE types)) AS has_oid_column";
 
 /// The unlogged tables among `$1`, whether each is a partition, whether the role can read it, and
 /// its OID.
@@ -56,8 +54,8 @@ impl UnreplicatedData {
     ) -> Result<Self, Stop> {
         let relations = &scope.on_publisher;
         let unlogged = publisher.fetch_all(UNLOGGED, &[relations]).await?;
-        let row = publisher.fetch_one(LARGE_OBJECTS, &[relations]).await?;
-        let has_oid_column: bool = row.get(1);
+        let row = publisher.fetch_one(OID_COLUMNS, &[relations]).await?;
+        let has_oid_column: bool = row.get("has_oid_column");
         let mut tables = scope.published.tables.iter();
         let has_whole_schema = tables.any(|table| scope.published.covers_schema(&table.schema));
         Ok(Self {

@@ -20,8 +20,10 @@ use walbraid_subscriber::store::{queries, streams};
 
 use self::open::{OpenWriter, WriterWatch};
 use self::topic::TopicWatch;
+use super::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::config::draft::reverse_name;
+use crate::operator::options::diagnosis::ObstacleKind;
 use crate::servers::published::read_published;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::subscriber::progress::request_heartbeat;
@@ -30,6 +32,18 @@ use crate::stream::stream_state::{BacklogFinding, SlotState, poll_within};
 const SLOT_POLL: Duration = Duration::from_millis(50);
 /// The longest time for which a slot is decoded.
 const PEEK_MAX: Duration = Duration::from_secs(600);
+
+/// The obstacle for a write to a publisher whose clients should be stopped or paused.
+pub(super) fn describe_write(config: &Config, what: String) -> CutoverObstacle {
+    let remedy = if config.cutover.has_commands() {
+        "Make \"cutover.pause_command\" pause every client that writes replicated rows. Repeat the \
+         command."
+    } else {
+        "Stop the applications that write to the publisher, and try again."
+    };
+    let text = format!("the publisher still takes writes: {what}. {remedy}");
+    CutoverObstacle::new(ObstacleKind::Writes, "", text)
+}
 
 /// Describes the open and prepared transactions that could still commit changes. Those that may be
 /// another tenant's get `patience` to end.

@@ -84,9 +84,6 @@ fn draft_goals(options: &InitArgs) -> ConfigDraft {
             draft.set_list("ddl.trusted_roles", &options.owners);
         }
     }
-    if options.goals.contains(&StreamGoal::Migration) {
-        keys.push(("publisher.on_switch", "refuse_writers"));
-    }
     if options.goals.contains(&StreamGoal::Export) {
         keys.extend([
             ("export.topic_prefix", options.stream.as_str()),

@@ -1,4 +1,4 @@
-//! The function with which `cutover --switch` closes a database to writes, and opens it again.
+//! The function with which `cutover` closes a database to writes, and opens it again.
 //!
 //! That needs the database's owner, and the right to end other roles' sessions. The administrator
 //! therefore leaves a SECURITY DEFINER function. One serves all streams of a database. A script
@@ -71,12 +71,10 @@ PERFORM set_config('walbraid.installs', coalesce(installs, ''), true),
     set_config('search_path', former_path, true);
 EXCEPTION WHEN insufficient_privilege OR unique_violation THEN
     RAISE WARNING 'did not create the function that closes this database in a switch: %', SQLERRM
-        USING HINT = 'Only walbraid cutover --switch needs it, and names the remedy.';
+        USING HINT = 'Only walbraid cutover needs it, and names the remedy.';
 END;"
     ));
-    format!(
-        "-- \"walbraid cutover --switch\" calls this function to stop writes here.\n{statement}"
-    )
+    format!("-- \"walbraid cutover\" calls this function to stop writes here.\n{statement}")
 }
 
 /// The statements that reopen the database if the switch of `stream` has closed it, and that drop

@@ -13,7 +13,7 @@ use crate::command::cutover::materialized_views::ViewList;
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::command::cutover::stale;
 use crate::command::cutover::unfinished::{describe_deferred, find_invalid_indexes};
-use crate::command::cutover::unreplicated::{LARGE_OBJECTS, UNLOGGED};
+use crate::command::cutover::unreplicated::{OID_COLUMNS, UNLOGGED};
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::ddl::reports;
 use crate::text::count_of;
@@ -138,8 +138,8 @@ async fn find_unreplicated(
     scope: &PromotionScope,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let sql = &stream.sql;
-    let row = sql.fetch_one(LARGE_OBJECTS, &[&scope.relations]).await?;
-    let has_oid_column: bool = row.get("exists");
+    let row = sql.fetch_one(OID_COLUMNS, &[&scope.relations]).await?;
+    let has_oid_column: bool = row.get("has_oid_column");
     let is_reported = out_of_sync::publisher_has_large_objects(sql, &stream.config.stream).await?;
     let mut found = Vec::new();
     // The first large object can be newer than the producer's last report.

@@ -203,7 +203,7 @@ impl StreamVerdict {
                 let advice = switch.describe().hint.unwrap_or_default();
                 let advice = advice.trim_end_matches('.');
                 self.remarks.push(format!(
-                    "an unfinished switch has paused no client. {advice}"
+                    "an unfinished cutover has left the clients on the publisher. {advice}"
                 ));
             }
         } else {

@@ -169,13 +169,33 @@ pub(super) async fn sum_buckets(
     Ok(sums)
 }
 
+/// The result of the first pass: that of [`sum_buckets`] for each server.
+pub(super) struct BucketSums([Vec<(i64, i64)>; 2]);
+
+pub(super) async fn sum_sides(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+) -> Result<BucketSums, Stop> {
+    let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
+    let sums = on_both(async |side| sum_buckets(pair, plan, side, buckets).await);
+    sums.await.map(BucketSums)
+}
+
 /// Finds the rows that differ, ordered by kind, but does not read their keys.
 pub(super) async fn find_differences(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
 ) -> Result<TableComparison, Stop> {
-    let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
-    let sums = on_both(async |side| sum_buckets(pair, plan, side, buckets).await).await?;
+    search_buckets(pair, plan, sum_sides(pair, plan).await?).await
+}
+
+/// The second pass.
+async fn search_buckets(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+    BucketSums(sums): BucketSums,
+) -> Result<TableComparison, Stop> {
+    let buckets = sums[0].len();
     let mut found = TableComparison {
         rows: sums
             .each_ref()
@@ -228,8 +248,9 @@ pub(super) async fn find_differences(
 pub(super) async fn table(
     pair: &ServerPair<'_>,
     plan: &ComparisonPlan,
+    sums: BucketSums,
 ) -> Result<Option<TableComparison>, Stop> {
-    let mut found = find_differences(pair, plan).await?;
+    let mut found = search_buckets(pair, plan, sums).await?;
     let listed = found.differences.len().min(pair.options.max_keys);
     let is_rechecked = pair.may_be_two_way() && found.can_be_rechecked();
     if !pair.options.repair && !is_rechecked {

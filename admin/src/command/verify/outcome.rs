@@ -20,6 +20,8 @@ pub enum VerifyStatus {
     Different,
     Skipped,
     Error,
+    /// It is optional, and the time has run out. No report lists such a table.
+    Postponed,
 }
 
 const TWO_WAY: &str = "This stream can be two-way (publisher.origin = \"none\"). A row \
@@ -43,6 +45,8 @@ pub struct VerifyOutcome {
     pub(super) is_as_intended: bool,
     /// The subscriber's time at the snapshot.
     pub(super) compared_at: Option<SystemTime>,
+    /// The table is compared only if that takes little time.
+    pub(super) is_optional: bool,
     pub error: Option<Stop>,
     /// The error is that the stream does not carry all its rows.
     pub is_gap: bool,

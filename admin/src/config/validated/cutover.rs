@@ -23,7 +23,7 @@ impl fmt::Debug for ClientCommand {
     }
 }
 
-/// The settings of `--switch`.
+/// The settings of a cutover.
 #[derive(Clone, Debug)]
 pub(crate) struct CutoverSettings {
     pub(crate) pause: Option<ClientCommand>,
@@ -32,6 +32,30 @@ pub(crate) struct CutoverSettings {
     pub(crate) pause_limit: Duration,
     /// Closing the publisher also takes CONNECT from the roles that can write.
     pub(crate) refuses_writers: bool,
+}
+
+impl CutoverSettings {
+    /// Leaves the clients to a person. `limit` replaces the limit of the pause.
+    pub(crate) fn omit_commands(&mut self, limit: Duration) {
+        self.pause = None;
+        self.switch = None;
+        self.resume = None;
+        self.pause_limit = limit;
+    }
+
+    pub(crate) fn has_commands(&self) -> bool {
+        self.switch.is_some()
+    }
+
+    /// The source and the value of the pause's limit.
+    pub(crate) fn describe_limit(&self) -> String {
+        let name = if self.has_commands() {
+            "\"cutover.pause_limit\""
+        } else {
+            "--timeout"
+        };
+        format!("{name} ({} s)", self.pause_limit.as_secs_f64())
+    }
 }
 
 pub(super) fn read_section(check: &mut ConfigValidator) -> CutoverSettings {

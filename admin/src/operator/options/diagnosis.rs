@@ -79,10 +79,13 @@ impl VerifyArgs {
 /// Options of `cutover`.
 #[derive(Debug, Args)]
 pub struct CutoverArgs {
-    /// Also compares all tables, as verify does
+    /// Compares the rows, as verify does; this is the default
     #[arg(long)]
-    pub verify: bool,
-    /// Lists the obstacles while the publisher still takes writes, and changes nothing
+    verify: bool,
+    /// Cuts over without comparing the rows
+    #[arg(long, conflicts_with = "verify")]
+    pub(crate) no_verify: bool,
+    /// Only lists the obstacles and compares the rows, while the publisher still takes writes
     #[arg(long)]
     pub check: bool,
     /// Replaces the stream with one in the other direction, and writes its configuration to FILE

@@ -29,10 +29,11 @@ pub enum StreamCommand {
     ApplySchema,
     /// `verify --repair`.
     Repair,
-    /// Without `--switch`, or a rehearsal.
+    /// The checks of a cutover, which are all that a rehearsal does.
     Cutover {
         reverse: bool,
     },
+    /// The steps of a cutover, with or without `--switch`.
     Switch,
     /// `force` is for a publisher that is lost.
     Promote {

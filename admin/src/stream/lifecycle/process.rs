@@ -68,7 +68,7 @@ pub async fn conclude_process(
 async fn await_switch(inquiry: &PhaseInquiry<'_>) {
     tracing::info!(
         event = "stream_switching",
-        hint = "If \"walbraid cutover --switch\" was interrupted, run it again.",
+        hint = "If \"walbraid cutover\" was interrupted, run it again.",
         "a switch has stopped the consumer; waiting for the switch to finish"
     );
     loop {
@@ -92,6 +92,9 @@ fn log_end(stream: &str, phase: &StreamPhase) {
     }
     let is_reversed = match phase {
         StreamPhase::Ended(_) => true,
+        StreamPhase::Switching(switch) => {
+            !switch.choices.has_commands && switch.choices.reverse_file.is_some()
+        }
         StreamPhase::Removed(ending) => ending.record.successor.is_some(),
         _ => false,
     };
@@ -104,7 +107,7 @@ fn log_end(stream: &str, phase: &StreamPhase) {
     } else {
         tracing::info!(
             event = "stream_switched",
-            hint = "If the switch had --reverse, use the configuration file that it wrote.",
+            hint = "If the cutover had --reverse, use the configuration file that it wrote.",
             "stream \"{stream}\" has been switched, so there is nothing left to run"
         );
     }

@@ -17,7 +17,7 @@ pub struct UnfinishedSwitch {
     stream: String,
     pub(crate) phase: SwitchPhase,
     since: SystemTime,
-    choices: SwitchChoices,
+    pub(crate) choices: SwitchChoices,
     pub is_running: bool,
     /// The reverse stream's slot, if the subscriber has it.
     pub(crate) reverse_slot: Option<String>,
@@ -48,7 +48,7 @@ impl UnfinishedSwitch {
     }
 
     /// Whether it was interrupted before it touched the clients.
-    pub(super) fn is_dormant(&self) -> bool {
+    pub(crate) fn is_dormant(&self) -> bool {
         !self.is_running && self.phase == SwitchPhase::Preparing
     }
 
@@ -63,9 +63,12 @@ impl UnfinishedSwitch {
     }
 
     fn build_arguments(&self) -> String {
-        let mut command = "cutover --switch".to_owned();
-        if self.choices.verify {
-            command += " --verify";
+        let mut command = "cutover".to_owned();
+        if self.choices.has_commands {
+            command += " --switch";
+        }
+        if !self.choices.verify {
+            command += " --no-verify";
         }
         if let Some(file) = &self.choices.reverse_file {
             command += &format!(" --reverse={}", shell_word(file));
@@ -82,6 +85,21 @@ impl UnfinishedSwitch {
     /// The phase, its meaning for the clients, and the remedy.
     pub fn describe(&self) -> Stop {
         let (clients, consequence) = match self.phase {
+            SwitchPhase::Pausing | SwitchPhase::Abandoning if !self.choices.has_commands => (
+                "the publisher may be closed to writes",
+                " A repetition first reopens it.",
+            ),
+            SwitchPhase::Decided if !self.choices.has_commands => (
+                "the subscriber is not ready for the applications yet",
+                " The cutover is decided, so they must not be started on the publisher.",
+            ),
+            SwitchPhase::Resumed if !self.choices.has_commands => (
+                "only the subscriber may take writes",
+                " The stream has yet to be removed, and its slot retains WAL on the publisher.",
+            ),
+            SwitchPhase::Preparing if !self.choices.has_commands => {
+                ("the publisher is still open to writes", "")
+            }
             SwitchPhase::Preparing => ("the clients still use the publisher", ""),
             SwitchPhase::Pausing | SwitchPhase::Abandoning => (
                 "the clients may be paused",
@@ -186,7 +204,11 @@ pub(super) mod tests {
             stream: "shop".to_owned(),
             phase,
             since: SystemTime::UNIX_EPOCH,
-            choices: SwitchChoices::default(),
+            choices: SwitchChoices {
+                has_commands: true,
+                verify: true,
+                ..SwitchChoices::default()
+            },
             is_running: false,
             reverse_slot: has_slot.then(|| "shop_reverse".to_owned()),
             has_released_processes: false,
@@ -197,7 +219,8 @@ pub(super) mod tests {
     fn the_finishing_command_repeats_the_options_and_quotes_them() {
         let mut switch = interrupted(SwitchPhase::Decided, true);
         switch.choices = SwitchChoices {
-            verify: true,
+            has_commands: true,
+            verify: false,
             reverse_file: Some("/a b/back.toml".to_owned()),
             config_file: None,
             export_files: vec!["/e f.toml".to_owned()],
@@ -205,7 +228,7 @@ pub(super) mod tests {
         };
         assert_eq!(
             switch.to_json(str::to_owned)["command"],
-            "walbraid cutover --switch --verify --reverse='/a b/back.toml' \
+            "walbraid cutover --switch --no-verify --reverse='/a b/back.toml' \
              --move-export '/e f.toml' --accept 'rows:$(t)'"
         );
         switch.phase = SwitchPhase::Resumed;

@@ -186,7 +186,7 @@ fn print_marks(marks: &[Mark], copies: &CopyProgress) {
     let (marks, pending) = out_of_sync::split_pending(marks, copies);
     pending.iter().for_each(line);
     for mark in marks.iter().take(MARK_LINES_MAX) {
-        line(format_args!("{mark} (since {})", rfc3339(mark.since)));
+        advice(format_args!("{mark} (since {})", rfc3339(mark.since)));
     }
     if let more @ 1.. = marks.len().saturating_sub(MARK_LINES_MAX) {
         line(format_args!("and {more} more; --json lists all"));

@@ -4,6 +4,7 @@
 //! written in the transaction that removes the stream, and keeps the schema from being dropped. It
 //! counts only while the database has no stream of that name.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use tokio_postgres::Client;
@@ -19,14 +20,16 @@ const TABLE: &str = "ended_streams";
 const HAS_RECORD: &str = "EXISTS (SELECT FROM walbraid.ended_streams)";
 
 const RECORD: &str = "
-INSERT INTO walbraid.ended_streams (stream, stream_end, ended_at, last_lsn, successor)
+INSERT INTO walbraid.ended_streams
+    (stream, stream_end, ended_at, last_lsn, successor, target_schemas)
 SELECT stream, $2, coalesce(stream_ended_at, switch_since), greatest(
     start_lsn, switch_drained_lsn, (
         SELECT max(p.end_lsn) FROM walbraid.progress p JOIN walbraid.lanes l ON l.id = p.lane_id
-        WHERE l.stream = $1)), $3
+        WHERE l.stream = $1)), $3, target_schemas
 FROM walbraid.streams WHERE stream = $1
-ON CONFLICT (stream) DO UPDATE SET (stream_end, ended_at, last_lsn, successor)
-    = (excluded.stream_end, excluded.ended_at, excluded.last_lsn, excluded.successor)";
+ON CONFLICT (stream) DO UPDATE SET (stream_end, ended_at, last_lsn, successor, target_schemas)
+    = (excluded.stream_end, excluded.ended_at, excluded.last_lsn, excluded.successor,
+       excluded.target_schemas)";
 
 /// How and when a stream ended.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -78,6 +81,20 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<EndRecord>, Fa
         last_lsn: last_lsn.map(|lsn| Lsn(lsn.into())),
         successor: row.try_get("successor")?,
     }))
+}
+
+/// The targets of the removed streams' schema maps, each with the name of its stream.
+pub(super) async fn read_targets(client: &Client) -> Result<BTreeMap<String, String>, Failure> {
+    let mut owners = BTreeMap::new();
+    if is_readable(client).await? {
+        // The conversion to JSON lets this run on a schema that lacks the column.
+        let select = "SELECT stream, unnest(r.target_schemas) AS target
+            FROM walbraid.ended_streams e, jsonb_to_record(to_jsonb(e)) r (target_schemas text[])";
+        for row in client.query_typed(select, &[]).await? {
+            owners.insert(row.try_get("target")?, row.try_get("stream")?);
+        }
+    }
+    Ok(owners)
 }
 
 /// Like [`streams::remove`], and records the stream's end in the same commit.

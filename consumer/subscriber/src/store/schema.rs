@@ -17,7 +17,7 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::quote;
 
 /// The version that this process installs and understands.
-pub const VERSION: i32 = 8;
+pub const VERSION: i32 = 9;
 
 /// The oldest version that commands can read, without any [`SchemaFeature`].
 const OLDEST_USABLE: i32 = 3;
@@ -124,6 +124,14 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_8/scrubs.sql"),
         include_str!("schema/version_6/owners.sql"),
         include_str!("schema/version_8/finish.sql"),
+    ),
+    concat!(
+        include_str!("schema/version_6/start.sql"),
+        include_str!("schema/version_9/ended_streams.sql"),
+        include_str!("schema/version_9/equal_tables.sql"),
+        include_str!("schema/version_9/switches.sql"),
+        include_str!("schema/version_6/owners.sql"),
+        include_str!("schema/version_9/finish.sql"),
     ),
 ];
 

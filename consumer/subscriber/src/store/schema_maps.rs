@@ -112,12 +112,14 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SchemaMap>, Fa
     Ok(all.find(|one| one.stream == stream).map(|one| one.map))
 }
 
-/// The targets of the other streams, each with the name of its stream.
+/// The targets of the other streams, each with the name of its stream. Those of a stream that a
+/// cutover has removed count until its teardown.
 pub async fn read_foreign_targets(
     client: &Client,
     stream: &str,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    let mut owners = BTreeMap::new();
+    let mut owners = super::ended_streams::read_targets(client).await?;
+    owners.retain(|_, owner| owner != stream);
     for other in list(client).await? {
         if other.stream != stream {
             let targets = other.map.pairs().map(|(_, target)| target.to_owned());

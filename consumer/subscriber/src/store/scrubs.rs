@@ -31,7 +31,7 @@ pub struct ScrubRecord {
     /// The seconds since the pass last advanced, or rested by design.
     pub stalled_seconds: Option<f64>,
     pub rest_reason: Option<String>,
-    /// The applications may be writing to the subscriber.
+    /// A cutover of 0.6.0 has left the stream running, and the applications may use the subscriber.
     pub is_cut_over: bool,
 }
 
@@ -158,13 +158,11 @@ pub async fn store_coverage(
     Ok(())
 }
 
-/// Stores whether the applications may be writing to the subscriber.
-pub async fn store_cutover(sql: &Sql, stream: &str, is_cut_over: bool) -> Result<(), Failure> {
-    let insert = "INSERT INTO walbraid.scrubs_writer (stream, is_cut_over)
-                  SELECT stream, $2 FROM walbraid.streams WHERE stream = $1
-                  ON CONFLICT (stream) DO UPDATE SET is_cut_over = $2";
-    if is_available(sql).await? && read(sql, stream).await?.is_cut_over != is_cut_over {
-        sql.execute(insert, &[&stream, &is_cut_over]).await?;
+/// Clears [`ScrubRecord::is_cut_over`].
+pub async fn clear_cutover(sql: &Sql, stream: &str) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.scrubs_writer SET is_cut_over = false WHERE stream = $1";
+    if read(sql, stream).await?.is_cut_over {
+        sql.execute(update, &[&stream]).await?;
     }
     Ok(())
 }

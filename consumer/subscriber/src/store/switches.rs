@@ -1,4 +1,4 @@
-//! The record of an unfinished `cutover --switch`, in the stream's row, and its lock.
+//! The record of an unfinished cutover, in the stream's row, and its lock.
 //!
 //! Invariants: the phase changes only by a compare-and-set of the attempt that began it. Every
 //! write is one synchronous commit. A decided switch's record goes only with the stream.
@@ -38,7 +38,7 @@ FROM walbraid.streams s, jsonb_to_record(to_jsonb(s)) AS r (
     switch_attempt uuid, switch_phase text, switch_since timestamptz, switch_verifies boolean,
     switch_reverse_file text, switch_accepted text[], switch_drained_lsn pg_lsn,
     switch_reverse_start pg_lsn, switch_timeline int8, switch_config_file text,
-    switch_export_files text[])
+    switch_export_files text[], switch_has_commands boolean)
 WHERE s.stream = $1 AND r.switch_phase IS NOT NULL";
 
 /// How far a switch has come.
@@ -98,7 +98,9 @@ impl SwitchPhase {
 /// The options with which a switch began.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SwitchChoices {
-    /// Whether `--verify` was given.
+    /// Whether `--switch` was given. Otherwise a person moves the clients.
+    pub has_commands: bool,
+    /// Whether the rows are compared.
     pub verify: bool,
     /// The absolute path of the reverse stream's configuration, if `--reverse` was given.
     pub reverse_file: Option<String>,
@@ -140,7 +142,7 @@ pub async fn lock(client: &Client, stream: &str) -> Result<(), Failure> {
     let deadline = Instant::now() + LOCK_PATIENCE;
     while !try_lock(client, stream).await? {
         if Instant::now() >= deadline {
-            let message = format!("another switch or promotion of stream \"{stream}\" is running");
+            let message = format!("another cutover or promotion of stream \"{stream}\" is running");
             let stop = Stop::new(StopKind::LaneOwnedElsewhere, message);
             return Err(Failure::Definite(stop.hint(
                 "Wait for it, or stop it. If its host was lost, end its session on the subscriber \
@@ -166,6 +168,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SwitchRecord>,
         lsn.map(|lsn| lsn.map(|lsn| Lsn(lsn.into())))
     };
     let export_files: Option<Vec<String>> = row.try_get("switch_export_files")?;
+    let has_commands: Option<bool> = row.try_get("switch_has_commands")?;
     Ok(Some(SwitchRecord {
         attempt: SwitchAttempt {
             stream: stream.to_owned(),
@@ -174,6 +177,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SwitchRecord>,
         phase: SwitchPhase::parse(row.try_get("switch_phase")?)?,
         since: row.try_get("switch_since")?,
         choices: SwitchChoices {
+            has_commands: has_commands.unwrap_or(true),
             verify: row.try_get("switch_verifies")?,
             reverse_file: row.try_get("switch_reverse_file")?,
             config_file: row.try_get("switch_config_file")?,
@@ -203,12 +207,13 @@ pub async fn begin(
     let update = format!(
         "UPDATE walbraid.streams
          SET (switch_attempt, switch_phase, switch_since, switch_verifies, switch_reverse_file,
-              switch_accepted, switch_config_file, switch_export_files, switch_timeline)
-             = ($2, 'preparing', clock_timestamp(), $3, $4, $5, $6, $7, {TIMELINE})
+              switch_accepted, switch_config_file, switch_export_files, switch_has_commands,
+              switch_timeline)
+             = ($2, 'preparing', clock_timestamp(), $3, $4, $5, $6, $7, $8, {TIMELINE})
          WHERE stream = $1 AND coalesce(switch_phase, 'preparing') = 'preparing'
          RETURNING {DURABLY}"
     );
-    let values: [&(dyn ToSql + Sync); 7] = [
+    let values: [&(dyn ToSql + Sync); 8] = [
         &stream,
         &attempt.id,
         &choices.verify,
@@ -216,6 +221,7 @@ pub async fn begin(
         &choices.accepted,
         &choices.config_file,
         &choices.export_files,
+        &choices.has_commands,
     ];
     if client.execute(&update, &values).await? == 0 {
         let message = format!("an earlier switch of stream \"{stream}\" is unfinished");

@@ -58,13 +58,13 @@ async fn a_migration_that_only_changes_values_is_an_obstacle_until_the_table_is_
     pipeline.run(&APPLY).await.expect(0);
     pipeline.catch_up().await;
     bed.assert_equal().await;
-    pipeline.run(&CUTOVER).await.expect(0);
     let copied = "SELECT string_agg(table_name, ' ' ORDER BY table_name) FROM walbraid.table_sync";
     assert_eq!(
         subscriber.value(copied).await,
         "readded rounded scaled swapped"
     );
-    pipeline.terminate().await;
+    pipeline.run(&CUTOVER).await.expect(0);
+    pipeline.await_end().await;
 }
 
 #[tokio::test]

@@ -73,7 +73,7 @@ async fn the_objects_of_a_superuser_are_created_and_reported() {
     pipeline.catch_up().await;
     pipeline.run(&["status", "--strict"]).await.expect(0);
     pipeline.run(&CUTOVER).await.expect(0);
-    pipeline.terminate().await;
+    pipeline.await_end().await;
 }
 
 #[tokio::test]

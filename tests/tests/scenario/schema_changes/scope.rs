@@ -49,7 +49,7 @@ async fn a_switch_is_not_safe_while_the_subscriber_would_behave_differently() {
     subscriber.run(trigger).await;
     let safe = pipeline.run(&CUTOVER).await.expect(0).stdout;
     assert!(safe.contains("not compared: event trigger audit"), "{safe}");
-    pipeline.terminate().await;
+    pipeline.await_end().await;
 }
 
 mod long {
@@ -71,6 +71,6 @@ mod long {
         let mut pipeline = bed.pipeline().await;
         assert_eq!(differences(&pipeline).await, NONE);
         pipeline.run(&CUTOVER).await.expect(0);
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 }

@@ -66,8 +66,10 @@ mod long {
             CREATE MATERIALIZED VIEW tallied AS SELECT tally()";
         publisher.run(create).await;
         let report = pipeline.run(&CUTOVER).await.expect(8).stdout;
-        assert!(report.contains("this stream's: public.t."), "{report}");
         assert!(report.contains("tally() keeps the publisher's"), "{report}");
+        let accepting = [&CUTOVER[..], &["--accept=schema:map"]].concat();
+        let report = pipeline.run(&accepting).await.expect(8).stdout;
+        assert!(report.contains("this stream's: public.t."), "{report}");
         let is_filled = "SELECT ispopulated FROM pg_matviews WHERE matviewname = 'tallied'";
         assert!(!billing.bed.subscriber().await.holds(is_filled).await);
         let repair = "
@@ -109,7 +111,8 @@ mod long {
         let subscriber = SharedSubscriber::new(OBJECTS).await;
         let billing = subscriber.add_stream(&[("public", "billing")]).await;
         let orders = subscriber.add_stream(&[("public", "orders")]).await;
-        let (first, mut second) = tokio::join!(start(&billing, "off"), start(&orders, "replicate"));
+        let (mut first, mut second) =
+            tokio::join!(start(&billing, "off"), start(&orders, "replicate"));
         inspect_and_repair(&billing, &first).await;
 
         let (source, target) = (
@@ -147,11 +150,10 @@ mod long {
         assert!(target.holds(is_advanced).await);
         assert_eq!(target.value(state).await, "(3,70,3)");
 
-        source.run("INSERT INTO parted VALUES (3)").await;
-        first.catch_up().await;
+        first.await_end().await;
         assert_eq!(
             target.value("SELECT sum(id) FROM billing.parted").await,
-            "6"
+            "3"
         );
         subscriber.assert_decoys_unchanged().await;
     }

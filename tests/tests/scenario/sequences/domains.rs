@@ -67,6 +67,6 @@ mod long {
         let command = ["cutover", "--quiet-period=0"];
         pipeline.run(&command).await.expect(0);
         assert_next_ids(&bed, "10").await;
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 }

@@ -190,10 +190,12 @@ mod long {
             assert_has(&report, &obstacles);
             assert_eq!(report.matches("no usable value").count(), 2, "{report}");
         }
+        let accepting = [&cutover[..], &["--accept=sequence"]].concat();
+        pipeline.run(&accepting).await.expect(0);
         for (table, expected) in [("below", "-2147483647"), ("taken", "41")] {
             let insert = format!("INSERT INTO {table} DEFAULT VALUES RETURNING id");
             assert_eq!(subscriber.value(&insert).await, expected, "{table}");
         }
-        pipeline.terminate().await;
+        pipeline.await_end().await;
     }
 }

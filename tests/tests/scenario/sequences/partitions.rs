@@ -18,13 +18,6 @@ mod long {
         let fill = "INSERT INTO audit SELECT generate_series(1, 9)";
         bed.publisher().await.run(fill).await;
         pipeline.catch_up().await;
-        pipeline
-            .run(&["cutover", "--quiet-period=0"])
-            .await
-            .expect(0);
-        let subscriber = bed.subscriber().await;
-        assert_eq!(last_value(&subscriber, "audit_id_seq").await, 9);
-
         let lost = bed.lose_publisher();
         let rehearsal = ["promote", "--check", &lost];
         let report = pipeline.run(&rehearsal).await.expect(8).stdout;
@@ -33,6 +26,13 @@ mod long {
             .await;
         pipeline.catch_up().await;
         pipeline.run(&rehearsal).await.expect(0);
-        pipeline.terminate().await;
+
+        pipeline
+            .run(&["cutover", "--quiet-period=0"])
+            .await
+            .expect(0);
+        let subscriber = bed.subscriber().await;
+        assert_eq!(last_value(&subscriber, "audit_id_seq").await, 9);
+        pipeline.await_end().await;
     }
 }

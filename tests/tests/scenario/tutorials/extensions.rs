@@ -245,7 +245,7 @@ mod long {
         assert_eq!(read_value(&new, runs).await, "0");
         bystanders.pause().await;
         job.await_run().await;
-        let switched = reader.follow_until("cutover --verify --reverse").await;
+        let switched = reader.follow_cutover().await;
         assert_has(&switched.stdout, &["It is safe to switch"]);
         job.assert_ended().await;
         assert_jobs_moved(&jobs, &old, &new).await;
@@ -261,7 +261,7 @@ mod long {
         await_charge(&new).await;
         let wait = "walbraid --config walbraid.reverse.toml wait";
         reader.type_command(wait).await.expect(0);
-        reader.follow_until("cutover --verify").await;
+        reader.follow_cutover().await;
         reader.finish().await;
 
         assert_jobs_moved(&jobs, &new, &old).await;
@@ -344,7 +344,7 @@ mod long {
         run_as(&new, "admin", "CREATE EXTENSION vector").await;
         reader.follow_until("walbraid wait").await;
         run_as(&old, "app", write).await;
-        reader.follow_until("cutover --verify --reverse").await;
+        reader.follow_cutover().await;
         await_exit(&mut reader).await;
         assert_eq!(read_value(&new, search).await, "7");
         run_as(&new, "app", write).await;

@@ -72,7 +72,7 @@ mod long {
         }
         reader.follow_until("cutover --check").await;
         bystanders.pause().await;
-        let switched = reader.follow_until("cutover --reverse").await;
+        let switched = reader.follow_cutover().await;
         assert_has(&switched.stdout, &["It is safe to switch"]);
         await_exit(&mut reader).await;
         assert_equal(&reader).await;
@@ -84,7 +84,7 @@ mod long {
         reader.follow_until("wait").await;
         assert_no_warning(&reader, "--config walbraid.reverse.toml", None).await;
         bystanders.pause().await;
-        reader.follow_until("cutover").await;
+        reader.follow_cutover().await;
         assert_equal(&reader).await;
         bystanders.resume(&old).await;
         reader.finish().await;

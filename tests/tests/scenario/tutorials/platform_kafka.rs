@@ -147,11 +147,11 @@ pause_limit = "50s"
         let kafka = SecuredKafka::with_policy(&[]).await;
         let mut reader = start_tutorial(&kafka, "migration.md").await;
         deploy_release(&reader, &reader.bed.publisher_url, 1).await;
-        let reversed = reader.follow_until("cutover --verify --reverse").await;
+        let reversed = reader.follow_cutover().await;
         assert_has(&reversed.stdout, &["removed   stream", "kept      topic"]);
         await_exit(&mut reader).await;
         deploy_release(&reader, &reader.bed.subscriber_url, 2).await;
-        reader.follow_until("cutover --verify").await;
+        reader.follow_cutover().await;
         reader.assert_equal().await;
         reader.finish().await;
         assert_no_leftovers(&reader).await;
@@ -253,7 +253,7 @@ pause_limit = "50s"
         let mut reader = start_stream(&kafka, reader).await;
         let cutover = "walbraid cutover --quiet-period 0 --move-export walbraid.toml";
         run_command(&reader, cutover).await;
-        reader.background.take().unwrap().terminate().await;
+        switch::await_exit(&mut reader).await;
         let application = reader.open_application(&reader.bed.subscriber_url).await;
         application.run(WORK).await;
         let moved = "walbraid --config walbraid.moved.toml";

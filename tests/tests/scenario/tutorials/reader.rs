@@ -8,6 +8,7 @@ use tempfile::TempDir;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::clients::Client;
 use walbraid_tests::cluster::ClusterBed;
+use walbraid_tests::log::event;
 use walbraid_tests::managed::{MANAGED_VERSION, Provider};
 use walbraid_tests::process::{Outcome, Process};
 use walbraid_tests::session::Session;
@@ -223,12 +224,32 @@ impl TutorialReader {
             } else if command == "kill $! && wait $!" {
                 self.background.take().unwrap().terminate().await;
             } else {
+                // The fence ends the consumer's sessions.
+                if let Some(process) = self.background.as_mut().filter(|_| is_cutover(command)) {
+                    process.expect_in_log(event("retry_started"));
+                }
                 let outcome = self.type_command(command).await.expect(0);
                 if command.contains(last) {
                     return outcome;
                 }
             }
         }
+    }
+
+    /// Runs the page's commands up to the next cutover that is no rehearsal.
+    pub(super) async fn follow_cutover(&mut self) -> Outcome {
+        let cutover = self.commands.iter().find(|one| is_cutover(one));
+        let cutover = cutover.unwrap().clone();
+        // The rehearsal's command can contain that of the cutover.
+        if self
+            .commands
+            .iter()
+            .take_while(|one| **one != cutover)
+            .any(|one| one.contains("--check"))
+        {
+            self.follow_until("--check").await;
+        }
+        self.follow_until(&cutover).await
     }
 
     /// Runs the page's next command, which ends with `&`.
@@ -263,4 +284,8 @@ impl TutorialReader {
         assert!(publisher.len() > 3);
         assert_eq!(publisher, self.bed.subscriber().await.rows(CONTENT).await);
     }
+}
+
+fn is_cutover(command: &str) -> bool {
+    command.contains(" cutover") && !command.contains("--check")
 }

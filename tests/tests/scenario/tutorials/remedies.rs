@@ -148,7 +148,7 @@ mod long {
     #[tokio::test]
     async fn a_migration_with_a_superusers_objects_goes_back_and_is_undone() {
         let mut reader = TutorialReader::open("migration.md", None).await;
-        let (old, new) = (reader.bed.publisher().await, reader.bed.subscriber().await);
+        let old = reader.bed.publisher().await;
         let objects = "ALTER SCHEMA public OWNER TO postgres; GRANT ALL ON SCHEMA public TO app;
             CREATE SCHEMA ext; GRANT USAGE ON SCHEMA ext TO PUBLIC;
             ALTER DEFAULT PRIVILEGES IN SCHEMA ext GRANT SELECT ON TABLES TO app;
@@ -160,17 +160,18 @@ mod long {
         let report = reader.type_command(rehearsal).await.expect(8).stdout;
         assert_has(&report, &["does not own table public.kept", "OWNER TO"]);
         old.run("ALTER TABLE kept OWNER TO app").await;
-        reader.follow_until("cutover --verify --reverse").await;
+        reader.follow_cutover().await;
         await_exit(&mut reader).await;
 
         reader.follow_until("reverse.toml wait").await;
         let status = "walbraid --config walbraid.reverse.toml status --strict";
         reader.type_command(status).await.expect(0);
-        let report = reader.follow_until("cutover --verify").await.stdout;
+        let report = reader.follow_cutover().await.stdout;
         assert_has(&report, &["not compared: the owner postgres", "schema ext"]);
 
         let warning = reader.follow_until("undo.db2").await.stderr;
         assert_has(&warning, &["owner of schema ext", "REASSIGN OWNED"]);
+        let new = reader.bed.subscriber().await;
         new.run("REASSIGN OWNED BY walbraid TO admin").await;
         let undo = "walbraid init --print-sql subscriber --undo |
             psql postgres://admin@db2.example/shop";

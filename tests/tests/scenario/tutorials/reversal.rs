@@ -11,7 +11,7 @@ mod long {
     use crate::ddl_commands::assert_has;
     use crate::export::reader::FoldingReader;
     use crate::tutorials::reader::{TutorialReader, WITH_EXPORT};
-    use crate::tutorials::{WORK, await_exit};
+    use crate::tutorials::{WORK, await_exit, switch};
 
     const REVERSE: &str = "walbraid cutover --quiet-period 0 --reverse";
 
@@ -160,8 +160,8 @@ mod long {
             let cutover = format!("{REVERSE} --config {file}");
             reader.type_command(&cutover).await.expect(0);
             await_exit(&mut reader).await;
-            let again = reader.type_command(&cutover).await.stops(2);
-            assert_has(&again, &["has been reversed already"]);
+            let again = reader.type_command(&cutover).await.expect(0);
+            assert_has(&again.stdout, &["has been reversed", "It is safe"]);
             let setup = format!("walbraid setup --config {file} --set snapshot.mode=as_needed");
             assert_has(
                 &reader.type_command(&setup).await.stops(2),
@@ -227,17 +227,16 @@ mod long {
         let cutover = "walbraid cutover --quiet-period 0 --move-export walbraid.toml";
         let reversed = reader.type_command(&format!("{cutover} --reverse")).await;
         assert_has(&reversed.stops(2), &["continues in the reverse stream"]);
-        // The second run finds the export sealed.
-        for _ in 0..2 {
-            let report = reader.type_command(cutover).await.expect(0).stdout;
-            assert_has(&report, &["walbraid.moved.toml run", "source.lsn"]);
-        }
         let open = reader.bed.publisher().await;
         open.run("BEGIN; DELETE FROM visits").await;
-        let failed = reader.type_command(&format!("{cutover} --timeout 2")).await;
-        assert_has(&failed.stdout, &["has left the old server", "NOT safe"]);
+        let failed = reader.type_command(cutover).await.expect(8);
+        assert_has(&failed.stdout, &["still takes writes", "NOT safe"]);
+        assert!(!reader.locate("walbraid.moved.toml").exists());
         open.run("ROLLBACK").await;
-        reader.background.take().unwrap().terminate().await;
+        let report = reader.type_command(cutover).await.expect(0).stdout;
+        assert_has(&report, &["walbraid.moved.toml run", "source.lsn"]);
+        reader.type_command(cutover).await.expect(0);
+        switch::await_exit(&mut reader).await;
         reader
             .open_application(&reader.bed.subscriber_url)
             .await
@@ -314,17 +313,15 @@ mod long {
             .await;
         let report = pipeline.run(&cutover).await.expect(0).stdout;
         assert_has(&report, &["removed   stream", "It is safe to switch"]);
-        let fenced = pipeline.consumer().expect_in_log("").stops(31).await;
-        assert_has(&fenced, &["has been reversed"]);
-        assert_eq!(pipeline.producer().end().await, 0);
+        pipeline.await_end().await;
 
         let file = pipeline.config.with_extension("reverse.toml");
-        let reverse = Process::start(&file, &["run"]);
+        let mut reverse = Process::start(&file, &["run"]);
         let new = bed.subscriber().await;
         new.run("ALTER TABLE t ADD note text; INSERT INTO log VALUES (1)")
             .await;
         run(&file, &["wait"]).await.expect(0);
-        pipeline.run(&["consume"]).await.expect(37);
+        pipeline.run(&["consume"]).await.expect(0);
         let resync = pipeline.run(&["resync", "--all", "--yes"]).await;
         assert_has(&resync.stops(37), &["the other way"]);
         for server in [&bed.publisher().await, &new] {
@@ -339,8 +336,7 @@ mod long {
         run(&file, &["cutover", "--verify", "--quiet-period=0"])
             .await
             .expect(0);
-        reverse.terminate().await;
-        new.until_free(&format!("{}_reverse", bed.name)).await;
+        assert_eq!(reverse.expect_in_log("").end().await, 0);
         run(&file, &["teardown", "--yes"]).await.expect(0);
     }
 
@@ -403,6 +399,7 @@ mod long {
         .await;
         let wait = "walbraid --config walbraid.reverse.toml wait";
         reader.type_command(wait).await.expect(0);
+        let old = reader.bed.publisher().await;
         assert_eq!(
             old.value("SELECT array_agg(id) FROM receipts").await,
             "{11}"

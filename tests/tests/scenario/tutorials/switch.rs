@@ -108,7 +108,7 @@ mod long {
         let direct = reader.open_application(&old).await;
         follow_guide(&reader, "--switch --reverse --check").await;
         assert!(try_write(&direct).await);
-        let switched = follow_guide(&reader, "--switch --verify --reverse").await;
+        let switched = follow_guide(&reader, "--switch --reverse\n").await;
         assert_has(&switched.stdout, &[COMPLETE, "removed   stream"]);
         await_exit(&mut reader).await;
         clients.await_progress().await;

@@ -102,9 +102,11 @@ impl ExportMove {
         }
         if self.is_decided().await? {
             // Its start is the position of its slot, and not that of a later switch.
-            if cutover.options.switch && !has_records(&self.successor).await? {
+            if !has_records(&self.successor).await? {
                 let stop = Stop::new(StopKind::Usage, "an earlier move is unfinished");
-                return Err(stop.hint("Repeat that cutover, without --switch."));
+                return Err(
+                    stop.hint("Finish that cutover with the walbraid version that began it.")
+                );
             }
             return Ok(());
         }
@@ -270,7 +272,7 @@ impl ExportMove {
         match stop.kind {
             MissingRight if self.is_own => stop.hint(ASK_ADMINISTRATOR),
             Authentication | MissingRight | Publication if !self.is_own => stop.hint(format!(
-                "Once the copy has finished, have an administrator run {} on the new server.",
+                "Once the copy has finished, have an administrator run {} on the subscriber.",
                 self.write_script().unwrap_or_else(|| format!(
                     "the output of `{}`",
                     self.name_former_command("init --print-sql publisher")

@@ -12,7 +12,7 @@ use crate::servers::write_gate::{DatabaseLogin, OtherSession, WriteGate};
 
 const ONLY_READ_ONLY: &str = "warning   the closed publisher will only be read-only by default. A \
     driver that sends BEGIN READ WRITE, such as Go's lib/pq, can still write there. To prevent \
-    that, set publisher.on_switch = \"refuse_writers\".";
+    that, remove publisher.on_switch = \"read_only\".";
 
 pub(super) async fn rehearse(
     config: &Config,

@@ -195,13 +195,9 @@ impl ReverseStream {
         Err(Stop::new(StopKind::TopicMismatch, message).hint(hint))
     }
 
-    /// Comes first, so that `teardown` can remove whatever an interrupted cutover leaves.
-    pub(super) fn create_file(&self) -> Result<(), Stop> {
-        self.file.create()
-    }
-
     /// Writes the file, and creates everything that can precede the stream's start. The
-    /// applications and the `forward` stream may be running.
+    /// applications and the `forward` stream may be running. Returns the errors that `check` then
+    /// finds.
     pub(in crate::command::cutover) async fn prepare(
         &self,
         forward: &Config,
@@ -209,18 +205,8 @@ impl ReverseStream {
         timeout: Duration,
         operator: &'static dyn Operator,
     ) -> Result<Vec<CutoverObstacle>, Stop> {
-        self.create_file()?;
-        Box::pin(self.set_up(forward, old, timeout, operator)).await
-    }
-
-    /// The servers' part of [`Self::prepare`]. Returns the errors that `check` then finds.
-    pub(super) async fn set_up(
-        &self,
-        forward: &Config,
-        old: &Session,
-        timeout: Duration,
-        operator: &'static dyn Operator,
-    ) -> Result<Vec<CutoverObstacle>, Stop> {
+        // This comes first, so that `teardown` can remove whatever an interrupted cutover leaves.
+        self.file.create()?;
         let config = &self.config;
         let new = session::primary(config, APPLICATION).await?;
         ReversePublication::of(config)
@@ -280,7 +266,7 @@ impl ReverseStream {
         Box::pin(handover::hand_over((forward, &self.config), start, late)).await
     }
 
-    /// The same for a reversal without a switch, whose stream is ready before the fence.
+    /// The same for a stream whose stored end is a reversal. Its reverse stream is ready already.
     pub(in crate::command::cutover) async fn continue_export(
         &self,
         forward: &Config,
@@ -381,7 +367,7 @@ impl ReverseStream {
     }
 
     /// Removes the stream and its file. The publication and the capture stay for the next attempt.
-    pub(super) async fn remove(&self, operator: &dyn Operator) -> Result<(), Stop> {
+    async fn remove(&self, operator: &dyn Operator) -> Result<(), Stop> {
         let (options, mut report) = (TeardownArgs::of_reversal(), TeardownReport::default());
         if let Err(stop) = tear_down_when_idle(&self.config, &options, &mut report).await {
             let teardown = self.file.name_command("teardown --yes");

@@ -108,7 +108,7 @@ impl SwitchProcedure<'_> {
         };
         jobs.finish(&mut self.progress.obstacles).await;
         write_gate::departure::unmark_subscriber(config, &subscriber, operator).await;
-        readers::record_departure(config, &publisher, true, operator).await;
+        readers::record_departure(config, &publisher, operator).await;
         // The watch must overlap with the following check.
         if let Some(reverse) = reverse {
             write_watches::begin(&publisher, reverse.name()).await?;

@@ -1,4 +1,4 @@
-//! The part of a switch during which the clients wait.
+//! The part of a cutover during which the clients wait.
 //!
 //! Unless a step fails, nothing here connects to a server or prints, because both can block. The
 //! limit and the signals apply until the decision. Then the clients are resumed regardless.
@@ -41,7 +41,7 @@ const REPEAT: &str = "Run the command again when that is fixed.";
 
 /// Runs the steps before the decision.
 struct PauseLimiter<'a> {
-    limit: Duration,
+    config: &'a Config,
     deadline: Instant,
     interrupts: &'a mut Interrupts,
     times: &'a mut PauseTimes,
@@ -58,10 +58,8 @@ impl PauseLimiter<'_> {
             biased;
             () = self.interrupts.next() => Err(Stop::new(StopKind::Internal, "interrupted")),
             () = sleep_until(self.deadline) => {
-                let seconds = self.limit.as_secs_f64();
-                let message = format!(
-                    "the pause reached \"cutover.pause_limit\" ({seconds} s) in step \"{name}\""
-                );
+                let limit = self.config.cutover.describe_limit();
+                let message = format!("the pause reached {limit} in step \"{name}\"");
                 let hint = "Try again when no long transaction is open, or raise the limit.";
                 Err(Stop::new(StopKind::WaitTimedOut, message).hint(hint))
             }
@@ -223,8 +221,10 @@ impl SwitchProcedure<'_> {
         interrupts: &mut Interrupts,
     ) -> Result<(), Stop> {
         let (limit, operator) = (self.config.cutover.pause_limit, self.operator);
-        let seconds = limit.as_secs_f64();
-        operator.report(&format!("pausing   the clients, for at most {seconds} s"));
+        if self.options.switch {
+            let seconds = limit.as_secs_f64();
+            operator.report(&format!("pausing   the clients, for at most {seconds} s"));
+        }
         let phases = (SwitchPhase::Preparing, Pausing);
         let recording = self.record.advance(attempt, phases, RECORD_PATIENCE);
         if interrupts.end(recording).await? != Some(Pausing) {
@@ -233,7 +233,7 @@ impl SwitchProcedure<'_> {
         self.progress.clients = Some(ClientLocation::Paused);
         self.progress.pause.start();
         let mut limiter = PauseLimiter {
-            limit,
+            config: self.config,
             deadline: Instant::now() + limit,
             interrupts: &mut *interrupts,
             times: &mut self.progress.pause,
@@ -306,9 +306,13 @@ impl SwitchProcedure<'_> {
         let resumed = target.run_with_retries(resume, self.options.timeout).await;
         self.progress.pause.end_step("resume");
         resumed?;
-        self.operator
-            .report("resumed   the clients on the publisher");
-        self.report_pause();
+        if self.options.switch {
+            self.operator
+                .report("resumed   the clients on the publisher");
+            self.report_pause();
+        } else if matches!(reopened, Ok(true)) {
+            self.operator.report("reopened  the publisher to writes");
+        }
         reopened.map_err(|stop| {
             let message = format!("the publisher may be closed to writes: {}", stop.message);
             Stop::new(stop.kind, message).hint(REPEAT)
@@ -339,8 +343,13 @@ impl SwitchProcedure<'_> {
         if opening.has_reopened {
             self.operator.report(OPENED_SUBSCRIBER);
         }
-        self.operator.report(&line);
-        self.report_pause();
+        if self.options.switch {
+            self.operator.report(&line);
+            self.report_pause();
+        } else {
+            self.operator
+                .report("fenced    no consumer can apply the publisher's changes any more");
+        }
         match recorded? {
             Some(SwitchPhase::Resumed) => Ok(()),
             _ => Err(describe_lost_record()),

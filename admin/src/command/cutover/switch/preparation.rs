@@ -1,10 +1,8 @@
-//! The slow steps of a switch, which run while the clients still write.
+//! The slow steps of a cutover, which run while the publisher is still open.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, try_join};
+use futures_util::future::try_join;
 use tokio::time::{Instant, timeout};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::store::promotions;
@@ -14,13 +12,13 @@ use super::pause::SubscriberOpening;
 use super::type_oids;
 use crate::command::cutover::drain::SwitchDrain;
 use crate::command::cutover::exports::handover::await_export;
+use crate::command::cutover::jobs::runs::end_runs;
 use crate::command::cutover::obstacle::{CutoverObstacle, add_new};
 use crate::command::cutover::sequences::SequencePlan;
 use crate::command::cutover::unreplicated::UnreplicatedData;
 use crate::command::cutover::{CutoverProcedure, PreparationMode, gate};
 use crate::operator::options::SqlServer;
 use crate::operator::options::diagnosis::ObstacleKind;
-use crate::operator::{Operator, ProgressDisplay};
 use crate::schema::version::{SchemaVersion, WatchedSchemas};
 use crate::servers::published::{ForeignSchemas, describe_search_path};
 use crate::servers::publisher::scope::PublishedScope;
@@ -83,11 +81,10 @@ impl ComparedSchemas {
 
 impl<'a> CutoverProcedure<'a> {
     /// The additional checks of `--check --switch`.
-    pub(in crate::command::cutover) async fn rehearse_switch(
+    pub(in crate::command::cutover) async fn rehearse_pause(
         &self,
         found: &mut Vec<CutoverObstacle>,
     ) -> Result<(), Stop> {
-        Box::pin(self.examine_clients(found)).await?;
         let drain = SwitchDrain::open(self.config, self.sessions(), &self.tables).await?;
         found.extend(drain.find_prepared(&self.publisher).await?);
         match self.is_clear(found) {
@@ -96,11 +93,16 @@ impl<'a> CutoverProcedure<'a> {
         }
     }
 
-    /// Like [`Self::check_switch`], with the reports that a switch gives only once.
-    async fn examine_clients(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
-        let clients = ClientList::read(&self.publisher).await?;
-        clients.report(self.config.cutover.pause_limit, self.operator);
-        type_oids::report_differences(&self.publisher, &self.subscriber, self.operator).await?;
+    /// Like [`Self::check_switch`], with the reports that a cutover gives only once.
+    pub(in crate::command::cutover) async fn examine_clients(
+        &self,
+        found: &mut Vec<CutoverObstacle>,
+    ) -> Result<(), Stop> {
+        if self.options.switch {
+            let clients = ClientList::read(&self.publisher).await?;
+            clients.report(self.config.cutover.pause_limit, self.operator);
+            type_oids::report_differences(&self.publisher, &self.subscriber, self.operator).await?;
+        }
         if self.check_switch(found).await? {
             found.extend(self.rehearse_watch().await?);
         }
@@ -112,37 +114,22 @@ impl<'a> CutoverProcedure<'a> {
         let (config, publisher) = (self.config, &self.publisher);
         lifecycle::admit(config, &self.subscriber, StreamCommand::Switch).await?;
         promotions::require_rights(&self.subscriber).await?;
-        let has_pause = config.cutover.pause.is_some();
-        let plan = gate::rehearse(config, publisher, has_pause, self.operator).await?;
+        let plan = Box::pin(gate::plan_closing(config, publisher, self.operator)).await?;
         add_new(found, plan.obstacles);
-        // No check can see the applications' SQL, and a switch gives them no time to change it.
-        let renamed = describe_search_path(config.schema_map()).map(|text| {
-            let text = format!("{text} The switched clients would otherwise use other tables.");
-            CutoverObstacle::new(ObstacleKind::Schema, "map", text)
-        });
-        add_new(found, Vec::from_iter(renamed));
+        let renamed = describe_search_path(config.schema_map());
+        if self.options.switch {
+            let locked_out = gate::find_locked_out(config, publisher, self.operator);
+            add_new(found, Box::pin(locked_out).await?);
+            // No check can see the applications' SQL, and a switch gives no time to change it.
+            let renamed = renamed.map(|text| {
+                let text = format!("{text} The switched clients would otherwise use other tables.");
+                CutoverObstacle::new(ObstacleKind::Schema, "map", text)
+            });
+            add_new(found, Vec::from_iter(renamed));
+        } else if let Some(text) = renamed {
+            self.operator.report(&format!("warning   {text}"));
+        }
         Ok(plan.closes_publisher)
-    }
-
-    /// Finds the obstacles before anything is changed, and before the rows take their time.
-    pub(super) async fn rehearse_and_verify(
-        &mut self,
-        found: &mut Vec<CutoverObstacle>,
-    ) -> Result<(), Stop> {
-        if !self.read_tables(found).await? || !Box::pin(self.await_stream(found)).await? {
-            return Ok(());
-        }
-        Box::pin(self.prepare(found, PreparationMode::Rehearsal)).await?;
-        Box::pin(self.examine_clients(found)).await?;
-        // The comparison clears the marks of equal tables. The others are found again later.
-        let may_clear =
-            |one: &CutoverObstacle| self.options.verify && one.kind == ObstacleKind::Mark;
-        let accepted = &self.options.accepted;
-        if (found.iter()).all(|one| may_clear(one) || one.is_waived(accepted)) {
-            found.retain(|one| !may_clear(one));
-            Box::pin(self.compare_rows(found)).await?;
-        }
-        Ok(())
     }
 
     /// Returns `None` if it has found an obstacle that is not waived.
@@ -168,7 +155,7 @@ impl<'a> CutoverProcedure<'a> {
         if !self.is_clear(found) || !self.read_tables(found).await? {
             return Ok(None);
         }
-        Box::pin(self.drain(found)).await?;
+        self.catch_up().await?;
         let schemas = ComparedSchemas {
             on_subscriber: read_version(&self.subscriber, &targets).await?,
             on_publisher,
@@ -209,6 +196,10 @@ impl<'a> CutoverProcedure<'a> {
         // The pause repeats these checks, but the clients need not wait for a known refusal.
         add_new(found, schemas.find_migrations(sessions).await?);
         add_new(found, drain.find_new_work(&self.subscriber).await?);
+        if !self.options.switch {
+            add_new(found, Box::pin(end_runs(&self.publisher)).await?);
+            Box::pin(self.require_quiet(found)).await?;
+        }
         self.recheck_unreplicated(&unreplicated, found).await?;
         if !self.is_clear(found) {
             return Ok(None);
@@ -248,61 +239,22 @@ impl<'a> CutoverProcedure<'a> {
             }
         }
         let message = format!(
-            "the stream needs {} ms to drain, which is too long for \"cutover.pause_limit\" ({} s)",
+            "the stream needs {} ms to drain, which is too long for {}",
             took.as_millis(),
-            limit.as_secs_f64()
+            self.config.cutover.describe_limit()
         );
         let hint = "Try again under less load, or raise the limit.";
         let stop = Stop::new(StopKind::WaitTimedOut, message).hint(hint);
         Err(crate::servers::stream_slot::add_replay_lag(self.config, None, stop).await)
     }
 
-    pub(super) fn sessions(&self) -> (&Session, &Session) {
+    pub(in crate::command::cutover) fn sessions(&self) -> (&Session, &Session) {
         (&self.publisher, &self.subscriber)
     }
 }
 
 fn is_short_enough(drain: Duration, round: u32, pause_limit: Duration) -> bool {
     drain <= pause_limit / 2 && (drain <= DRAIN_TARGET || round > TARGETED_DRAINS)
-}
-
-/// Reports each line only once, although the checks are repeated.
-pub(super) struct DistinctReporter {
-    operator: &'static dyn Operator,
-    reported: Mutex<BTreeSet<String>>,
-}
-
-impl DistinctReporter {
-    /// The result lives as long as the command's process.
-    pub(super) fn wrap(operator: &'static dyn Operator) -> &'static dyn Operator {
-        let reported = Mutex::default();
-        Box::leak(Box::new(Self { operator, reported }))
-    }
-}
-
-impl Operator for DistinctReporter {
-    fn report(&self, line: &str) {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-        if reported.insert(line.to_owned()) {
-            self.operator.report(line);
-        }
-    }
-
-    fn show_statement(&self, sql: &str) {
-        self.operator.show_statement(sql);
-    }
-
-    fn offer_script(&self, script: &str) {
-        self.operator.offer_script(script);
-    }
-
-    fn start_progress(&self, label: &'static str) -> Box<dyn ProgressDisplay> {
-        self.operator.start_progress(label)
-    }
-
-    fn ask(&self, question: String) -> BoxFuture<'static, Option<bool>> {
-        self.operator.ask(question)
-    }
 }
 
 #[cfg(test)]

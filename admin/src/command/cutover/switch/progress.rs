@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::command::cutover::obstacle::CutoverObstacle;
+use crate::command::cutover::rows::RowEvidence;
 
 /// The server to which the clients are connected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -15,10 +16,11 @@ pub enum ClientLocation {
     Subscriber,
 }
 
-/// The result of a switch so far.
+/// The result of a cutover so far.
 #[derive(Debug, Default)]
 pub struct SwitchProgress {
     pub obstacles: Vec<CutoverObstacle>,
+    pub rows: RowEvidence,
     /// `None` if this command has not found out.
     pub clients: Option<ClientLocation>,
     /// Whether nothing is left to do.

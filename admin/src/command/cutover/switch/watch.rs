@@ -17,7 +17,7 @@ impl CutoverProcedure<'_> {
         if self.reverse.is_none() {
             self.operator.report(
                 "note      without --reverse, nothing watches the old server for writes after the \
-                 switch",
+                 cutover",
             );
             return Ok(Vec::new());
         }
@@ -33,7 +33,7 @@ impl CutoverProcedure<'_> {
         let limit = self.publisher.fetch_one(WAL_LIMIT, &[]).await?;
         if limit.get("is_unlimited") {
             self.operator.report(
-                "note      after the switch, the old server retains all its WAL while the reverse \
+                "note      after the cutover, the old server retains all its WAL while the reverse \
                  stream does not run. To limit that, set max_slot_wal_keep_size there.",
             );
         }

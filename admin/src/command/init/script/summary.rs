@@ -177,7 +177,7 @@ impl ScriptSummary {
         }
         if is_publisher && request.is_migration || request.is_reversible {
             additions.push(format!(
-                "a function in {GATE_SCHEMA}, with which cutover --switch closes this database \
+                "a function in {GATE_SCHEMA}, with which cutover closes this database \
                  to writes and reopens it"
             ));
         }

@@ -29,15 +29,16 @@ const OLD_REVERSE_SUFFIX: &str = "_reverse";
 pub enum StreamEnd {
     /// `promote` made the subscriber the writable server.
     Promoted,
-    /// `cutover --reverse` has yet to find out whether a write came just before the fence.
+    /// `cutover --reverse` had yet to find out whether a write came just before the fence. Only
+    /// releases up to 0.6.0 stored this end and the next two.
     Reversing,
     /// `cutover --reverse` replaced the stream with one in the other direction.
     Reversed,
     /// `cutover --reverse` failed after the fence, and removed the reverse stream again.
     ReversalFailed,
-    /// `cutover --switch` has passed its point of no return, and still needs the producer.
+    /// `cutover` has passed its point of no return, and still needs the producer.
     Switching,
-    /// `cutover --switch` has only to remove the stream.
+    /// `cutover` has only to remove the stream.
     Switched,
 }
 
@@ -108,14 +109,13 @@ impl StreamEnd {
             ),
             Self::Switching => (
                 format!("stream \"{stream}\" has been stopped by a switch"),
-                "\"walbraid cutover --switch\" is still running, or was interrupted.",
+                "\"walbraid cutover\" is still running, or was interrupted.",
                 "Run \"walbraid status\", which shows the phase and the command that finishes it.",
             ),
             Self::Switched => (
                 format!("stream \"{stream}\" has been switched"),
                 "Its subscriber takes the writes now, so no consumer may apply the publisher's.",
-                "Stop this stream's processes, and run \"walbraid cutover --switch\" again to \
-                 remove it.",
+                "Stop this stream's processes, and repeat the cutover to remove it.",
             ),
         };
         Stop::new(StopKind::LaneOwnedElsewhere, message)

@@ -20,7 +20,6 @@ use crate::tutorials::reader::{CREATE_ADMIN, TutorialReader, WITH_EXPORT};
 const OLD_MAJOR: u32 = 15;
 const NEW_MAJOR: u32 = 18;
 /// A consumer's exit code after a reversal without a switch.
-const FENCED: i32 = 31;
 const KILL_DELAY_MAX_MS: u32 = 1500;
 
 const GUIDE: &str = "guides/other-readers.md";
@@ -291,18 +290,12 @@ impl LivingSite {
                 .await_exits(&former_export, &ALL_PROCESSES, 0)
                 .await;
         }
-        if self.plan.is_switch || is_reversed {
-            let code = if self.plan.is_switch { 0 } else { FENCED };
-            self.operator.await_exits(file, &["consume"], code).await;
-            self.operator.await_exits(file, &ALL_PROCESSES, 0).await;
-        } else {
-            self.operator.stop_processes(file).await;
-        }
+        self.operator.await_exits(file, &ALL_PROCESSES, 0).await;
     }
 
     pub(super) async fn move_application(&mut self) {
         self.operator.begin_step("cut over");
-        let command = self.adapt_cutover("cutover --verify --reverse");
+        let command = self.adapt_cutover("cutover --reverse");
         let command = format!("{command} --accept {REPLICA_READER}");
         self.cut_over(FIRST_FILE, &command, self.plan.has_way_back)
             .await;
@@ -330,8 +323,8 @@ impl LivingSite {
         } else {
             FIRST_FILE
         };
-        // A switch back has removed the reverse stream already.
-        if plan.has_way_back && !(plan.goes_back && plan.is_switch) {
+        // Going back has removed the reverse stream already.
+        if plan.has_way_back && !plan.goes_back {
             let undo = "walbraid init --print-sql subscriber --undo |
                 psql postgres://admin@db2.example/shop";
             let refused = self.operator.try_command(undo).await;

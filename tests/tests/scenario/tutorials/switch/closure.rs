@@ -118,8 +118,10 @@ mod long {
             old.try_rows(drop).await.ok()
         })
         .await;
-        let refused = run("cutover --check").await.expect(8).stdout;
+        let refused = run("cutover --check --no-verify").await.expect(8).stdout;
         assert_has(&refused, &["was lost", "mark:public.orders]"]);
+        let compared = run("cutover --check").await.expect(0).stdout;
+        assert_has(&compared, &["cleared   public.orders"]);
     }
 
     #[tokio::test]

@@ -46,7 +46,7 @@ mod long {
         drivers.call(await_all.clone()).await;
 
         job.await_run().await;
-        follow_guide(&reader, "--switch --verify --reverse").await;
+        follow_guide(&reader, "--switch --reverse\n").await;
         job.assert_ended().await;
         await_exit(&mut reader).await;
         let forgotten = json!(["list_lines", "written", "forgotten"]);

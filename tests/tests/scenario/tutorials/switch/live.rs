@@ -44,7 +44,7 @@ mod long {
         let rehearsal = reader.follow_until("--check").await.stdout;
         assert!(!rehearsal.contains("advisory lock"), "{rehearsal}");
         assert!(!rehearsal.contains("walbraid produce"), "{rehearsal}");
-        follow_briefly(&mut reader, &["--verify"]).await;
+        follow_briefly(&mut reader, &["--switch"]).await;
         await_exit(&mut reader).await;
         assert_eq!(former.expect_in_log("").end().await, 0);
         reader.follow_into_background();
@@ -104,7 +104,7 @@ mod long {
         reader.type_command(cutover).await.expect(0);
         assert_eq!(former.expect_in_log("").end().await, 0);
 
-        reader.background.take().unwrap().terminate().await;
+        await_exit(&mut reader).await;
         reader.start("walbraid --config events.moved.toml run");
         let work = format!("psql postgres://app:secret@db2.example/renamed -c '{WORK}'");
         reader.type_command(&work).await.expect(0);
