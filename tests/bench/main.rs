@@ -16,6 +16,7 @@ mod bulk;
 mod canary;
 mod clone;
 mod conflicts;
+mod cutover;
 mod database;
 mod ddl;
 mod distance;
@@ -135,6 +136,7 @@ async fn main() -> ExitCode {
             };
             passed
         }
+        Some("cutover") => cutover::run(number(1).unwrap_or(2_000)).await,
         Some("switch") => {
             let tables = number(1).unwrap_or(1_000).max(1);
             switch::run(tables, number(2).unwrap_or(500_000)).await

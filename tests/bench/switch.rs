@@ -82,7 +82,7 @@ async fn measure(
     let count = || clients.count_acknowledged().iter().sum::<u64>();
     clients.take_longest_wait();
     let (began, before) = (Instant::now(), count());
-    let switch = ["cutover", "--switch", "--verify", "--reverse", "--json"];
+    let switch = ["cutover", "--switch", "--reverse", "--json"];
     let switch = [&switch[..], &options].concat();
     let report: Value = deployment.read_output(&switch).await.parse().unwrap();
     let seconds = began.elapsed().as_secs_f64();

@@ -42,8 +42,7 @@ impl ScaleDeployment {
         publisher
             .run(&format!("DROP PUBLICATION {PUBLICATION}"))
             .await;
-        let url = with_login(&bed.publisher_url, &format!("{owner}:secret"));
-        let application = Session::open(&url).await;
+        let application = Session::open(&build_owner_url(&bed)).await;
         for transaction in schema {
             application.run(transaction).await;
         }
@@ -56,6 +55,11 @@ impl ScaleDeployment {
             folder: TempDir::new().unwrap(),
             search_path: Client::find_version("pg_dump", 18).await.search_path(),
         }
+    }
+
+    /// The URL with which the application logs in to the publisher.
+    pub(crate) fn build_application_url(&self) -> String {
+        build_owner_url(&self.bed)
     }
 
     /// Runs `init` and its scripts, which install the capture.
@@ -205,6 +209,10 @@ impl Drop for ScaleDeployment {
             eprintln!("--- the {name} wrote:\n{}", lines.join("\n"));
         }
     }
+}
+
+fn build_owner_url(bed: &Bed) -> String {
+    with_login(&bed.publisher_url, &format!("{}_app:secret", bed.name))
 }
 
 /// `url` with another role, and optionally its password.
