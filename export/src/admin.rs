@@ -81,7 +81,6 @@ pub struct ExportedTable {
     #[doc(hidden)]
     pub rewind: Option<TableRewind>,
     /// Whether a user has chosen to keep keys that a repair would delete.
-    #[doc(hidden)]
     pub has_kept_keys: bool,
 }
 
@@ -194,7 +193,6 @@ impl ExportWatch {
     }
 
     /// Whether the export has been set up or has run, and no teardown has removed it since.
-    #[doc(hidden)]
     pub fn has_export(&self) -> bool {
         self.state.is_set_up() || !self.state.is_empty()
     }

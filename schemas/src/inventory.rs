@@ -91,7 +91,6 @@ pub struct Inventory {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted: OmittedRemovals,
     /// Whether the database has large objects, which no stream carries.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_large_objects: bool,
     /// Set by a streaming producer of release 0.3.0, whose messages can survive their savepoint.

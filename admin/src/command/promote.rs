@@ -35,9 +35,7 @@ use crate::command::cutover::materialized_views::{self, ViewList};
 use crate::command::cutover::obstacle::CutoverObstacle;
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::operator::options::diagnosis::ObstacleKind;
 use crate::operator::options::promotion::PromoteArgs;
-use crate::servers::published::describe_search_path;
 use crate::servers::startup::refusal::PATIENCE;
 use crate::servers::subscriber::statistics;
 use crate::stream::lifecycle::{self, StreamCommand, StreamPhase};
@@ -302,14 +300,8 @@ impl PromoteCommand<'_> {
         let (config, sql) = (&stream.config, &stream.sql);
         found.extend(gate::check_watch(config).await);
         found.extend(gate::check_target(config).await?);
-        if let Some(text) = describe_search_path(config.schema_map()) {
-            if self.options.switch {
-                let text = format!("{text} The switched clients would otherwise use other tables.");
-                found.push(CutoverObstacle::new(ObstacleKind::Schema, "map", text));
-            } else {
-                operator.report(&format!("warning   {text}"));
-            }
-        }
+        let is_switch = self.options.switch;
+        found.extend(gate::check_schema_map(config, is_switch, operator));
         let scope = PromotionScope::read(stream).await?;
         found.extend(gate::check_promoted_roles(sql, &scope.foreign, operator).await?);
         let views = ViewList::of_subscriber(sql, &scope.relations, &scope.foreign).await?;

@@ -24,7 +24,6 @@ pub async fn has_only_messages_after(
 }
 
 /// Like [`has_only_messages_after`], for a reader that needs the logical messages too.
-#[doc(hidden)]
 pub async fn has_nothing_after(
     kafka: &Kafka,
     incarnation: Incarnation,

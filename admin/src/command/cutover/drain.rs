@@ -158,7 +158,7 @@ impl<'a> SwitchDrain<'a> {
         if open.is_empty() {
             self.drain(sessions).await.map(Ok)
         } else {
-            Ok(Err(self.describe_writes(open)))
+            Ok(Err(writes::describe_writes(self.config, open)))
         }
     }
 
@@ -185,11 +185,6 @@ impl<'a> SwitchDrain<'a> {
         let written = writes::find_applied(self.config, sessions.1, drained, &mut topic).await?;
         // Closing a Kafka client takes too long for the pause.
         self.topic.set(topic);
-        Ok(self.describe_writes(written))
-    }
-
-    fn describe_writes(&self, writes: impl IntoIterator<Item = String>) -> Vec<CutoverObstacle> {
-        let describe = |what| writes::describe_write(self.config, what);
-        writes.into_iter().map(describe).collect()
+        Ok(writes::describe_writes(self.config, written))
     }
 }

@@ -19,7 +19,7 @@ use crate::operator::options::SqlServer;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::writers;
 use crate::servers::copies::copy_targets::{self, list};
-use crate::servers::published::{ForeignSchemas, locate_tables};
+use crate::servers::published::{ForeignSchemas, describe_search_path, locate_tables};
 use crate::servers::publisher::relations::RelationList;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::write_gate::step::GateStep;
@@ -176,6 +176,22 @@ pub(crate) async fn check_target(config: &Config) -> Result<Vec<CutoverObstacle>
     }
     let describe = |text: String| CutoverObstacle::new(ObstacleKind::ReadOnly, "", text);
     Ok(texts.into_iter().map(describe).collect())
+}
+
+/// Warns that the subscriber has other schema names. For a switch, that is an obstacle: no check
+/// can see the applications' SQL, and a switch gives no time to change it.
+pub(crate) fn check_schema_map(
+    config: &Config,
+    is_switch: bool,
+    operator: &dyn Operator,
+) -> Option<CutoverObstacle> {
+    let text = describe_search_path(config.schema_map())?;
+    if !is_switch {
+        operator.report(&format!("warning   {text}"));
+        return None;
+    }
+    let text = format!("{text} The switched clients would otherwise use other tables.");
+    Some(CutoverObstacle::new(ObstacleKind::Schema, "map", text))
 }
 
 /// Marks the latest foreign writes to a closed subscriber. A failure is an obstacle, which the

@@ -43,8 +43,7 @@ impl CutoverProcedure<'_> {
             self.catch_up().await?;
             writes.extend(writes::committed(config, &self.subscriber, start.lsn).await?);
         }
-        let describe = |what| writes::describe_write(config, what);
-        add_new(found, writes.into_iter().map(describe).collect());
+        add_new(found, writes::describe_writes(config, writes));
         Ok(())
     }
 }

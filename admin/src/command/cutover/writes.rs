@@ -33,16 +33,22 @@ const SLOT_POLL: Duration = Duration::from_millis(50);
 /// The longest time for which a slot is decoded.
 const PEEK_MAX: Duration = Duration::from_secs(600);
 
-/// The obstacle for a write to a publisher whose clients should be stopped or paused.
-pub(super) fn describe_write(config: &Config, what: String) -> CutoverObstacle {
+/// The obstacles for writes to a publisher whose clients should be stopped or paused.
+pub(super) fn describe_writes(
+    config: &Config,
+    writes: impl IntoIterator<Item = String>,
+) -> Vec<CutoverObstacle> {
     let remedy = if config.cutover.has_commands() {
         "Make \"cutover.pause_command\" pause every client that writes replicated rows. Repeat the \
          command."
     } else {
         "Stop the applications that write to the publisher, and try again."
     };
-    let text = format!("the publisher still takes writes: {what}. {remedy}");
-    CutoverObstacle::new(ObstacleKind::Writes, "", text)
+    let describe = |what: String| {
+        let text = format!("the publisher still takes writes: {what}. {remedy}");
+        CutoverObstacle::new(ObstacleKind::Writes, "", text)
+    };
+    writes.into_iter().map(describe).collect()
 }
 
 /// Describes the open and prepared transactions that could still commit changes. Those that may be

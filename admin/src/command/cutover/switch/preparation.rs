@@ -20,7 +20,7 @@ use crate::command::cutover::{CutoverProcedure, PreparationMode, gate};
 use crate::operator::options::SqlServer;
 use crate::operator::options::diagnosis::ObstacleKind;
 use crate::schema::version::{SchemaVersion, WatchedSchemas};
-use crate::servers::published::{ForeignSchemas, describe_search_path};
+use crate::servers::published::ForeignSchemas;
 use crate::servers::publisher::scope::PublishedScope;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::write_gate::WriteGate;
@@ -116,19 +116,12 @@ impl<'a> CutoverProcedure<'a> {
         promotions::require_rights(&self.subscriber).await?;
         let plan = Box::pin(gate::plan_closing(config, publisher, self.operator)).await?;
         add_new(found, plan.obstacles);
-        let renamed = describe_search_path(config.schema_map());
         if self.options.switch {
             let locked_out = gate::find_locked_out(config, publisher, self.operator);
             add_new(found, Box::pin(locked_out).await?);
-            // No check can see the applications' SQL, and a switch gives no time to change it.
-            let renamed = renamed.map(|text| {
-                let text = format!("{text} The switched clients would otherwise use other tables.");
-                CutoverObstacle::new(ObstacleKind::Schema, "map", text)
-            });
-            add_new(found, Vec::from_iter(renamed));
-        } else if let Some(text) = renamed {
-            self.operator.report(&format!("warning   {text}"));
         }
+        let renamed = gate::check_schema_map(config, self.options.switch, self.operator);
+        add_new(found, Vec::from_iter(renamed));
         Ok(plan.closes_publisher)
     }
 
