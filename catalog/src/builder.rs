@@ -66,7 +66,6 @@ impl SchemaBuilder {
     }
 
     /// Sets the privileges, separated by commas, that an object's owner has given up.
-    #[doc(hidden)]
     pub fn set_owner_revocations(&mut self, address: CatalogAddress, privileges: &str) {
         if let Some(&place) = self.places.get(&address) {
             let facts = &mut self.objects[place].facts;
@@ -84,7 +83,6 @@ impl SchemaBuilder {
     }
 
     /// Records that the text of a routine names an object.
-    #[doc(hidden)]
     pub fn add_mention(&mut self, routine: CatalogAddress, object: CatalogAddress) {
         self.mentions.push((routine, object));
     }

@@ -25,7 +25,6 @@ fn list_columns(schema: &CatalogSchema) -> BTreeMap<&ObjectId, Vec<&CatalogObjec
 
 impl CatalogSchema {
     /// The tables whose common columns are in another order in `target`.
-    #[doc(hidden)]
     pub fn list_reordered_tables(&self, target: &Self) -> Vec<ObjectId> {
         let reordered = find_reordered_tables(self, target).into_iter();
         reordered.map(|(table, _)| table).collect()

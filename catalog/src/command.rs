@@ -33,7 +33,6 @@ use crate::object::{CatalogObject, ObjectId, ObjectKind};
 
 /// The subscriber's version, apply role and trust settings.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SubscriberRules {
     /// Its major version.
     pub major: u32,
@@ -46,13 +45,11 @@ pub struct SubscriberRules {
     /// Grants are applied instead of reported.
     pub replicates_grants: bool,
     /// The unquoted roles as which the apply role can act, if the subscriber captures its own DDL.
-    #[doc(hidden)]
     pub acting_roles: BTreeSet<String>,
 }
 
 /// The consequence of a failed step.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum StepFailure {
     /// The stream stops.
     Stop,
@@ -68,7 +65,6 @@ pub enum StepFailure {
 
 /// One statement.
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct CommandStep {
     /// The object, for people.
     pub object: String,
@@ -83,10 +79,8 @@ pub struct CommandStep {
     /// For a step that checks a foreign key: its quoted name.
     pub foreign_key: Option<String>,
     /// For a step that adds a foreign key: the statement to store if it has to wait for a copy.
-    #[doc(hidden)]
     pub addition: Option<DeferredStatement>,
     /// For a step that creates an index which the publisher built concurrently: that index.
-    #[doc(hidden)]
     pub concurrent_index: Option<CatalogObject>,
     /// A query that must return a row, or the step is skipped.
     pub condition: Option<String>,
@@ -98,7 +92,6 @@ pub struct CommandStep {
 
 impl CommandStep {
     /// Its object, for a report.
-    #[doc(hidden)]
     pub fn to_label(&self) -> ObjectLabel {
         ObjectLabel {
             text: self.object.clone(),
@@ -126,7 +119,6 @@ impl CommandStep {
 
 /// The outcome of one stage.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct CommandPlan {
     /// Queries that must return no row before the steps run, each with its error.
     pub guards: Vec<(String, Stop)>,
@@ -148,7 +140,6 @@ pub struct CommandPlan {
 
 impl CommandPlan {
     /// The `reports`, with the names of their objects.
-    #[doc(hidden)]
     pub fn list_reports(&self) -> impl Iterator<Item = (ObjectLabel, &str)> {
         self.reports
             .iter()
@@ -186,7 +177,6 @@ impl<'a> CommandPlanner<'a> {
     }
 
     /// Names those of the command's new tables that another stream already fills.
-    #[doc(hidden)]
     pub fn with_merged_tables(mut self, tables: &'a [TableName]) -> Self {
         self.merged_tables = tables;
         self

@@ -62,7 +62,6 @@ pub struct CreationBatch {
 
 impl CatalogSchema {
     /// Whether the object is a secondary index, or the key of one of the tables `late_keys`.
-    #[doc(hidden)]
     pub fn is_built_after_load(
         &self,
         object: &CatalogObject,

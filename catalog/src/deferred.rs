@@ -20,7 +20,6 @@ const HEADER: &str = "-- walbraid ";
 
 /// A statement, with the data that its readers decide on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeferredStatement {
     /// The SQL.
     pub sql: String,
@@ -175,7 +174,6 @@ impl DeferredStatement {
 
 /// A concurrent index of the publisher, which the subscriber builds beside the stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct IndexBuild {
     /// The index's schema and name.
     pub index: TableName,

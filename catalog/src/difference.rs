@@ -10,7 +10,6 @@ const SHOWN_CHARS_MAX: usize = 120;
 
 /// How an object differs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DifferenceKind {
     /// Only the source has it.
     Missing,
@@ -33,7 +32,6 @@ impl DifferenceKind {
 
 /// One object that differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SchemaDifference {
     /// The object.
     pub object: ObjectId,

@@ -25,7 +25,6 @@ mod tests;
 mod translation;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
-#[doc(hidden)]
 pub use command::{
     AccessHolder, AccessHolders, AccessPlanner, HolderName, ObjectLabel, RestrictionStep,
 };
@@ -33,26 +32,18 @@ pub use command::{
     CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, label_subject,
     omit_tables,
 };
-#[doc(hidden)]
 pub use constants::{ConstantType, parse_labels, replace_constants};
-#[doc(hidden)]
 pub use creation::{CreationBatch, TableCreation};
-#[doc(hidden)]
 pub use deferred::{DeferredStatement, IndexBuild};
 pub use difference::{DifferenceKind, SchemaDifference, compare};
-#[doc(hidden)]
 pub use mentions::expand_mentions;
 pub use name::former_name;
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
-#[doc(hidden)]
 pub use owners::{OwnerRules, OwnerSubstitutions, UnassignableRole};
-#[doc(hidden)]
 pub use piece::select_piece;
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};
 pub use query::{ALL_OBJECTS, listed_objects, listed_parts, objects_without_queries, pair_values};
-#[doc(hidden)]
 pub use scope::SharedFacts;
 pub use scope::{ReplicatedTable, SchemaScope};
 pub use spelling::{SpellingProbe, find_respellings};
-#[doc(hidden)]
 pub use translation::{NOT_EVALUATED, SchemaTranslator, TranslationDoubt};

@@ -10,7 +10,6 @@ pub(crate) const COLUMN_ORDER: &str = "column order";
 
 /// The kind of an object. Objects that do not need each other are created in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum ObjectKind {
     /// A schema.
     Schema,
@@ -109,7 +108,6 @@ impl ObjectKind {
 
 /// The kind and name that identify an object on every server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct ObjectId {
     /// The kind.
     pub kind: ObjectKind,
@@ -138,7 +136,6 @@ impl fmt::Display for ObjectId {
 
 /// One privilege of a role that does not own the object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct PrivilegeGrant {
     /// The quoted role, or `PUBLIC`.
     pub grantee: String,
@@ -165,7 +162,6 @@ impl PrivilegeGrant {
 
 /// One object. Facts and notes are SQL fragments, and an absent one has its default value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CatalogObject {
     /// The identity.
     pub id: ObjectId,
@@ -182,7 +178,6 @@ pub struct CatalogObject {
     /// The objects that must exist before it, including its parent.
     pub needs: BTreeSet<ObjectId>,
     /// The objects that a routine's text names. They need to exist only when it runs.
-    #[doc(hidden)]
     pub mentions: BTreeSet<ObjectId>,
 }
 
@@ -213,7 +208,6 @@ impl CatalogObject {
 
     /// For an extension whose owner is no superuser: `create`, run as that role. No statement
     /// changes an extension's owner, so callers try this first.
-    #[doc(hidden)]
     pub fn create_as_owner_sql(&self, create: &str) -> Option<String> {
         let owner = self.notes.get("creator")?;
         Some(format!(
@@ -222,7 +216,6 @@ impl CatalogObject {
     }
 
     /// Whether both have the same definition, whatever their owners and comments are.
-    #[doc(hidden)]
     pub fn is_defined_as(&self, other: &Self) -> bool {
         let mut facts = self.facts.keys().chain(other.facts.keys());
         facts.all(|fact| {
@@ -232,7 +225,6 @@ impl CatalogObject {
 
     /// The objects that come with it into a stream's scope. A sequence that is only mentioned does
     /// not, because it would lack the publisher's value.
-    #[doc(hidden)]
     pub fn list_required(&self) -> impl Iterator<Item = &ObjectId> {
         let is_sequence =
             |id: &ObjectId| matches!(id.kind, ObjectKind::Sequence | ObjectKind::Identity);
@@ -253,7 +245,6 @@ impl CatalogObject {
     }
 
     /// For a kind that only pg_dump can create: the OIDs of its system catalog and of the object.
-    #[doc(hidden)]
     pub fn dump_address(&self) -> Option<(u32, u32)> {
         let (class, oid) = self.note("address").split_once(' ')?;
         class.parse().ok().zip(oid.parse().ok())
@@ -289,7 +280,6 @@ impl CatalogObject {
 
 /// The objects of a database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CatalogSchema {
     /// The objects by identity.
     pub objects: BTreeMap<ObjectId, CatalogObject>,
@@ -317,7 +307,6 @@ impl CatalogSchema {
     }
 
     /// For each object, the objects that are part of it.
-    #[doc(hidden)]
     pub fn parts(&self) -> BTreeMap<&ObjectId, Vec<&CatalogObject>> {
         let mut parts: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for object in self.objects.values() {

@@ -21,13 +21,11 @@ pub fn select_piece() -> String {
 
 impl CatalogSchema {
     /// The object, or the outermost one that it is part of.
-    #[doc(hidden)]
     pub fn find_whole(&self, id: &ObjectId) -> Option<&CatalogObject> {
         std::iter::successors(self.get(id), |part| self.get(part.parent.as_ref()?)).last()
     }
 
     /// The tables whose row type this column stores, also inside other types.
-    #[doc(hidden)]
     pub fn list_stored_tables<'a>(&'a self, column: &'a CatalogObject) -> Vec<&'a ObjectId> {
         let stored = find_stored_types(self, [column].into_iter()).into_iter();
         stored.filter(|id| id.kind == ObjectKind::Table).collect()
@@ -36,7 +34,6 @@ impl CatalogSchema {
 
 impl SchemaScope {
     /// Whether walbraid's role on the publisher has more than read privileges on the object.
-    #[doc(hidden)]
     pub fn lets_reader_write(&self, object: &CatalogObject) -> bool {
         object.grants.iter().any(|grant| {
             grant.grantee == self.reader && !["SELECT", "USAGE"].contains(&grant.privilege.as_str())

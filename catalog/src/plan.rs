@@ -20,7 +20,6 @@ use crate::object::{CatalogSchema, ObjectId};
 
 /// When a step may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum StepTiming {
     /// At once, and it must commit before the next step: an enum label cannot be used earlier.
     First,
@@ -34,7 +33,6 @@ pub enum StepTiming {
 
 /// The effect of a step on its object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StepAction {
     /// Creates it.
     Create,
@@ -65,7 +63,6 @@ impl StepAction {
 
 /// Why a step leaves rows that only a copy of the table can make equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CopyNeed {
     /// The table is new, so it lacks any rows that the source has.
     NewTable(ObjectId),
@@ -77,7 +74,6 @@ pub enum CopyNeed {
 
 /// One statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MigrationStep {
     /// The object that it concerns.
     pub object: ObjectId,
@@ -95,7 +91,6 @@ pub struct MigrationStep {
 
 /// The statements that make the target like the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MigrationPlan {
     /// The statements, in order.
     pub steps: Vec<MigrationStep>,

@@ -28,7 +28,6 @@ pub const ALL_OBJECTS: &str = join_branches!(
 /// Like [`ALL_OBJECTS`], without the fact `query` of views. Printing that locks the view's tables
 /// until the end of the transaction. An extension also gets the note `creator`, which the capture
 /// reports with its subject instead.
-#[doc(hidden)]
 pub fn objects_without_queries() -> String {
     let notes = "'version', e.extversion, 'creator', (
         SELECT quote_ident(rolname) FROM pg_roles WHERE oid = e.extowner AND NOT rolsuper)";
@@ -49,7 +48,6 @@ pub fn listed_objects() -> String {
 }
 
 /// Like [`listed_objects`], for one class of parts each. The server starts them much faster.
-#[doc(hidden)]
 pub fn listed_parts() -> [(&'static str, String); 3] {
     [
         ("columns", restrict_to_list(join_branches!("columns"))),

@@ -10,7 +10,6 @@ use crate::plan::grants::REVOKED_FROM_OWNER;
 
 /// How a table is published.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ReplicatedTable {
     /// Whether a row filter applies.
     pub is_filtered: bool,
@@ -24,7 +23,6 @@ pub struct ReplicatedTable {
 
 /// The replicated tables, what they need, and everything in the schemas that are published whole.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SchemaScope {
     /// The replicated tables.
     pub tables: BTreeMap<TableName, ReplicatedTable>,
@@ -37,7 +35,6 @@ pub struct SchemaScope {
     /// walbraid's quoted roles on the subscriber, which may have further privileges there.
     pub writers: BTreeSet<String>,
     /// Present if the descriptions hold only a piece of the schemas.
-    #[doc(hidden)]
     pub shared: Option<SharedFacts>,
 }
 
@@ -170,7 +167,6 @@ impl SchemaScope {
     }
 
     /// Whether the object is compared even if no other one needs it.
-    #[doc(hidden)]
     pub fn is_root(&self, source: &CatalogSchema, object: &CatalogObject) -> bool {
         match object.kind() {
             _ if object.parent.is_some() => false,

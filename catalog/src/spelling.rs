@@ -17,7 +17,6 @@ const FACTS: [&str; 5] = [
 
 /// Two spellings of a fact that agree apart from their expressions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SpellingProbe {
     /// The object.
     pub object: ObjectId,

@@ -192,7 +192,6 @@ impl SchemaTranslator {
 
 impl CatalogObject {
     /// Why its translated facts are uncertain. They are then only fit for a comparison.
-    #[doc(hidden)]
     pub fn translation_doubt(&self) -> Option<TranslationDoubt> {
         let read = |key: &str| self.notes.get(key).cloned();
         (read(ALIAS_LIKE_SCHEMA).map(TranslationDoubt::AliasLikeSchema))
@@ -201,7 +200,6 @@ impl CatalogObject {
     }
 
     /// Ends the doubt, once the subscriber's object has confirmed the translation.
-    #[doc(hidden)]
     pub fn clear_translation_doubt(&mut self) {
         for key in [ALIAS_LIKE_SCHEMA, TAKEN_SCHEMA, AMBIGUOUS_MEMBER] {
             self.notes.remove(key);
@@ -210,7 +208,6 @@ impl CatalogObject {
 
     /// The mapped schema that a translated object still names, as it would after a rename: in a
     /// routine's string body or `search_path`, or in a name that is cast from text.
-    #[doc(hidden)]
     pub fn former_schema(&self) -> Option<&str> {
         self.notes.get(FORMER_SCHEMA).map(String::as_str)
     }

@@ -26,7 +26,6 @@ use crate::command::{
 use crate::report::log;
 use args::{CliCommand, CommandLine};
 
-#[doc(hidden)]
 pub use report::exit::end_process;
 
 /// How long the end waits for calls that nobody waits for any more.

@@ -5,7 +5,6 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod compat;
 pub mod ddl;
 mod intake;
 mod lane;
@@ -13,5 +12,4 @@ pub mod pipeline;
 pub mod table_sync;
 mod worker;
 
-pub use compat::*;
 pub use pipeline::{run, run_with, run_with_options};

@@ -7,7 +7,6 @@
 mod assignment;
 mod early_start;
 mod plan;
-#[doc(hidden)]
 pub mod sole;
 mod standby;
 mod stream_end;

@@ -7,12 +7,10 @@ mod barrier;
 mod deferred;
 pub(crate) mod gate;
 mod holders;
-#[doc(hidden)]
 pub mod index_builds;
 mod joining;
 pub(crate) mod loader;
 mod request;
-#[doc(hidden)]
 pub mod restart;
 mod undrained;
 pub(crate) mod writers;
@@ -20,17 +18,14 @@ pub(crate) mod writers;
 pub use barrier::PeerBarrier;
 pub(crate) use deferred::read_statement;
 pub use deferred::{Deferred, clear_deferred, defer, defer_until, deferred};
-#[doc(hidden)]
 pub use deferred::{defer_statement, defer_statements};
 pub use holders::settled_holders;
 pub use joining::mark_copied_earlier;
-#[doc(hidden)]
 pub use request::mark_withheld;
 pub use request::{due, is_copied_automatically};
 pub use undrained::mark_undrained;
 pub use walbraid_subscriber::store::table_sync::{Progress, Reason, State, read, request, reset};
 pub use walbraid_subscriber::store::tracking::peer_streams;
-#[doc(hidden)]
 pub use writers::{
     OtherWriter, OtherWriters, filled_by, has_rows_outside, is_plain_expression, name_own_rows,
 };

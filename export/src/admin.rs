@@ -26,7 +26,6 @@ use crate::topics::TopicAdmin;
 
 /// The committed state of an export.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ExportStatus {
     /// Every transaction that ends up to this LSN has been exported. `None` before the start.
     pub exported_lsn: Option<Lsn>,
@@ -43,19 +42,15 @@ pub struct ExportStatus {
     /// The tables that were dropped, renamed, unpublished or excluded, and have left a topic.
     pub former_tables: Vec<FormerTable>,
     /// Set once a cutover has ended the export. It keeps its position, and has no stop.
-    #[doc(hidden)]
     pub end: Option<ExportEnd>,
     /// The last delay, if a broker's quota has recently slowed the exporter.
-    #[doc(hidden)]
     pub throttle_ms: Option<u64>,
     /// The oldest change that waits for its table's copy ends above this LSN.
-    #[doc(hidden)]
     pub held_lsn: Option<Lsn>,
 }
 
 /// A table that is no longer exported.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FormerTable {
     /// Its last name.
     pub name: TableName,
@@ -65,7 +60,6 @@ pub struct FormerTable {
 
 /// One exported table.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ExportedTable {
     /// Its name.
     pub name: TableName,
@@ -75,10 +69,8 @@ pub struct ExportedTable {
     /// Why its events may be incomplete.
     pub mark: Option<String>,
     /// Whether the mark's repair is under way.
-    #[doc(hidden)]
     pub is_in_repair: bool,
     /// Set if a person must finish the mark's repair.
-    #[doc(hidden)]
     pub rewind: Option<TableRewind>,
     /// Whether a user has chosen to keep keys that a repair would delete.
     pub has_kept_keys: bool,
@@ -86,7 +78,6 @@ pub struct ExportedTable {
 
 /// The place at which a table's readers must restart, after they have been emptied.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TableRewind {
     /// The table's topic.
     pub topic: String,
@@ -179,7 +170,6 @@ impl ExportWatch {
     }
 
     /// How long the export has shown no progress, as of the last [`Self::read_status`].
-    #[doc(hidden)]
     pub fn measure_quiet_time(&self) -> Option<Duration> {
         let quiet_ms = (read_clock_us() / 1_000).saturating_sub(self.reader.active_at_ms?);
         Some(Duration::from_millis(quiet_ms.max(0).unsigned_abs()))
@@ -187,7 +177,6 @@ impl ExportWatch {
 
     /// Whether the topic holds no state. An administrator may have created it, or a teardown may
     /// have emptied it.
-    #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.state.is_empty()
     }
@@ -198,13 +187,11 @@ impl ExportWatch {
     }
 
     /// The topics that have outbox records or messages. Their names can hold routing values.
-    #[doc(hidden)]
     pub fn list_routed_topics(&self) -> Vec<String> {
         self.state.routes().keys().cloned().collect()
     }
 
     /// Whether the last status reflects every migration that `inventory` shows.
-    #[doc(hidden)]
     pub fn has_followed(&self, inventory: &Inventory) -> bool {
         has_followed(&self.state, inventory)
     }
@@ -216,7 +203,6 @@ impl ExportWatch {
 
     /// Whether the export needs a reset, because the topic no longer continues at its position. One
     /// with existing rows follows a recreated stream by itself.
-    #[doc(hidden)]
     pub async fn needs_reset(&self, config: &ExportConfig) -> Result<bool, Stop> {
         if self.state.end.is_some() {
             return Ok(false);
@@ -259,7 +245,6 @@ impl ExportWatch {
     }
 
     /// Like [`Self::remove_export`]. Returns whether the state topic was deleted or kept.
-    #[doc(hidden)]
     pub async fn remove_state(self, config: &ExportConfig) -> Result<TopicRemoval, Stop> {
         let (topics, progress) = (config.side_topics(), self.state.progress.as_ref());
         let position = progress.and_then(|one| ReadPosition::from_json(&one.position).ok());

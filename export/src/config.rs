@@ -18,7 +18,6 @@ use walbraid_schemas::{Column, Identity, Lsn, Table};
 
 /// Everything that one export is told. Start from [`ExportConfig::new`] and set fields.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ExportConfig {
     /// The stream's topic and registry. The subscriber is not used.
     pub source: walbraid_reader::config::Config,
@@ -57,13 +56,10 @@ pub struct ExportConfig {
     /// Whether a table whose values changed without events is exported again, instead of marked.
     pub exports_again_on_rewrite: bool,
     /// The topic of the outbox records that cannot have their own. Without it, they are refused.
-    #[doc(hidden)]
     pub fallback_topic: Option<String>,
     /// The most topics that outbox records may be routed to.
-    #[doc(hidden)]
     pub routed_topics_max: usize,
     /// Whether the configuration has a subscriber, whose `setup` also covers the export.
-    #[doc(hidden)]
     pub has_subscriber: bool,
 }
 
@@ -115,7 +111,6 @@ impl ExportConfig {
     }
 
     /// Whether this is an outbox table. It has no topic, and only its inserts are exported.
-    #[doc(hidden)]
     pub fn is_outbox(&self, table: &TableName) -> bool {
         self.events
             .outbox
@@ -150,7 +145,6 @@ impl ExportConfig {
     }
 
     /// Whether a topic is the stream's or an export's own, or named like another stream's.
-    #[doc(hidden)]
     pub fn is_reserved_topic(&self, topic: &str) -> bool {
         let (name, main) = (fold_name(topic), fold_name(&self.source.kafka.topic));
         let prefix = fold_name(&self.events.topic_prefix);

@@ -13,7 +13,6 @@ const PARTITION_HINT: &str = "Add a pattern that matches the names of all partit
 impl ExportConfig {
     /// Fails if a mask or an exclusion misses the table only by case, if an exclusion matches
     /// only a table of which it is a partition, or if a generated column would bypass either.
-    #[doc(hidden)]
     pub fn check_patterns(&self, (table, facts): (&Table, &TableFacts)) -> Result<(), Stop> {
         self.check_pattern_case((table, facts))?;
         for (schema, name) in &facts.ancestors {
@@ -39,7 +38,6 @@ impl ExportConfig {
 
     /// Fails if events would have a column in clear that is generated from a masked or excluded
     /// one, unless `include_columns` names it without wildcards.
-    #[doc(hidden)]
     pub fn check_generated_columns(
         &self,
         (table, facts): (&Table, &TableFacts),

@@ -25,7 +25,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Stores the new server's inventory for [`hand_over_export`], which then follows later migrations
 /// exactly. Call it for each successor before the pause, and again after any migration that
 /// precedes the start. The successor's exporters wait from now until the hand-over.
-#[doc(hidden)]
 pub async fn record_export_baseline(
     successor: &ExportConfig,
     inventory: Inventory,
@@ -40,7 +39,6 @@ pub async fn record_export_baseline(
 /// Seals `former`, which must have passed the old server's last change, and makes `successor`
 /// continue after `start` on the new server. `current` is that server's inventory, and is used only
 /// if [`record_export_baseline`] has stored none.
-#[doc(hidden)]
 pub async fn hand_over_export(
     former: &ExportConfig,
     successor: &ExportConfig,
@@ -82,7 +80,6 @@ pub async fn hand_over_export(
 }
 
 /// Seals an export that has no successor. An earlier seal stays.
-#[doc(hidden)]
 pub async fn end_export(config: &ExportConfig) -> Result<(), Stop> {
     if has_state(config).await? {
         seal_state(config, None).await?;

@@ -13,7 +13,6 @@ use crate::config::ExportConfig;
 
 impl ExportConfig {
     /// Whether a setting masks or leaves out columns, or excludes tables.
-    #[doc(hidden)]
     pub fn hides_values(&self) -> bool {
         let events = &self.events;
         !(self.exclude_tables.is_empty()

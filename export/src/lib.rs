@@ -35,7 +35,6 @@ mod topics;
 mod turns;
 mod writer;
 
-#[doc(hidden)]
 pub use admin::TableRewind;
 pub use admin::{
     ExportStatus, ExportWatch, ExportedTable, FormerTable, check_transactions, create_export,

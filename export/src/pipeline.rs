@@ -49,7 +49,6 @@ pub fn run(
 }
 
 /// Like [`run`]. The returned function tells whether the process exports or stands by.
-#[doc(hidden)]
 pub fn run_with_readiness(
     mut config: ExportConfig,
     registry: &mut Registry,

@@ -29,7 +29,6 @@ pub(crate) const PRIVILEGES_HINT: &str = "Ask the Kafka administrator for the to
 
 impl ExportConfig {
     /// The partitions and settings of a new topic for events.
-    #[doc(hidden)]
     pub fn specify_event_topic(&self) -> TopicSpec {
         TopicSpec::for_events(
             self.partitions,

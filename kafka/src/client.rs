@@ -18,10 +18,8 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, ClientContext};
 
 pub use events::{Verbosity, log_line, on_error};
-#[doc(hidden)]
 pub use fetch_size::{BatchCodec, adopt_topic_codec, find_user_fetch_bytes};
 pub use lifecycle::{Client, close, prompt_producer_id};
-#[doc(hidden)]
 pub use listener::{BrokerListener, create_listening_producer};
 pub use native::{AclOperation, Handle, TopicDescription, cached_end_offset, flush, read_headers};
 pub(crate) use native::{
@@ -29,7 +27,6 @@ pub(crate) use native::{
 };
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
-#[doc(hidden)]
 pub use timeouts::{LARGE_BATCH_FACTOR, extend_timeout, is_request_timeout};
 
 /// Defaults that the user's properties override. The timeouts bound how long a broker that hangs

@@ -10,21 +10,17 @@ pub(crate) const TOKEN_UNAVAILABLE: &str = "token endpoint is unavailable";
 
 /// A classified error of Kafka or the registry.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Error {
     /// The message, and the exit code if the caller gives up.
     pub stop: Stop,
     /// Whether a retry can succeed without an operator's action.
     pub is_temporary: bool,
     /// Tells apart errors of one kind that callers treat differently.
-    #[doc(hidden)]
     pub code: Option<ErrorCode>,
 }
 
 /// The cause of an [`Error`], where its kind is not specific enough.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum ErrorCode {
     /// The registry finds a schema incompatible with the earlier ones of its subject.
     SchemaConflict,
@@ -111,7 +107,6 @@ pub fn refusal(code: Code, reason: &str) -> Option<Stop> {
 }
 
 /// Like [`refusal`], but tells a refused login from a refused handshake.
-#[doc(hidden)]
 pub fn classify_refusal(code: Code, reason: &str) -> Option<Error> {
     let stop = refusal(code, reason)?;
     Some(if code == Code::SSL {

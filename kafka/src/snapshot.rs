@@ -14,7 +14,6 @@ mod writer;
 
 pub use chunk_reader::{ChunkReader, Fetched};
 pub use control::Control;
-#[doc(hidden)]
 pub use removal::TopicRemoval;
 pub use roster::{Roster, Subscriber};
 pub use topics::{SideTopics, TopicWatch};

@@ -14,21 +14,15 @@ mod unreadable;
 mod version;
 
 pub use access::{may_join, may_write};
-#[doc(hidden)]
 pub use availability::{TopicAvailability, TopicInspector};
 pub use creation::{TopicRefusal, create, normalize_refusal};
-#[doc(hidden)]
 pub use durability::TopicDurability;
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use ids::{describe_all, find_ids};
-#[doc(hidden)]
 pub use presence::{TopicLayout, TopicResponse, await_propagation, delete, fetch_layout};
-#[doc(hidden)]
 pub use reader::{RangeReader, ReadError, WHOLE_PARTITION, ends_fetching};
 pub use schema_scan::SchemaScan;
 pub(crate) use spec::SIDE_MESSAGE_BYTES_MAX;
-#[doc(hidden)]
 pub use spec::{TopicSettings, TopicSpec};
 pub use unreadable::UnreadableBatch;
-#[doc(hidden)]
 pub use version::check_version;

@@ -43,7 +43,6 @@ pub struct Config {
 /// Optional settings for [`run_with_options`](crate::run_with_options). With the defaults it
 /// behaves like [`run`](crate::run).
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Further settings for the schema registry.
     pub registry: RegistryOptions,
@@ -64,7 +63,6 @@ pub struct Options {
     /// Adds the facts that an export needs, such as keys and defaults, to schemas and copies.
     pub serves_export: bool,
     /// Stops at a logical message that the publisher cannot send, instead of omitting messages.
-    #[doc(hidden)]
     pub needs_messages: bool,
     /// The smallest backlog of WAL that is read through SQL instead of the walsender; 0 for none.
     pub catch_up_bytes: u64,

@@ -14,21 +14,16 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
-#[doc(hidden)]
 pub mod claim;
-mod compat;
 pub mod config;
 mod error;
 pub mod finding;
-#[doc(hidden)]
 pub mod hints;
-#[doc(hidden)]
 pub mod log;
 mod metrics;
 mod pipeline;
 mod retry;
 mod snapshot;
-#[doc(hidden)]
 pub mod source;
 mod stream;
 mod writer;
@@ -40,19 +35,16 @@ pub use admin::setup::{
     drop_subjects, first_heartbeat, first_heartbeat_with_options, log_start, reach_registry,
     register_envelope,
 };
-pub use compat::*;
 pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options, run_with_readiness};
 pub use snapshot::describe_tables;
-#[doc(hidden)]
 pub use source::ddl::audit::{complete_shadow, read_catalog_version};
 pub use source::ddl::{
     CaptureStatus, DROP_CAPTURE_TRIGGERS, PRODUCER_APPLICATION_NAME, REMOVE_CAPTURE,
     REPLICA_IDENTITIES, SLOTS_OF_DATABASE, WHOLE_ROW_TABLES, capture_script, capture_status,
     record_standby_slot,
 };
-#[doc(hidden)]
 pub use source::failover::protection::{FailoverProtection, FailoverState};
 pub use source::failover::{enable_failover, failover_findings};
 pub use source::inventory::{take_inventory, take_inventory_or_stop};

@@ -20,5 +20,4 @@ pub mod survey;
 pub(crate) mod tail;
 pub mod topic;
 pub mod unapplied;
-#[doc(hidden)]
 pub mod unread;

@@ -68,7 +68,6 @@ pub fn run_with_options(
 }
 
 /// Like [`run_with_options`]. The returned function tells whether it streams or stands by.
-#[doc(hidden)]
 pub fn run_with_readiness(
     config: Config,
     options: Options,

@@ -139,7 +139,6 @@ mod coverage;
 mod position;
 mod reader;
 mod refusal;
-#[doc(hidden)]
 pub mod seek;
 mod tail;
 #[cfg(test)]

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use self::access::{
     AccessChange, AccessRules, ObjectComment, ObjectPart, RoleGrant, RuleChange,
 };
@@ -40,7 +39,6 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// The effect of one command, or the objects that it dropped.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct SchemaChange {
     /// The version of this document.
     pub format: u32,
@@ -66,11 +64,9 @@ pub struct SchemaChange {
     #[serde(skip_serializing_if = "is_default")]
     pub subjects: Vec<ChangeSubject>,
     /// The changed access rules and comments. `None` from a capture that does not describe them.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub access: Option<Vec<AccessChange>>,
     /// The publisher's roles, if the change may need them and there are not too many.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub roles: Option<Vec<String>>,
     /// Commands whose effect is not carried.
@@ -81,7 +77,6 @@ pub struct SchemaChange {
 /// The source of rows that precede the description of their table.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum EarlyRows {
     /// CREATE TABLE AS or SELECT INTO.
     Query,
@@ -92,7 +87,6 @@ pub enum EarlyRows {
 /// An object that is not part of another, with the changes to it and to its parts.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ChangeSubject {
     /// Its keyword in SQL, such as `TABLE`.
     pub kind: String,
@@ -161,7 +155,6 @@ pub struct ChangeSubject {
 /// A dropped object.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ObjectDrop {
     /// Its keyword in SQL, or `DEFAULT`.
     pub kind: String,
@@ -176,7 +169,6 @@ pub struct ObjectDrop {
 /// A renamed or moved object.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ObjectRename {
     /// Its keyword in SQL, `VALUE` for an enum label, or `PRIMARY KEY` or `UNIQUE` for an index
     /// that became a constraint.
@@ -194,7 +186,6 @@ pub struct ObjectRename {
 /// Why an object is described.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DescriptionReason {
     /// The command created it.
     New,
@@ -208,7 +199,6 @@ pub enum DescriptionReason {
 /// One row of the catalog query of `walbraid-catalog`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ObjectDescription {
     /// Why it is here.
     pub reason: DescriptionReason,
@@ -241,7 +231,6 @@ pub struct ObjectDescription {
     #[serde(skip_serializing_if = "is_default")]
     pub references: Option<Vec<PublicationCoverage>>,
     /// For a policy, the publications of each other table that it reads. The producer removes them.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub reads: Vec<Vec<PublicationCoverage>>,
 }
@@ -249,7 +238,6 @@ pub struct ObjectDescription {
 /// The content of a table after a rewrite.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RewriteChecksum {
     /// The unquoted columns that were summed: the key and the changed ones.
     pub columns: Vec<String>,
@@ -259,15 +247,12 @@ pub struct RewriteChecksum {
     pub sum: Option<String>,
     /// The columns to which this command may have given other values. Unlike `changed`, it omits
     /// casts between integers. `None` from a capture that does not tell.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub recomputed: Option<Vec<String>>,
     /// Every published column of the table. `None` from a capture that does not tell.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub all_columns: Option<Vec<String>>,
     /// Whether the command made the table logged.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub was_unlogged: bool,
 }
@@ -275,12 +260,10 @@ pub struct RewriteChecksum {
 /// A command whose effect is not carried.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct CommandReport {
     /// The object, or its type if the publisher names none.
     pub object: String,
     /// The same object as data. `None` if it is no single one, and from a capture before 0.5.0.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "is_default")]
     pub name: Option<ReportedName>,
     /// Whether `walbraid schema diff` shows the effect.
@@ -297,7 +280,6 @@ pub struct CommandReport {
 }
 
 /// The kind and the unquoted name of the object that a report is about.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(default)]
 pub struct ReportedName {
@@ -359,7 +341,6 @@ impl SchemaChange {
     }
 
     /// Like [`Self::of`], for a reader that must translate the publisher's names.
-    #[doc(hidden)]
     pub fn read(part: &Part, change: &Change) -> Option<Result<OnPublisher<Self>, Stop>> {
         Some(Self::of(part, change)?.map(OnPublisher::new))
     }
@@ -370,7 +351,6 @@ impl SchemaChange {
     }
 
     /// The changed access rules and comments.
-    #[doc(hidden)]
     pub fn list_access(&self) -> &[AccessChange] {
         self.access.as_deref().unwrap_or_default()
     }
@@ -398,7 +378,6 @@ impl ChangeSubject {
     }
 
     /// Whether both name the same object.
-    #[doc(hidden)]
     pub fn is_same(&self, other: &Self) -> bool {
         (&self.kind, &self.schema, &self.name) == (&other.kind, &other.schema, &other.name)
             && self.arguments == other.arguments

@@ -29,7 +29,6 @@ pub enum Standing {
 
 /// Places a finding among others that differ only in the object they concern.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Group {
     /// The subject of the whole group, such as `subscriber: tables`.
     pub subject: String,
@@ -75,9 +74,7 @@ impl Statement {
 }
 
 /// Identifies a check on whose result other checks or the report depend.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CheckId {
     PublisherConnection,
     SubscriberConnection,
@@ -130,7 +127,6 @@ impl CheckId {
 
 /// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Finding {
     /// The server, a colon, and the setting, privilege or object that was checked.
     pub subject: String,
@@ -141,7 +137,6 @@ pub struct Finding {
     /// Statements that fix the problem, to be run on the server that the subject names.
     pub statements: Vec<Statement>,
     /// The check, if code has to recognize its result.
-    #[doc(hidden)]
     pub check: Option<CheckId>,
 }
 
@@ -197,7 +192,6 @@ impl Finding {
     }
 
     /// Marks the finding as the result of `check`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_check(mut self, check: CheckId) -> Self {
         self.check = Some(check);

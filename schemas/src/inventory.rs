@@ -18,7 +18,6 @@ pub use chunk::{HEADER, InventoryUpdate, Reassembler, chunks};
 pub use column::{ALTERED, COLUMN_KIND, ColumnHistory, MemberColumn};
 pub use delta::{InventoryDelta, InventoryScope};
 pub use difference::{Difference, Remedy, differences};
-#[doc(hidden)]
 pub use trail::TableTrail;
 
 use crate::schema_map::StreamNames;
@@ -50,7 +49,6 @@ pub const PUBLICATION_TABLES: &str = "(
 
 /// The published tables in one snapshot of the publisher's catalog.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Inventory {
     /// Orders inventories: the publisher's timeline, WAL position, and clock in microseconds.
     pub taken: (u32, u64, i64),
@@ -67,34 +65,28 @@ pub struct Inventory {
     pub capture: i64,
     /// If DDL is replicated, the trails of all tables, ordered by OID. The stamp of OID 0 changes
     /// when the capture loses its memory.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trails: Vec<TableTrail>,
     /// The labels of the enums in published columns, in order: the enum's OID, the label's, and
     /// the transaction that added or renamed the label, or 0. A composite type has two entries
     /// with its OID: 0 and a hash of its attributes, and 1 and the number of the dropped ones.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<(u32, u32, u32)>,
     /// The name of the publisher's database. Earlier releases leave it out.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub database: String,
     /// The partitioned tables that are published under their own name, but are no member's target
     /// because they have no logged partition. Earlier releases leave them out.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bare_roots: Vec<TableName>,
     /// The most that the publications can omit for a table that is not listed here, because it is
     /// created and dropped between two inventories. Earlier releases leave it out.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted: OmittedRemovals,
     /// Whether the database has large objects, which no stream carries.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_large_objects: bool,
     /// Set by a streaming producer of release 0.3.0, whose messages can survive their savepoint.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_streaming: bool,
     /// Whether `setup` took it for a clone, which has lost the capture's memory.
@@ -104,14 +96,12 @@ pub struct Inventory {
 
 impl Inventory {
     /// The member with this OID.
-    #[doc(hidden)]
     pub fn find_member(&self, oid: u32) -> Option<&Member> {
         let index = self.members.binary_search_by_key(&oid, |one| one.oid);
         self.members.get(index.ok()?)
     }
 
     /// The names under which tables are published. A name can repeat.
-    #[doc(hidden)]
     pub fn list_targets(&self) -> impl Iterator<Item = &TableName> {
         let published = self.members.iter().filter(|one| !one.routes.is_empty());
         published.map(Member::target).chain(&self.bare_roots)
@@ -134,7 +124,6 @@ impl Inventory {
 
 /// A publication.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Publication {
     /// Its OID.
     pub oid: u32,
@@ -148,7 +137,6 @@ pub struct Publication {
 
 /// A table or leaf partition that a publication covers.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Member {
     /// Its OID.
     pub oid: u32,
@@ -172,15 +160,12 @@ pub struct Member {
     /// A hash of the published operations, row filters and column lists.
     pub definition: i64,
     /// The condition that the rows of [`Self::target`] must meet to be published, as SQL.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_filter: Option<String>,
     /// The statements that remove its rows without being published.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted: OmittedRemovals,
     /// The condition, as SQL, for the rows of `root` that belong to this partition, if it is known.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bounds: Option<String>,
     /// What it contained when it became published.
@@ -197,29 +182,23 @@ pub struct Member {
     #[serde(deserialize_with = "deserialize_exactly")]
     pub columns: Vec<MemberColumn>,
     /// The highest column number, also of dropped and unpublished columns.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_zero")]
     pub last_column: i16,
     /// The OID of `root`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root_oid: Option<u32>,
     /// The OID of its primary key, if that was added in a later transaction than the table, or
     /// after REPLICA IDENTITY FULL; otherwise 0.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_zero")]
     pub added_key: u32,
     /// When the first row of a new file was written.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "is_zero")]
     pub first_row: RowAge,
 }
 
 /// The statements that a table's publications omit, so that a subscriber keeps the removed rows.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum OmittedRemovals {
     /// Both DELETE and TRUNCATE are published.
     #[default]
@@ -260,17 +239,14 @@ impl Member {
     }
 
     /// The OID under which its changes are published.
-    #[doc(hidden)]
     pub fn target_oid(&self) -> u32 {
         self.root_oid.unwrap_or(self.oid)
     }
 }
 
 /// When a row was written, relative to the last command that altered its table.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum RowAge {
     /// Up to that command in its transaction, as ALTER TABLE writes rows.
     Same,
@@ -285,7 +261,6 @@ pub enum RowAge {
 /// What a table contained when it became published.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Entry {
     /// The publication has covered it since it was created.
     Created,
@@ -306,7 +281,6 @@ pub enum Entry {
 /// What created a table's current file.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Storage {
     /// An ALTER TABLE that rewrote the rows and changed no column, as SET LOGGED does.
     Rewritten,

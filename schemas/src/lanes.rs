@@ -24,7 +24,6 @@ pub const INFO_BYTES_MAX: usize = 80 + 22 * (LANES_MAX as usize + TRACKED_MAX);
 
 /// A record's place among the lanes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LaneInfo {
     /// The lane that the record was written to.
     pub lane: u32,
@@ -49,7 +48,6 @@ pub struct LaneInfo {
 
 /// The lanes of a stream between two changes of its rules or lane count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Layout {
     /// Increases with every change.
     pub epoch: u32,
@@ -66,7 +64,6 @@ pub struct Layout {
 
 /// An earlier link in another lane that must be applied first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Dependency {
     /// The other lane.
     pub lane: u32,
@@ -80,7 +77,6 @@ pub struct Dependency {
 
 /// The reason for a [`Dependency`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Cause {
     /// Both links change the same row.
     Row,
@@ -96,7 +92,6 @@ pub enum Cause {
 
 /// Columns by which the producer ordered the changes to a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct TrackedKey {
     /// The table's schema fingerprint.
     pub table: i64,
@@ -108,7 +103,6 @@ pub struct TrackedKey {
 
 /// What a [`TrackedKey`] orders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum KeyKind {
     /// Changes whose old or new rows are equal in these columns. NULL equals NULL.
     Identity,
@@ -124,7 +118,6 @@ pub enum KeyKind {
 
 /// The settings that decide which transactions are written, and to which lane.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rules {
     /// The publications, sorted by name.
     pub publications: Vec<String>,
@@ -175,7 +168,6 @@ impl Layout {
     }
 
     /// Whether an earlier change may have added some of the lanes, before `since_lsn`.
-    #[doc(hidden)]
     pub fn follows_a_change(self) -> bool {
         self.epoch > 1
     }

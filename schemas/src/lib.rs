@@ -9,16 +9,13 @@
 
 pub mod backoff;
 pub mod chain;
-#[doc(hidden)]
 pub mod change_lsns;
 mod datum;
 pub mod ddl;
 pub mod envelope;
-#[doc(hidden)]
 pub mod extensions;
 pub mod finding;
 pub mod fingerprint;
-#[doc(hidden)]
 pub mod fragments;
 pub mod frame;
 pub mod headers;
@@ -27,7 +24,6 @@ pub mod inventory;
 pub mod lanes;
 pub mod login;
 pub mod lsn;
-#[doc(hidden)]
 pub mod mark_cause;
 pub mod merge;
 mod metric_set;
@@ -35,18 +31,15 @@ pub mod names;
 pub mod notice;
 pub mod pattern;
 pub mod quote;
-#[doc(hidden)]
 pub mod recent;
 pub mod registry;
 pub mod row;
 pub mod schema_copy;
-#[doc(hidden)]
 pub mod schema_map;
 pub mod sequences;
 pub mod snapshot;
 pub mod snapshot_settings;
 mod sql_names;
-#[doc(hidden)]
 pub mod stop_text;
 pub mod table;
 pub mod text;

@@ -18,7 +18,6 @@ use crate::notice::{Notice, Stop};
 
 /// A record of the merged chain.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Merged<T> {
     /// Its offset in the merged chain, counted from 0.
     pub offset: i64,
@@ -30,7 +29,6 @@ pub struct Merged<T> {
 
 /// Where a part was read.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Source<T> {
     /// The number of the input.
     pub input: usize,
@@ -173,7 +171,6 @@ impl<T> Merge<T> {
 
     /// Notes that the inputs' positions include every link up to `lsn`. The link after it then
     /// needs no heartbeats of the other inputs.
-    #[doc(hidden)]
     pub fn assume_complete(&mut self, lsn: Lsn) {
         self.complete = lsn;
     }
@@ -246,7 +243,6 @@ impl<T> Merge<T> {
 
     /// Like [`Self::pop`], but a link stays until `is_released` accepts its first part. Meanwhile,
     /// a heartbeat covers the WAL before it.
-    #[doc(hidden)]
     pub fn pop_released(&mut self, is_released: impl FnOnce(&Part) -> bool) -> Option<Merged<T>> {
         if self.claim.is_none() {
             return Some(self.new_claim());

@@ -13,7 +13,6 @@
 ///     }
 /// }
 /// ```
-#[doc(hidden)]
 #[macro_export]
 macro_rules! metric_set {
     (@initial) => {

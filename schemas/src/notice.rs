@@ -15,7 +15,6 @@ mod lane_stop;
 
 use std::fmt;
 
-#[doc(hidden)]
 pub use self::lane_stop::{BatchPosition, FailedTransaction, LaneStop, StopFacts};
 
 /// The hint for a stream that cannot continue.
@@ -140,7 +139,6 @@ stop_kinds! {
 
 impl StopKind {
     /// Whether every error of this kind is fixed by a new slot and a new copy of all tables.
-    #[doc(hidden)]
     pub fn is_loss_of_stream(self) -> bool {
         matches!(
             self,
@@ -248,9 +246,7 @@ impl From<&Stop> for Notice {
 }
 
 /// The remedy for an error, as far as a command acts on it.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remedy {
     /// `resync --all` replaces the slot and empties the topic.
     RecreateStream,

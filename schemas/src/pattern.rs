@@ -19,7 +19,6 @@ pub struct Pattern {
 
 /// Why a text is not a valid [`Pattern`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum PatternError {
     /// A double quote has no partner.
     #[error("a double quote is not closed")]
@@ -113,7 +112,6 @@ impl Pattern {
 
     /// Whether the pattern would match a table, or one of its columns, if case were ignored. One
     /// with all of its names in double quotes means their case, and matches only that.
-    #[doc(hidden)]
     pub fn matches_any_case(&self, schema: &str, table: &str, column: Option<&str>) -> bool {
         let is_same =
             |a: char, b: char| a == b || !self.is_quoted && a.to_lowercase().eq(b.to_lowercase());
@@ -123,20 +121,17 @@ impl Pattern {
     }
 
     /// Whether the table part has no wildcard, and the schema part has none or is omitted.
-    #[doc(hidden)]
     pub fn is_table_name(&self) -> bool {
         self.table.is_literal() && (self.omits_schema || self.schema.is_literal())
     }
 
     /// Whether the table and column parts are given, and have no wildcard.
-    #[doc(hidden)]
     pub fn names_one_column(&self) -> bool {
         self.table.is_literal() && self.column.is_literal()
     }
 
     /// Whether the pattern would name this column, if its table's name were corrected or its
     /// leading parts were added. Wildcards in those two names rule that out.
-    #[doc(hidden)]
     pub fn resembles_column(&self, table: &str, column: &str) -> bool {
         let is_short = self.table.is_literal() && self.column.0 == [GlobToken::Any];
         self.names_one_column() && self.column.matches(column)
@@ -145,7 +140,6 @@ impl Pattern {
 }
 
 /// Whether `text` matches `glob` as a whole, in which only `*` and `?` are special.
-#[doc(hidden)]
 pub fn matches_glob(glob: &str, text: &str) -> bool {
     let token = |character| match character {
         '*' => GlobToken::Any,

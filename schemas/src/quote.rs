@@ -37,7 +37,6 @@ pub fn readable(schema: &str, name: &str) -> String {
 }
 
 /// The rest of a qualified name that begins with `schema`, whether that is quoted or not.
-#[doc(hidden)]
 pub fn strip_schema<'a>(name: &'a str, schema: &str) -> Option<&'a str> {
     let spellings = [identifier(schema), schema.to_owned()];
     (spellings.iter()).find_map(|one| name.strip_prefix(one.as_str())?.strip_prefix('.'))

@@ -19,7 +19,6 @@ use crate::table::facts::TableFacts;
 pub const HEADER_PREFIX: &str = "walbraid.schema.";
 
 /// States that every schema in the lane has been copied after its last use.
-#[doc(hidden)]
 pub const COMPLETE_HEADER: &str = "walbraid.copied";
 
 /// More than the schema of 1,600 columns with the longest escaped names.
@@ -41,19 +40,16 @@ pub fn headers(schema: &str, piece_bytes: usize) -> Vec<(String, Vec<u8>)> {
 }
 
 /// The id of a schema that is in no registry, from the fingerprint of its text with any facts.
-#[doc(hidden)]
 pub fn derive_id(fingerprint: i64) -> i32 {
     (fingerprint as i32) | i32::MIN
 }
 
 /// Whether the producer wrote a copy with facts for this reference.
-#[doc(hidden)]
 pub fn has_copied_facts(table: &TableRef) -> bool {
     table.schema_id < 0 && table.schema_id != derive_id(table.fingerprint)
 }
 
 /// The copy that a reader needs.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WantedSchema {
     /// The table's fingerprint.
@@ -71,7 +67,6 @@ impl WantedSchema {
 }
 
 /// Where the part that needs a copy was read.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct PartPosition {
     /// The part's partition.
@@ -97,7 +92,6 @@ impl Collector {
     }
 
     /// The facts that a record refers to with this negative id and this fingerprint.
-    #[doc(hidden)]
     pub fn find_facts(&self, id: i32, fingerprint: i64) -> Option<&Arc<TableFacts>> {
         self.facts.get(&(id, fingerprint))
     }

@@ -13,7 +13,6 @@ pub const HEADER: &str = "walbraid.sequences";
 /// the column's `relation` and `number`, and the default's `expression`, which is NULL for an
 /// owner. Join `pg_sequence` to keep only sequences. One `relation` needs only index lookups.
 /// Its partitions depend on no column, so `refobjsubid` keeps them from being read.
-#[doc(hidden)]
 pub const SEQUENCE_USES: &str = "(
     SELECT objid AS sequence, refobjid AS relation, refobjsubid AS number,
            NULL::pg_catalog.pg_node_tree AS expression
@@ -29,7 +28,6 @@ pub const SEQUENCE_USES: &str = "(
 
 /// Identifies a sequence on both servers: by its owning column, or else by its name.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-#[non_exhaustive]
 pub struct SequenceName {
     /// The schema of the sequence, and of the table that owns it.
     pub schema: String,
@@ -53,7 +51,6 @@ impl SequenceName {
 
 /// The value that a sequence had on the publisher.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct SequenceValue {
     /// The sequence.
     #[serde(flatten)]
@@ -78,7 +75,6 @@ impl SequenceValue {
 
 /// The values of one poll, or the part of them that fits into one header.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct SequenceBatch {
     /// Whether this batch and the next ones repeat all values.
     pub starts_round: bool,

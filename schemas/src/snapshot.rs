@@ -3,7 +3,6 @@
 //! The control topic holds [`Message`]s, which every process folds into the same [`Ledger`]. The
 //! snapshot topic holds the rows as [`Chunk`]s. Neither is part of the chain.
 
-#[doc(hidden)]
 pub mod binary;
 mod chunk;
 mod json;

@@ -2,7 +2,6 @@
 
 /// How tables are copied. Start from [`SnapshotSettings::default`] and set fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SnapshotSettings {
     /// Whether new and out-of-sync tables are copied automatically.
     pub initial: bool,

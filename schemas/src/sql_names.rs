@@ -9,7 +9,6 @@ pub const CAPTURE_SCHEMA: &str = "walbraid_ddl";
 
 /// A schema-qualified table name, unquoted.
 #[derive(Clone, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
-#[non_exhaustive]
 pub struct TableName {
     /// The schema.
     pub schema: String,

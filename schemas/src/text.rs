@@ -9,13 +9,9 @@
 //! The hidden submodules serve walbraid's own crates. `float` writes PostgreSQL's notation of a
 //! float. The others tokenize the remaining types, and accept any text without a panic.
 
-#[doc(hidden)]
 pub mod escape;
-#[doc(hidden)]
 pub mod float;
-#[doc(hidden)]
 pub mod input;
-#[doc(hidden)]
 pub mod temporal;
 
 use std::fmt::Write as _;
@@ -86,7 +82,6 @@ pub fn parse_utf8(text: &[u8]) -> Result<&str, TextError> {
 }
 
 /// The hexadecimal digits of a bytea's text form; an even number of bytes.
-#[doc(hidden)]
 pub fn bytea_digits(text: &[u8]) -> Result<&[u8], TextError> {
     text.strip_prefix(b"\\x")
         .filter(|digits| digits.len() % 2 == 0)
@@ -94,7 +89,6 @@ pub fn bytea_digits(text: &[u8]) -> Result<&[u8], TextError> {
 }
 
 /// Appends the bytes that the digits stand for.
-#[doc(hidden)]
 pub fn put_bytea(digits: &[u8], out: &mut impl BufMut) -> Result<(), TextError> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),
@@ -145,7 +139,6 @@ fn push(out: &mut String, text: std::fmt::Arguments<'_>) {
 }
 
 /// The spelling of NaN or an infinity, which is the same in PostgreSQL and in Java.
-#[doc(hidden)]
 pub fn name_non_finite(value: f64) -> &'static str {
     if value.is_nan() {
         "NaN"

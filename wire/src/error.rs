@@ -28,7 +28,6 @@ pub(crate) struct StandbyRefusal(pub &'static str);
 
 /// An error of this crate.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The connection string, a file it names, or a setting is wrong.
     #[error("{message}")]

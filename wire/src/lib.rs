@@ -29,7 +29,6 @@ pub use error::remedy::{STANDBY_SERVER, no_pooler};
 pub use error::server_error::{ServerError, Severity};
 pub use error::server_version::ServerVersion;
 pub use error::sqlstate::SqlState;
-#[doc(hidden)]
 pub use net::shared_socket::ClientPause;
 pub use options::connect_options::ConnectOptions;
 pub use options::environment::Environment;
@@ -41,9 +40,7 @@ pub use protocol::sender::{Bind, Format, Sender};
 pub use session::cancel::CancelToken;
 pub use session::connection::{Connection, TextRow};
 pub use session::copy_out::CopyOut;
-#[doc(hidden)]
 pub use session::replica_mode::{ENTER_REPLICA_MODE, LEAVE_REPLICA_MODE};
 pub use session::startup::{Replication, Startup};
-#[doc(hidden)]
 pub use sql::listing::{LISTING_MAX_ATTEMPTS, fetch_listing};
 pub use sql::{Sql, sql};

@@ -119,7 +119,6 @@ impl Sql {
 
     /// The host and port by which this session reached its server. The host is a name, an address
     /// or the directory of a socket.
-    #[doc(hidden)]
     pub fn server_address(&self) -> (String, u16) {
         let endpoint = &self.cancel.endpoint;
         (endpoint.name_host(), endpoint.host.port)
@@ -132,7 +131,6 @@ impl Sql {
 
     /// Prepares `text` once for this session, for a statement that is repeated all its life. The
     /// session must never run DEALLOCATE ALL.
-    #[doc(hidden)]
     pub async fn prepare_once(&self, text: &str) -> Result<Statement, tokio_postgres::Error> {
         let mut statements = self.statements.lock().await;
         if let Some(statement) = statements.get(text) {
@@ -145,7 +143,6 @@ impl Sql {
 
     /// The two halves for a pipeline on this session. They may be used only during a
     /// [`Self::pause_client`], which must last until the pipeline has read its ReadyForQuery.
-    #[doc(hidden)]
     pub fn share_halves(&self) -> Result<(Receiver, Sender), Error> {
         let socket = self.lend_socket()?;
         let receiver = Receiver::new(ReadHalf::Shared(socket.clone()), BytesMut::new());
@@ -153,7 +150,6 @@ impl Sql {
     }
 
     /// Waits until the client has all its replies, and keeps it off the socket.
-    #[doc(hidden)]
     pub async fn pause_client(&self) -> Result<ClientPause, Error> {
         // A dropped statement is closed in the background. This reply follows those.
         self.batch_execute("").await?;

@@ -99,7 +99,6 @@ impl From<&ObjectId> for ObjectLabel {
 
 impl ObjectId {
     /// The identifiers of which the name consists.
-    #[doc(hidden)]
     pub fn to_reported_name(&self) -> Option<ReportedName> {
         use ObjectKind::{
             Column, Constraint, Default, DefaultPrivileges, DomainConstraint, Extension,

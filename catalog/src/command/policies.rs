@@ -13,14 +13,12 @@ use crate::plan::statements;
 
 impl CommandPlanner<'_> {
     /// Whether [`Self::plan_policies`] has anything to look at.
-    #[doc(hidden)]
     pub fn has_policies(&self) -> bool {
         let mut described = self.subjects().flat_map(|subject| &subject.objects);
         described.any(|one| one.kind == ObjectKind::Policy.name())
     }
 
     /// `target` is the subscriber's description of the subjects, after the command's other steps.
-    #[doc(hidden)]
     pub fn plan_policies(&self, target: &CatalogSchema) -> Result<CommandPlan, Stop> {
         let mut plan = CommandPlan::default();
         for subject in self.subjects() {

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod api;
 mod capture;
 mod ddl_and_export;
 mod deferred_columns;

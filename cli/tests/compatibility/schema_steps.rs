@@ -2,7 +2,7 @@
 //!
 //! A subscriber runs a step only once, so an edit would never reach the existing ones.
 
-use walbraid_consumer::schema::STEPS;
+use walbraid_subscriber::store::schema::STEPS;
 
 use crate::{A6007976, B9A24964, D515E7D3, DFD883B, R72E94695, R543FB8A1};
 

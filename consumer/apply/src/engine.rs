@@ -48,7 +48,6 @@ pub use self::config::{Config, SPARE_MS};
 pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
 pub use self::entry_point::{Input, InputRecord, Output};
 pub use self::extent::Extent;
-#[doc(hidden)]
 pub use self::failure::failure_verdict;
 pub use self::lanes::{Activity, OTHER_SESSION};
 pub use self::large::Large;

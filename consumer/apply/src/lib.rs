@@ -14,34 +14,22 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-#[doc(hidden)]
 pub mod change;
-mod compat;
-#[doc(hidden)]
 pub mod dependency;
 pub mod engine;
-#[doc(hidden)]
 pub mod keyplan;
 pub mod mapping;
-#[doc(hidden)]
 pub mod old_values;
-#[doc(hidden)]
 pub mod protocol;
 pub mod resolution;
-#[doc(hidden)]
 pub mod schedule;
-#[doc(hidden)]
 pub mod sql;
-#[doc(hidden)]
 pub mod table;
 mod text;
-#[doc(hidden)]
 pub mod transaction;
 pub mod worker;
 
 pub use change::copy_filter::CopyFilter;
-pub use compat::*;
-#[doc(hidden)]
 pub use transaction::parked::park as park_changes;
 pub use transaction::parked::{Parked, unpack as unpack_parked};
 pub use worker::replay::ReplayStatements;

@@ -133,7 +133,6 @@ pub enum MappingError {
 }
 
 /// The remedy for a column whose values name objects, in a stream with a schema map.
-#[doc(hidden)]
 pub const OBJECT_REFERENCE_HINT: &str = "Change the column's type to text on the subscriber, or \
                                          list the table in consumer.exclude_tables.";
 
@@ -261,7 +260,6 @@ impl Mapped {
 
     /// Frees the parts of the relation from which only the lookup and the plan were made, unless
     /// the relation is shared. No other mapping may be made from it afterwards.
-    #[doc(hidden)]
     pub fn trim_relation(&mut self) {
         let Some(relation) = self.map.relation_mut() else {
             return;
@@ -278,7 +276,6 @@ impl Mapped {
     }
 
     /// Makes the statements call `walbraid.plans_by_key` if the planner `may_misplan` a lookup.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_plan_checks(mut self, may_misplan: bool) -> Self {
         if may_misplan {
@@ -313,7 +310,6 @@ impl Mapped {
     }
 
     /// Sets the published columns, in the order of their places, that can hold a former label.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_former_labels(mut self, columns: Vec<(usize, FormerLabels)>) -> Self {
         self.former_labels = columns;
@@ -333,7 +329,6 @@ impl Mapped {
 
     /// Sets the statement that runs before a TRUNCATE of the table, and fails if that would remove
     /// another writer's rows. Other writers come and go while the mapping lives.
-    #[doc(hidden)]
     pub fn set_truncate_guard(&self, sql: Option<String>) {
         let guard = self.truncate_guard.lock();
         *guard.unwrap_or_else(PoisonError::into_inner) = sql;
@@ -345,7 +340,6 @@ impl Mapped {
     }
 
     /// Sets the SQL condition under which a folded unit fails, because a reader would miss changes.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_reader_condition(mut self, condition: Arc<str>) -> Self {
         self.reader_condition = Some(condition);
@@ -353,7 +347,6 @@ impl Mapped {
     }
 
     /// Sets the last known value of that condition. Readers come and go while the mapping lives.
-    #[doc(hidden)]
     pub fn set_has_reader(&self, has_reader: bool) {
         self.has_reader.store(has_reader, Ordering::Relaxed);
     }

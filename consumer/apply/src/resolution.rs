@@ -14,7 +14,6 @@ pub const VALUE_CHARS_MAX: usize = 2048;
 
 /// PostgreSQL's conflict types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum ConflictType {
     /// An inserted row collides with one row in a unique index.
     InsertExists,
@@ -82,7 +81,6 @@ impl ConflictType {
 
 /// What is done about a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Resolution {
     /// Stop the stream.
     Error,
@@ -132,7 +130,6 @@ impl Resolution {
 
 /// The conflict settings of one table. The default detects only what costs nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rules {
     chosen: [Option<Resolution>; ConflictType::ALL.len()],
     /// Whether the policy is `last_update_wins`.
@@ -211,7 +208,6 @@ impl Rules {
     }
 
     /// Whether some resolution depends on who last wrote a row, or when.
-    #[doc(hidden)]
     pub fn needs_commit_history(&self) -> bool {
         self.compares_times() || self.sets(ConflictType::is_other_origin)
     }
@@ -232,7 +228,6 @@ impl Rules {
 
 /// What a table's unique indexes and exclusion constraints allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Uniqueness {
     /// The table has none, so no row collides.
     None,
@@ -301,7 +296,6 @@ impl Handling {
 
     /// Sets when the stream joined a database that had applied another stream, in microseconds
     /// since 1970. An older change marks the table, which needs version 6 of the schema.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_join_time(self, joined_us: Option<i64>) -> Self {
         Self { joined_us, ..self }
@@ -329,7 +323,6 @@ impl Handling {
 
 /// A conflict that the subscriber has resolved and recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Resolved {
     /// Its type.
     pub conflict: ConflictType,

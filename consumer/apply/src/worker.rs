@@ -34,6 +34,5 @@ pub use self::peers::Peers;
 pub use self::server_error::ServerError;
 pub use self::settings::Settings;
 pub use self::sink::{Prepared, Sink, StoreRequest};
-#[doc(hidden)]
 pub use self::slow_tables::TableSlowness;
 pub use self::summary::{Counts, SourceCommit, Summary};

@@ -62,7 +62,6 @@ pub struct Subscriber {
 impl Subscriber {
     /// How to reach it for a session that asks what is answered in moments. A worker's session must
     /// not be lost for a statement that takes long and lets what is sent behind it lie.
-    #[doc(hidden)]
     pub fn side(&self) -> ConnectOptions {
         let connect = self.worker();
         match self.answer_limit() {
@@ -72,7 +71,6 @@ impl Subscriber {
     }
 
     /// How to reach it for a worker's session. Of several hosts the first may be silent.
-    #[doc(hidden)]
     pub fn worker(&self) -> ConnectOptions {
         let connect = self.connect.clone();
         match self.answer_limit() {
@@ -82,13 +80,11 @@ impl Subscriber {
     }
 
     /// How long the side session may be without an answer.
-    #[doc(hidden)]
     pub fn answer_limit(&self) -> Option<Duration> {
         (self.answer_timeout_ms > 0).then(|| Duration::from_millis(self.answer_timeout_ms))
     }
 
     /// How long the opening of a worker's session may take, in which it may wait for a lock.
-    #[doc(hidden)]
     pub fn open_limit(&self) -> Option<Duration> {
         let limit = self.answer_limit().filter(|_| self.lock_timeout_ms > 0)?;
         Some(limit + Duration::from_millis(self.lock_timeout_ms))
@@ -179,17 +175,14 @@ impl Config {
     }
 
     /// What librdkafka may hold.
-    #[doc(hidden)]
     pub fn queue_bytes(&self) -> usize {
         self.apply.memory_bytes / 4
     }
 
-    #[doc(hidden)]
     pub fn shutdown_timeout(&self) -> Duration {
         Duration::from_millis(self.shutdown_timeout_ms)
     }
 
-    #[doc(hidden)]
     pub fn engine(&self) -> engine::Config {
         let apply = &self.apply;
         let in_flight_bytes = (apply.memory_bytes / 8).clamp(256 << 10, 8 << 20);

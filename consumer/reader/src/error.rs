@@ -8,9 +8,7 @@
 //! For an error inside a unit, the engine decides whether it is final (`apply::rule`). This module
 //! only says what its SQLSTATE means in that case.
 
-#[doc(hidden)]
 pub mod known_stops;
-#[doc(hidden)]
 pub mod repair;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -300,7 +298,6 @@ impl Retry {
     }
 
     /// Whether the last try has failed.
-    #[doc(hidden)]
     pub fn is_failing(&self) -> bool {
         self.failing.is_some()
     }

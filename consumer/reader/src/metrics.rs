@@ -7,7 +7,6 @@ mod conflicts;
 pub mod copies;
 pub mod ddl;
 mod dependence;
-#[doc(hidden)]
 pub mod label;
 mod sequences;
 
@@ -99,7 +98,6 @@ macro_rules! lane_metrics {
             pub missing_updates: Counter,
             /// Rows to be deleted that were not found.
             pub missing_deletes: Counter,
-            #[doc(hidden)]
             pub copies: CopyMetrics,
             delay_ms: Gauge,
             families: Arc<MetricFamilies>,
@@ -170,10 +168,8 @@ lane_metrics! {
         "Age of the oldest pending prepared transaction";
     tables_out_of_sync: Gauge => "tables_out_of_sync", "Tables that are marked out of sync";
     running: Gauge => "running", "1 while this process applies the lane, 0 while it is a standby";
-    #[doc(hidden)]
     stopped: Gauge => "stopped",
         "1 while the lane is stopped at an error and this process waits for a repair";
-    #[doc(hidden)]
     retrying: Gauge => "retrying", "1 while the lane retries a temporary error";
     workers: Gauge => "workers", "Apply workers of the lane";
 }
@@ -236,18 +232,15 @@ impl Metrics {
         metrics
     }
 
-    #[doc(hidden)]
     pub fn set_delay(&self, delay: Duration) {
         (self.gauges.delay_ms).set(i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
     }
 
-    #[doc(hidden)]
     pub fn set_standby(&self, is_standby: bool) {
         self.gauges.standby.set(i64::from(is_standby));
     }
 
     /// Whether the process stands by, or has a lane that runs and is not retrying.
-    #[doc(hidden)]
     pub fn is_ready(&self) -> bool {
         let is_set = |family: &Family<LaneLabels, Gauge>, lane| {
             let stream = self.stream.clone();
@@ -260,7 +253,6 @@ impl Metrics {
         self.gauges.standby.get() == 1 || (0..=last_lane).any(is_applying)
     }
 
-    #[doc(hidden)]
     pub fn schema_drift(&self) -> Gauge {
         self.gauges.schema_drift.clone()
     }
@@ -268,27 +260,23 @@ impl Metrics {
 
 impl LaneMetrics {
     /// Counters of dependence, for an engine that begins to count.
-    #[doc(hidden)]
     pub fn dependence(&self) -> DependenceMetrics {
         DependenceMetrics::new(&self.families.dependence, self.labels.clone())
     }
 
     /// A transaction that was committed so long ago on the publisher is committed here. Clocks may
     /// differ.
-    #[doc(hidden)]
     pub fn took(&self, since_commit_us: i64) {
         let latency_us = since_commit_us.saturating_sub(self.delay_us());
         self.latency.observe(latency_us.max(0) as f64 / 1e6);
     }
 
     /// The part of a transaction's age that is intended.
-    #[doc(hidden)]
     pub fn delay_us(&self) -> i64 {
         self.delay_ms.get().saturating_mul(1_000)
     }
 
     /// What was sent of a large transaction.
-    #[doc(hidden)]
     pub fn tell_large(&self, sent: Extent) {
         let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         self.large_changes.set(gauge(sent.changes));
@@ -296,7 +284,6 @@ impl LaneMetrics {
     }
 
     /// Sets the state of a lane that this process owns. One that retries still counts as running.
-    #[doc(hidden)]
     pub fn set_state(&self, is_stopped: bool, is_retrying: bool) {
         self.running.set(i64::from(!is_stopped));
         self.stopped.set(i64::from(is_stopped));
@@ -305,7 +292,6 @@ impl LaneMetrics {
 
     /// The lane is this process' no longer, and its state another's to tell. What was counted
     /// stays, and how far the lane came.
-    #[doc(hidden)]
     pub fn given_up(&self) {
         for gauge in [
             &self.lag_ms,

@@ -76,7 +76,6 @@ impl SoleConsumer {
     }
 
     /// Saves the next [`Self::fence_lanes`] the time to connect.
-    #[doc(hidden)]
     pub async fn prepare_fence(&mut self) -> Result<(), Failure> {
         self.fence_session = Some(self.connect().await?);
         Ok(())

@@ -14,7 +14,6 @@ const INSERT_ROWS_MAX: usize = 500;
 
 /// A statement that has not succeeded yet.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Deferred {
     /// Its id in `walbraid.deferred_ddl`.
     pub id: i32,

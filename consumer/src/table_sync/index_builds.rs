@@ -12,7 +12,6 @@ use super::deferred::{describe_build, read_statement};
 
 /// An index that the subscriber has yet to build.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PendingIndex {
     /// Its id in `walbraid.deferred_ddl`.
     pub id: i32,

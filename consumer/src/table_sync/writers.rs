@@ -45,7 +45,6 @@ FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid GROUP BY 1 OR
 
 /// Why a table may hold data that the stream did not write. It prints as a clause about the table.
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum OtherWriter {
     /// Another stream into this database has the table, one of its partitions or its parent.
     Stream(String),

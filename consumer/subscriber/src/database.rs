@@ -2,7 +2,6 @@
 
 pub mod catalog;
 pub mod encoding;
-#[doc(hidden)]
 pub mod extensions;
 pub mod fence;
 pub mod flush;

@@ -26,7 +26,6 @@ const LEASE: &str = "clock_timestamp() + interval '1.5 s'";
 
 /// What the gates are asked to do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Phase {
     /// Keep applying, and poll often.
     #[default]
@@ -41,7 +40,6 @@ pub enum Phase {
 
 /// A request. From [`Phase::Advance`] on, it describes the publisher's snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Request {
     /// A random number that identifies the request.
     pub id: u32,
@@ -57,7 +55,6 @@ pub struct Request {
 
 /// The state of one gate.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Answer {
     /// The request that is answered.
     pub id: u32,

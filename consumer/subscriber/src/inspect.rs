@@ -17,6 +17,5 @@ pub mod tail;
 pub mod trust;
 
 pub use published::Published;
-#[doc(hidden)]
 pub use published_outline::PublishedOutline;
 pub use walbraid_apply::mapping::{Narrowing, OBJECT_REFERENCE_HINT, ValueType};

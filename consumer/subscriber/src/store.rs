@@ -6,18 +6,15 @@ pub mod clones;
 pub mod copy_chunks;
 pub mod ddl_state;
 pub mod deferred;
-#[doc(hidden)]
 pub mod ended_streams;
 pub mod equal_tables;
 pub mod fan_out;
 pub mod former_labels;
 pub(crate) mod inventories;
 pub mod lanes;
-#[doc(hidden)]
 pub mod locations;
 pub mod marks;
 pub mod parked;
-#[doc(hidden)]
 pub mod paused_jobs;
 pub mod promotions;
 pub mod queries;
@@ -25,12 +22,10 @@ pub mod renamed;
 pub mod reports;
 pub mod schema;
 pub mod schema_maps;
-#[doc(hidden)]
 pub mod scrubs;
 pub mod streams;
 pub mod switches;
 pub mod table_sync;
 pub mod tracking;
 pub mod watermarks;
-#[doc(hidden)]
 pub mod write_watches;

@@ -1,7 +1,6 @@
 //! Transactions of the log become target transactions.
 
-use walbraid_consumer::Config;
-use walbraid_consumer::config::{Ack, Apply, Workers};
+use walbraid_reader::config::{Config, Ack, Apply, Workers};
 use walbraid_schemas::{Change, Lsn, Table, TableRef, Value};
 
 use crate::bed::{Bed, START};

@@ -3,9 +3,8 @@
 
 use prometheus_client::registry::Registry;
 use tokio_postgres::SimpleQueryMessage;
-use walbraid_consumer::Config;
-use walbraid_consumer::config::Workers;
-use walbraid_consumer::metrics::{LaneMetrics, Metrics};
+use walbraid_reader::config::{Config, Workers};
+use walbraid_reader::metrics::{LaneMetrics, Metrics};
 use walbraid_schemas::{Carrier, Change, Column, StopKind, Table, Value, row};
 use walbraid_wire::Sql;
 

@@ -14,12 +14,12 @@ use rdkafka::producer::DefaultProducerContext;
 use rdkafka::topic_partition_list::TopicPartitionList;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_consumer::config::{Apply, Kafka, Registry as RegistryConfig, Subscriber};
-use walbraid_consumer::metrics::Metrics;
-use walbraid_consumer::status::LaneStatus;
-use walbraid_consumer::stream::{self, Stream};
-use walbraid_consumer::{Config, schema, status};
-use walbraid_reader::config::Options;
+use walbraid_reader::config::{Apply, Kafka, Registry as RegistryConfig, Subscriber, Config, Options};
+use walbraid_reader::metrics::Metrics;
+use walbraid_subscriber::store::lanes::status::LaneStatus;
+use walbraid_subscriber::store::streams::{self, Stream};
+use walbraid_subscriber::store::schema;
+use walbraid_subscriber::store::lanes::status;
 use walbraid_schemas::{Incarnation, Lsn, Stop};
 use walbraid_tests::stack::{Addresses, shared_servers};
 use walbraid_wire::{ConnectOptions, Environment, Sql, sql};
@@ -123,8 +123,8 @@ impl Bed {
         let incarnation = Incarnation(*uuid::Uuid::new_v4().as_bytes());
         schema::install(&sql).await.unwrap();
         let stream = a_stream(&name, incarnation);
-        stream::announce(&sql, &stream).await.unwrap();
-        stream::create(&sql, &stream, 1).await.unwrap();
+        streams::announce(&sql, &stream).await.unwrap();
+        streams::create(&sql, &stream, 1).await.unwrap();
         let log = Log::new(&kafka, &registry, &name, incarnation, START).await;
         Self {
             name,
@@ -276,7 +276,7 @@ impl Bed {
     pub(crate) async fn done(self) {
         let server = servers().subscriber_url;
         self.is_left().await;
-        stream::remove(&self.sql, &self.name).await.unwrap();
+        streams::remove(&self.sql, &self.name).await.unwrap();
         let left = self.value("SELECT count(*) FROM walbraid.progress").await;
         assert_eq!(
             left, "0",

@@ -1,6 +1,6 @@
 //! Units that are called back while their server process waits for a lock, and reads nothing.
 
-use walbraid_consumer::config::Workers;
+use walbraid_reader::config::Workers;
 use walbraid_schemas::{Body, Change, Lsn, Table, Value};
 
 use crate::bed::{Bed, connect};

@@ -1,6 +1,6 @@
 //! Workers that come and go where their number is not fixed.
 
-use walbraid_consumer::config::Workers;
+use walbraid_reader::config::Workers;
 use walbraid_schemas::Value;
 
 use crate::bed::{Bed, connect};

@@ -1,9 +1,9 @@
 //! What a lane explains: kept on the subscriber, and exposed as metrics.
 
 use prometheus_client::registry::Registry;
-use walbraid_consumer::config::Workers;
-use walbraid_consumer::explain::{self, Explained};
-use walbraid_consumer::metrics::Metrics;
+use walbraid_reader::config::Workers;
+use walbraid_subscriber::diagnostics::explain::{self, Explained};
+use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::row::Value;
 
 use crate::bed::Bed;

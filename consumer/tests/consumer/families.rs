@@ -1,9 +1,9 @@
 //! What the consumer reads of conflict keys from a subscriber's catalogue: indexes of partitions,
 //! foreign keys that are checked, what fires and what is called; and how it sees that it changed.
 
-use walbraid_apply::keys::{KeyIndex, KeySource, Keys};
-use walbraid_apply::relation::Relation;
-use walbraid_consumer::catalogue::{self, Session};
+use walbraid_apply::table::keys::{KeyIndex, KeySource, Keys};
+use walbraid_apply::table::relation::Relation;
+use walbraid_subscriber::database::catalog::{self, Session};
 use walbraid_wire::Sql;
 
 use crate::bed::{connect, servers, with_database};
@@ -37,7 +37,7 @@ impl Place {
     }
 
     async fn relation(&self, name: &str) -> Relation {
-        let relation = catalogue::read_with_keys(&self.reader, "public", name).await;
+        let relation = catalog::read_with_keys(&self.reader, "public", name).await;
         relation.unwrap().unwrap()
     }
 
@@ -360,7 +360,7 @@ async fn a_change_of_the_catalogue_is_seen() {
     .await;
     let oid = place.relation("t").await.oid;
     let seen = async || {
-        catalogue::fingerprints(&place.reader, &[oid])
+        catalog::fingerprints(&place.reader, &[oid])
             .await
             .unwrap()
     };

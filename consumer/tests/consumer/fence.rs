@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use walbraid_consumer::fence::{self, LaneKey, Taken};
-use walbraid_consumer::policy::{Cause, Failure};
-use walbraid_consumer::stream;
+use walbraid_subscriber::database::fence::{self, LaneKey, Taken};
+use walbraid_reader::error::{Cause, Failure};
+use walbraid_subscriber::store::streams;
 use walbraid_tests::proxy::Proxy;
 use walbraid_wire::Sql;
 
@@ -24,8 +24,8 @@ async fn take_within(
     last_epoch: i64,
 ) -> Result<Taken, Failure> {
     let stream = a_stream(&bed.name, bed.log.incarnation);
-    let oid = stream::database_oid(&bed.sql).await.unwrap();
-    let origins = stream::origins(oid, &stream, 0);
+    let oid = streams::database_oid(&bed.sql).await.unwrap();
+    let origins = streams::origins(oid, &stream, 0);
     let key = LaneKey {
         stream: &bed.name,
         lane: 0,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use walbraid_consumer::catalogue;
+use walbraid_subscriber::database::catalog;
 use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::database::catalog::{self, find_version, read_versions};
 
@@ -98,11 +98,11 @@ async fn a_fingerprint_changes_with_what_conflict_keys_rest_on() {
         names.insert(row.get::<_, u32>(0), *name);
     }
     let oids: Vec<u32> = names.keys().copied().collect();
-    let session = catalogue::Session::for_lookups(connect(&bed.url).await)
+    let session = catalog::Session::for_lookups(connect(&bed.url).await)
         .await
         .unwrap();
     let fingerprints = async || {
-        let fresh = catalogue::fingerprints(&reader, &oids).await.unwrap();
+        let fresh = catalog::fingerprints(&reader, &oids).await.unwrap();
         assert_eq!(session.fingerprints(&oids).await.unwrap(), fresh);
         fresh
     };
@@ -186,7 +186,7 @@ const VERSION_CASES: &[(&str, &str)] = &[
 async fn a_version_changes_only_with_what_the_mapping_of_rows_needs() {
     let bed = Bed::new("versions", VERSIONED_TABLES).await;
     let open = async || {
-        let session = catalogue::Session::for_lookups(connect(&bed.url).await);
+        let session = catalog::Session::for_lookups(connect(&bed.url).await);
         session.await.unwrap()
     };
     let (cached, fresh) = (open().await, open().await);
@@ -234,7 +234,7 @@ async fn the_first_check_reads_a_mapped_relation_once_unless_it_has_changed() {
             "ALTER TABLE o3 ADD CHECK (v > 0)",
         ),
     ] {
-        let session = catalogue::Session::for_lookups(connect(&bed.url).await)
+        let session = catalog::Session::for_lookups(connect(&bed.url).await)
             .await
             .unwrap();
         find_version(&session, "public", "orders").await.unwrap();
@@ -261,11 +261,11 @@ fn statement_list(statement: &str) -> Vec<&str> {
 async fn relations_that_are_read_together_equal_those_read_alone() {
     let bed = Bed::new("read_together", VERSIONED_TABLES).await;
     bed.sql.batch_execute("CALL fire('i2')").await.unwrap();
-    let plain = catalogue::Session::new(connect(&bed.url).await)
+    let plain = catalog::Session::new(connect(&bed.url).await)
         .await
         .unwrap();
     plain.batch_execute("SET jit = off").await.unwrap();
-    let lookups = catalogue::Session::for_lookups(connect(&bed.url).await)
+    let lookups = catalog::Session::for_lookups(connect(&bed.url).await)
         .await
         .unwrap();
     catalog::prepare_queries(&lookups).await.unwrap();
@@ -295,7 +295,7 @@ async fn reading_the_keys_of_a_table_does_not_scan_the_columns_of_others() {
     let create = |number| format!("CREATE TABLE t{number} (id serial PRIMARY KEY, note text);");
     let tables = String::from_iter((0..300).map(create)) + "ANALYZE";
     let bed = Bed::new("key_lookups", &tables).await;
-    let session = catalogue::Session::for_lookups(connect(&bed.url).await)
+    let session = catalog::Session::for_lookups(connect(&bed.url).await)
         .await
         .unwrap();
     catalog::prepare_queries(&session).await.unwrap();

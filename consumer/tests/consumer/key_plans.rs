@@ -3,7 +3,7 @@
 mod long {
     use std::ops::Range;
 
-    use walbraid_consumer::config::Workers;
+    use walbraid_reader::config::Workers;
     use walbraid_schemas::{Change, Identity, OldKind, OldTuple, Table, Value};
 
     use crate::bed::{Bed, connect};

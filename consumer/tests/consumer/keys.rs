@@ -10,13 +10,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio_postgres::SimpleQueryMessage;
-use walbraid_apply::footprint::{
-    self, Access, Footprint, NewRow, NoOldValues, Old, OldValues, Scope, SpaceId, Touch, old_row,
-};
+use walbraid_apply::dependency::footprint::{self, Access, Footprint, Scope, SpaceId, Touch, old_row};
+use walbraid_apply::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::resolver::query;
-use walbraid_apply::unit::{Piece, Transaction};
-use walbraid_consumer::catalogue;
+use walbraid_apply::old_values::query::query;
+use walbraid_apply::transaction::unit::{Piece, Transaction};
+use walbraid_subscriber::database::catalog;
 use walbraid_schemas::{Carrier, Change, Column, Identity, LinkKind, Lsn, Table, row};
 use walbraid_wire::Sql;
 
@@ -31,7 +30,7 @@ struct Servers {
     publisher: Sql,
     subscriber: Sql,
     /// As the consumer's own session reads the catalogue.
-    reader: catalogue::Session,
+    reader: catalog::Session,
     database: String,
 }
 
@@ -58,7 +57,7 @@ impl Servers {
         Self {
             publisher,
             subscriber,
-            reader: catalogue::Session::new(reader).await.unwrap(),
+            reader: catalog::Session::new(reader).await.unwrap(),
             database,
         }
     }
@@ -111,7 +110,7 @@ impl Servers {
             identity: Identity::Default,
             columns: columns.to_vec(),
         };
-        let relation = catalogue::read_with_keys(&self.reader, "public", "t")
+        let relation = catalog::read_with_keys(&self.reader, "public", "t")
             .await
             .unwrap();
         Ok(Arc::new(

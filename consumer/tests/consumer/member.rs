@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use tokio::sync::mpsc;
-use walbraid_consumer::client::Clients;
-use walbraid_consumer::group::{Group, Membership};
+use walbraid_reader::log::client::Clients;
+use walbraid_reader::log::group::{Group, Membership};
 use walbraid_schemas::{StopKind, Value};
 
 use crate::bed::{Bed, PATIENCE};

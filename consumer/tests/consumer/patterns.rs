@@ -1,7 +1,7 @@
 //! Table and column patterns. These tests need no server.
 
 use rand::prelude::*;
-use walbraid_consumer::config::{Pattern, PatternError, is_work_table};
+use walbraid_reader::config::{Pattern, PatternError, is_work_table};
 use walbraid_schemas::quote;
 
 #[test]

@@ -1,8 +1,8 @@
 //! Foreign keys of the subscriber that are checked and act while changes are applied: they do what
 //! the publisher's did, of which the log tells too.
 
-use walbraid_apply::coordinator::OnMissing;
-use walbraid_consumer::config::Workers;
+use walbraid_apply::schedule::commit_order::OnMissing;
+use walbraid_reader::config::Workers;
 use walbraid_schemas::{Change, Identity, OldKind, OldTuple, StopKind, Table, Value};
 
 use crate::bed::Bed;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use prometheus_client::registry::Registry;
 use tokio_postgres::types::ToSql;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::resolver::query;
-use walbraid_consumer::config::Workers;
-use walbraid_consumer::metrics::Metrics;
-use walbraid_consumer::{Config, catalogue};
+use walbraid_apply::old_values::query::query;
+use walbraid_reader::config::{Workers, Config};
+use walbraid_reader::metrics::Metrics;
+use walbraid_subscriber::database::catalog;
 use walbraid_schemas::{Change, Table, Value};
 
 use crate::bed::{Bed, connect};
@@ -299,8 +299,8 @@ async fn old_values_are_found_in_partitions_by_keys_of_any_type() {
             "v text",
         ],
     );
-    let reader = catalogue::Session::new(connect(&bed.url).await).await;
-    let relation = catalogue::read_with_keys(&reader.unwrap(), "public", "parted")
+    let reader = catalog::Session::new(connect(&bed.url).await).await;
+    let relation = catalog::read_with_keys(&reader.unwrap(), "public", "parted")
         .await
         .unwrap();
     let mapped = Mapped::new(Arc::new(published), relation.map(Arc::new)).unwrap();

@@ -4,8 +4,8 @@ mod privileges;
 mod tombstones;
 mod upgrade;
 
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::schema::{self, Installed, STEPS, VERSION};
+use walbraid_reader::error::Failure;
+use walbraid_subscriber::store::schema::{self, Installed, STEPS, VERSION};
 use walbraid_schemas::notice::StopKind;
 use walbraid_wire::Sql;
 

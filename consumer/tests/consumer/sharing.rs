@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use walbraid_apply::batch::Form;
+use walbraid_apply::change::batch::Form;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::resolver::query;
-use walbraid_apply::statement::Mask;
-use walbraid_consumer::catalogue;
+use walbraid_apply::old_values::query::query;
+use walbraid_apply::sql::statement::Mask;
+use walbraid_subscriber::database::catalog;
 use walbraid_schemas::{Change, StopKind, Value};
 
 use crate::bed::{Bed, connect};
@@ -58,7 +58,7 @@ async fn rows_are_looked_up_by_the_index_in_a_table_that_was_small() {
     ] {
         bed.sql.batch_execute(step).await.unwrap();
     }
-    let reader = catalogue::Session::new(connect(&bed.url).await).await;
+    let reader = catalog::Session::new(connect(&bed.url).await).await;
     let reader = reader.unwrap();
     // As the workers' sessions are, and the one that reads old values.
     bed.sql
@@ -80,7 +80,7 @@ async fn rows_are_looked_up_by_the_index_in_a_table_that_was_small() {
     };
     for name in ["n", "p", "d"] {
         let shape = table(name, &["id int8*", "v text"]);
-        let relation = catalogue::read_with_keys(&reader, "public", name).await;
+        let relation = catalog::read_with_keys(&reader, "public", name).await;
         let mapped = Mapped::new(Arc::new(shape), relation.unwrap().map(Arc::new)).unwrap();
         check("text[]", &query(&mapped).sql, "'{1}'").await;
         for form in [Form::Update, Form::Delete] {

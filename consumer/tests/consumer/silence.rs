@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
-use walbraid_consumer::Config;
-use walbraid_consumer::config::Workers;
-use walbraid_consumer::metrics::Metrics;
+use walbraid_reader::config::{Config, Workers};
+use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{StopKind, Value};
 use walbraid_tests::proxy::Proxy;
 use walbraid_wire::{ConnectOptions, Environment};

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use rdkafka::message::{Message, OwnedMessage};
-use walbraid_consumer::config::{Apply, Kafka, Registry, Subscriber};
-use walbraid_consumer::transactions::{ReadPosition, Start, TransactionReader};
-use walbraid_consumer::{Config, Options};
+use walbraid_reader::config::{Apply, Kafka, Registry, Subscriber, Config, Options};
+use walbraid_reader::log::transactions::{ReadPosition, Start, TransactionReader};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_tests::bed::Bed;
 use walbraid_wire::{ConnectOptions, Environment};

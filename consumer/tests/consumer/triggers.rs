@@ -1,7 +1,7 @@
 //! Triggers of the subscriber that fire while changes are applied.
 
-use walbraid_apply::coordinator::OnMissing;
-use walbraid_consumer::config::Workers;
+use walbraid_apply::schedule::commit_order::OnMissing;
+use walbraid_reader::config::Workers;
 use walbraid_schemas::{StopKind, Value};
 
 use crate::bed::Bed;

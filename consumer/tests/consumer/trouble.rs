@@ -71,7 +71,7 @@ async fn a_missing_row_is_a_stop_before_its_commit_where_that_is_wanted() {
         .transaction(&tables, vec![insert(0, &n, &row(3))])
         .await;
     let mut config = bed.config();
-    config.apply.on_missing = walbraid_apply::coordinator::OnMissing::Error;
+    config.apply.on_missing = walbraid_apply::schedule::commit_order::OnMissing::Error;
     let stop = bed.consume_with(config.clone()).stopped().await;
     assert_eq!(stop.kind, StopKind::Conflict, "{stop}");
     assert_eq!(

@@ -6,9 +6,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prometheus_client::registry::Registry;
 use rdkafka::mocking::MockCluster;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
-use walbraid_consumer::config::Workers;
-use walbraid_consumer::metrics::Metrics;
-use walbraid_consumer::status;
+use walbraid_reader::config::Workers;
+use walbraid_reader::metrics::Metrics;
+use walbraid_subscriber::store::lanes::status;
 use walbraid_schemas::{Change, LinkKind, Lsn, StopKind, Table, TableRef, Value};
 
 use crate::bed::Bed;

@@ -47,7 +47,6 @@ pub struct AddedHeader<'a> {
 
 /// One Kafka record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KafkaEvent<'a> {
     /// The key. A table without a key, and a TRUNCATE, have none.
     pub key: Option<&'a [u8]>,
@@ -59,7 +58,6 @@ pub struct KafkaEvent<'a> {
 
 /// A header of a Kafka record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EventHeader<'a> {
     /// The header's name.
     pub name: &'static str,
@@ -107,7 +105,6 @@ impl EventBuffer {
     }
 
     /// The headers that follow [`KafkaEvent::header`] in the event with this index.
-    #[doc(hidden)]
     pub fn list_added_headers(&self, event: usize) -> impl Iterator<Item = AddedHeader<'_>> {
         let headers = &self.headers[self.entries[event].added_headers.clone()];
         headers.iter().map(|header| AddedHeader {

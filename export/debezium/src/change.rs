@@ -36,7 +36,6 @@ pub type OldRow<'a> = &'a OldTuple;
 
 /// Where a change comes from: the content of an event's `source` block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EventSource {
     /// The transaction's id on the publisher, or 0 for a copied row.
     pub xid: u32,
@@ -55,7 +54,6 @@ pub struct EventSource {
     /// The replication origin, if the transaction was itself replicated to the publisher.
     pub origin: Option<Origin>,
     /// The change's own LSN, which then replaces the commit's in `source`.
-    #[doc(hidden)]
     pub change_lsn: Option<Lsn>,
 }
 

@@ -33,24 +33,16 @@ mod tests;
 mod transaction;
 mod writer;
 
-#[doc(hidden)]
 pub use buffer::AddedHeader;
 pub use buffer::{EventBuffer, EventHeader, KafkaEvent};
 pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
-#[doc(hidden)]
 pub use compatibility::{FieldChanges, FieldConflict};
-#[doc(hidden)]
 pub use key::form::{KeyComparison, KeyForm, KeyLoss};
-#[doc(hidden)]
 pub use message::MessageEncoder;
 pub use names::topic_name;
-#[doc(hidden)]
 pub use names::{is_legal_topic, name_own_topic, name_transaction_topic};
-#[doc(hidden)]
 pub use outbox::routed_keys::{RoutedKeyEncoder, RoutedKeyHistory, RoutedKeyLoss};
-#[doc(hidden)]
 pub use outbox::{OutboxEncoder, OutboxRecord, RecordPart, route_message};
-#[doc(hidden)]
 pub use settings::{
     AddedField, BinaryMode, ColumnMask, FlatDeletes, FlattenSettings, HashAlgorithm, MaskKind,
     MaskSettings, OutboxPayload, OutboxSettings, ROUTE_VARIABLE, RouteKeys, SCHEMA_VARIABLE,
@@ -58,6 +50,5 @@ pub use settings::{
 };
 pub use settings::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
 pub use table::TableEncoder;
-#[doc(hidden)]
 pub use table::removal::{KeyOwner, RemovalEncoder, RowRemoval};
 pub use transaction::TransactionEncoder;

@@ -19,7 +19,6 @@ use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
 
 /// One outbox event.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct OutboxRecord {
     /// The routing value, unless it is NULL. It is users' text.
     pub route: Option<Vec<u8>>,
@@ -42,7 +41,6 @@ impl OutboxRecord {
 
 /// A key or a value.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct RecordPart {
     /// Its bytes, unless Kafka gets null.
     pub bytes: Option<Vec<u8>>,

@@ -13,7 +13,6 @@ pub use self::flatten::{AddedField, FlatDeletes, FlattenSettings};
 ///
 /// Parse the column patterns with [`Pattern::of_columns`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EventSettings {
     /// `export.topic_prefix`: the first part of each topic's name, and `source.name`.
     pub topic_prefix: String,
@@ -47,43 +46,30 @@ pub struct EventSettings {
     /// `export.name_adjustment`: how characters that Avro does not allow in a name are written.
     pub name_adjustment: NameAdjustment,
     /// `export.json_schemas`: whether JSON has `schema` and `payload`. Default: true.
-    #[doc(hidden)]
     pub has_json_schemas: bool,
     /// `export.times`: the representation of `date`, `time` and `timestamp`.
-    #[doc(hidden)]
     pub times: TimeMode,
     /// `export.intervals`: whether an interval is an ISO 8601 string, instead of microseconds.
-    #[doc(hidden)]
     pub has_interval_strings: bool,
     /// `export.binary`: the representation of bytes.
-    #[doc(hidden)]
     pub binary: BinaryMode,
     /// `export.toast_placeholder`: the text in place of an unchanged TOAST value.
-    #[doc(hidden)]
     pub toast_placeholder: String,
     /// The columns whose values are hidden.
-    #[doc(hidden)]
     pub masks: MaskSettings,
     /// `export.topic_routes`: the first match gives a table another topic.
-    #[doc(hidden)]
     pub routes: Vec<TopicRoute>,
     /// `export.route_key_field`: the last field of a routed table's key.
-    #[doc(hidden)]
     pub route_key_field: String,
     /// The outbox tables, and the form of their records.
-    #[doc(hidden)]
     pub outbox: OutboxSettings,
     /// `export.message_prefixes`: the logical messages that are exported.
-    #[doc(hidden)]
     pub message_prefixes: Vec<String>,
     /// `export.route_keys`: the effect of a route on keys and schemas.
-    #[doc(hidden)]
     pub route_keys: RouteKeys,
     /// The options of flattened events.
-    #[doc(hidden)]
     pub flatten: FlattenSettings,
     /// `export.positions`: whether `source` has the LSN of the change, instead of the commit's.
-    #[doc(hidden)]
     pub has_change_positions: bool,
 }
 
@@ -148,7 +134,6 @@ impl Default for EventSettings {
 
 impl EventSettings {
     /// Whether the values of the table's events have the column.
-    #[doc(hidden)]
     pub fn includes_column(&self, schema: &str, table: &str, column: &str) -> bool {
         let matches = |pattern: &Pattern| pattern.matches_column(schema, table, column);
         let mut included = self.include_columns.iter();
@@ -157,7 +142,6 @@ impl EventSettings {
     }
 
     /// The topic of a table's route, with its variables.
-    #[doc(hidden)]
     pub fn find_route(&self, schema: &str, table: &str) -> Option<&str> {
         let mut routes = self.routes.iter();
         let found = routes.find(|route| route.tables.matches_table(schema, table));
@@ -166,7 +150,6 @@ impl EventSettings {
 
     /// Whether a route can give other tables the same topic. One that only renames topics is
     /// refused if it does.
-    #[doc(hidden)]
     pub fn has_shared_topic(&self, schema: &str, table: &str) -> bool {
         let is_rename = |topic: &str| {
             topic.contains(TABLE_VARIABLE)
@@ -177,7 +160,6 @@ impl EventSettings {
     }
 
     /// Whether logical messages with this prefix are exported. Those of walbraid never are.
-    #[doc(hidden)]
     pub fn includes_message(&self, prefix: &str) -> bool {
         let mut globs = self.message_prefixes.iter();
         globs.any(|glob| matches_glob(glob, prefix)) && !prefix.starts_with("walbraid.")
@@ -190,7 +172,6 @@ impl EventSettings {
 
 /// The encoding of keys and values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum EventFormat {
     /// `"avro"`: as Confluent's `AvroConverter` writes it, after a zero byte and the schema id.
     #[default]
@@ -201,7 +182,6 @@ pub enum EventFormat {
 
 /// The representation of `numeric` and `money`, as Debezium's `decimal.handling.mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DecimalMode {
     /// `"precise"`: the unscaled value as bytes. It cannot hold NaN or an infinity.
     #[default]
@@ -214,7 +194,6 @@ pub enum DecimalMode {
 
 /// The treatment of a column whose type Debezium does not support.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum UnknownTypeMode {
     /// `"stop"`: refuse the table.
     #[default]
@@ -229,7 +208,6 @@ pub enum UnknownTypeMode {
 
 /// The form of illegal characters in names, as Debezium's `field.name.adjustment.mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NameAdjustment {
     /// `"avro"`: an underscore.
     #[default]
@@ -240,7 +218,6 @@ pub enum NameAdjustment {
 
 /// The representation of dates and times without a zone, as Debezium's `time.precision.mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TimeMode {
     /// Milliseconds or microseconds, as the column's precision needs.
     #[default]
@@ -259,7 +236,6 @@ pub enum TimeMode {
 
 /// The representation of bytes, as Debezium's `binary.handling.mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BinaryMode {
     /// The format's own bytes.
     #[default]
@@ -274,7 +250,6 @@ pub enum BinaryMode {
 
 /// The masked columns, and the hash function.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MaskSettings {
     /// The first match applies.
     pub columns: Vec<ColumnMask>,
@@ -317,7 +292,6 @@ pub struct ColumnMask {
 
 /// A way to hide a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MaskKind {
     /// This many asterisks, also for NULL.
     Fixed(usize),
@@ -330,7 +304,6 @@ pub enum MaskKind {
 
 /// A hash function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HashAlgorithm {
     /// SHA-256.
     Sha256,
@@ -345,7 +318,6 @@ pub const ROUTE_VARIABLE: &str = "{route}";
 
 /// The `export.outbox_*` keys. The defaults are Debezium's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OutboxSettings {
     /// The outbox tables.
     pub tables: Vec<Pattern>,
@@ -406,7 +378,6 @@ impl OutboxSettings {
 
 /// The form of an outbox record's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum OutboxPayload {
     /// The column's field, in the export's format.
     Field,

@@ -54,7 +54,6 @@ impl TableEncoder {
     }
 
     /// Like [`Self::new`], with changes to the fields of the values.
-    #[doc(hidden)]
     pub fn with_changes(
         table: &Table,
         facts: &TableFacts,
@@ -173,14 +172,12 @@ impl TableEncoder {
     }
 
     /// The name of the column that has this field in the values.
-    #[doc(hidden)]
     pub fn find_column(&self, field: &str) -> Option<&str> {
         Some(&self.table.columns[self.row.find_column(field)?].name)
     }
 
     /// Compares the forms of the topic's keys with the table's key, and removes those that cannot
     /// hold its existing keys.
-    #[doc(hidden)]
     pub fn compare_key_forms(&self, forms: &mut Vec<KeyForm>) -> KeyComparison {
         match &self.key {
             Some(key) => key.compare_forms(forms),
@@ -192,14 +189,12 @@ impl TableEncoder {
     }
 
     /// The form of the keys that the `earlier` ones cannot hold. The caller sets its Avro id.
-    #[doc(hidden)]
     pub fn create_key_form(&self, earlier: &[KeyForm], changes: &FieldChanges) -> Option<KeyForm> {
         Some(self.key.as_ref()?.create_form(earlier, changes))
     }
 
     /// Writes each key in the first of these forms that holds it. They must have been compared,
     /// and completed with a new form if they needed one.
-    #[doc(hidden)]
     pub fn set_key_forms(&mut self, forms: &[KeyForm]) {
         let Some(key) = &self.key else { return };
         let build = |form: &KeyForm| key.build_encoder(&mut form.clone(), &mut None);
@@ -207,7 +202,6 @@ impl TableEncoder {
     }
 
     /// The Avro schema of the keys that have this id.
-    #[doc(hidden)]
     pub fn find_key_schema(&self, id: u32) -> Option<&str> {
         let frames = self.key_forms.iter().map(|form| &form.frame);
         let mut frames = frames.chain(self.key.as_ref().map(|key| &key.frame));

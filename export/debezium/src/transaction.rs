@@ -164,7 +164,6 @@ impl TransactionEncoder {
     }
 
     /// Counts an event that has no `transaction` block.
-    #[doc(hidden)]
     pub fn count_event(&mut self, collection: &str) {
         let mut order = self.read_order(collection);
         order.advance();

@@ -218,7 +218,6 @@ fn quote_argument(table: &TableName) -> String {
 impl ExportRequest {
     /// Requests that let each table's next schema pass, whether or not it is compatible. Tables
     /// without subjects get none.
-    #[doc(hidden)]
     pub async fn accept_schemas(
         config: &ExportConfig,
         tables: &[TableName],

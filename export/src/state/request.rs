@@ -10,7 +10,6 @@ use super::AcceptedSubject;
 /// A user's request to the exporter.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum ExportRequest {
     /// Deletes the table's stale keys and exports its rows again, which repairs its mark.
     Again {
@@ -25,7 +24,6 @@ pub enum ExportRequest {
     /// Discards the position and starts like a new export.
     Reset,
     /// Lets the table's next schema pass, whether or not it is compatible.
-    #[doc(hidden)]
     AcceptSchema {
         /// The table.
         table: TableName,
@@ -33,7 +31,6 @@ pub enum ExportRequest {
         subjects: BTreeMap<String, AcceptedSubject>,
     },
     /// Records a loss that the exporter cannot notice by itself.
-    #[doc(hidden)]
     Mark {
         /// The table, or `None` for logical messages.
         table: Option<TableName>,

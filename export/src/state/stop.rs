@@ -5,7 +5,6 @@ use walbraid_schemas::{Lsn, Stop};
 
 /// Why the exporter is not working.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct ExportStop {
     /// The error's name in `docs/reference/errors.md`.
     pub kind: String,

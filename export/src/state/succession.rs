@@ -11,7 +11,6 @@ use super::{
 use crate::config::ExportConfig;
 
 /// The seal of an export that a cutover has ended.
-#[doc(hidden)]
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct ExportEnd {
     /// The main topic of the stream in which the export continues.

@@ -25,7 +25,6 @@ const DETAIL: &str = "It holds the export's position and the state of its tables
 const HINT: &str = "Set cleanup.policy of the topic to \"compact\".";
 
 /// Checks the settings of the export's state topic, if that exists.
-#[doc(hidden)]
 pub async fn check_state_topic(config: &ExportConfig) -> Result<Option<Finding>, Stop> {
     let (admin, topic) = (TopicAdmin::new(config)?, config.state_topic());
     if !admin.exists(&topic).await? {

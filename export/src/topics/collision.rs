@@ -22,7 +22,6 @@ const HINT: &str = "Delete the other topic if nothing uses it, or choose another
     \"export.exclude_tables\".";
 
 /// Fails if an existing topic collides with one that the export of these tables would create.
-#[doc(hidden)]
 pub async fn check_topic_collisions(
     config: &ExportConfig,
     tables: &[TableName],

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 /// A password, client secret or token.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Secret {
     /// The secret itself.
     Value(String),
@@ -15,7 +14,6 @@ pub enum Secret {
 
 impl Secret {
     /// The current value. An error never contains it.
-    #[doc(hidden)]
     pub fn read(&self) -> Result<String, String> {
         let path = match self {
             Self::Value(value) => return Ok(value.clone()),

@@ -19,7 +19,6 @@ const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Where bearer tokens come from.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TokenSource {
     /// A token that is issued elsewhere.
     Given(Secret),
@@ -31,7 +30,6 @@ pub enum TokenSource {
 
 /// Settings of the OAuth client credentials grant.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Oidc {
     /// The token endpoint.
     pub url: String,

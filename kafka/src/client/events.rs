@@ -17,7 +17,6 @@ const OUTAGE_GAP: Duration = Duration::from_secs(120);
 
 /// How much of librdkafka's log is shown by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Verbosity {
     /// Nothing: the caller's own errors include librdkafka's reason.
     Quiet,

@@ -25,7 +25,6 @@ const FETCH_BYTES_MIN: usize = 1_000;
 const FETCH_BYTES_MAX: usize = 1_000_000_000;
 
 /// The compression of record batches, ordered by its highest ratio.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum BatchCodec {
     Uncompressed,
@@ -111,7 +110,6 @@ async fn find_leader(admin: &Arc<AdminClient<LastError>>, topic: &str) -> Option
 ///
 /// The lookup runs beside `first_request`, the reader's own contact with Kafka, and ends if that
 /// fails. Returns the result of `first_request`.
-#[doc(hidden)]
 pub async fn adopt_topic_codec<T, E>(
     properties: &mut BTreeMap<String, String>,
     topic: &str,
@@ -137,7 +135,6 @@ pub async fn adopt_topic_codec<T, E>(
 }
 
 /// The fetch size that the user has chosen. It takes precedence over the memory bound.
-#[doc(hidden)]
 pub fn find_user_fetch_bytes(properties: &BTreeMap<String, String>) -> Option<usize> {
     let bytes: usize = properties.get(FETCH_SIZE_PROPERTY)?.trim().parse().ok()?;
     Some(bytes.clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX))

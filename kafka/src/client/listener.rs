@@ -21,7 +21,6 @@ use super::create;
 const AZURE_IDLE_MS: &str = "230000";
 
 /// A context that learns what happens to its client's connections.
-#[doc(hidden)]
 pub trait BrokerListener: ClientContext {
     /// A broker ignores the client's requests for `delay`. The thread that polls calls this.
     fn note_throttle(&self, delay: Duration);
@@ -33,7 +32,6 @@ pub trait BrokerListener: ClientContext {
 /// Creates a producer that reports to its context.
 ///
 /// rdkafka cannot set the callbacks before the client exists, so the client gets its brokers last.
-#[doc(hidden)]
 pub fn create_listening_producer<C: ProducerContext + BrokerListener + 'static>(
     config: &ClientConfig,
     context: C,

@@ -183,7 +183,6 @@ fn read_cached_offsets(client: &impl Handle, topic: &str, partition: i32) -> Opt
 /// value is null. A name ends at its first NUL.
 ///
 /// Any program can write such headers, and rdkafka's own accessors panic at such a name.
-#[doc(hidden)]
 pub fn read_headers<'a>(
     record: &'a BorrowedMessage<'_>,
 ) -> impl Iterator<Item = (&'a str, &'a [u8])> {
@@ -301,9 +300,7 @@ pub(crate) fn create_topics(
 }
 
 /// A topic that exists.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TopicDescription {
     /// Brokers without topic ids give all zeros.
     pub id: String,
@@ -316,7 +313,6 @@ pub struct TopicDescription {
 }
 
 /// An operation that walbraid needs an ACL for.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AclOperation {
     /// Fetching records, or joining a group.

@@ -11,11 +11,9 @@ const SETTING: &str = "socket.timeout.ms";
 const TIMEOUT_MAX_MS: u32 = 300_000;
 
 /// How many times longer the largest batch takes than the largest record, rounded up.
-#[doc(hidden)]
 pub const LARGE_BATCH_FACTOR: u32 = 5;
 
 /// Gives a configured reader the time for the largest batch, on any link that carries a record.
-#[doc(hidden)]
 pub fn extend_timeout(config: &mut ClientConfig) {
     let ms: Option<u32> = config.get(SETTING).and_then(|ms| ms.trim().parse().ok());
     if let Some(ms) = ms.filter(|ms| *ms < TIMEOUT_MAX_MS) {
@@ -26,7 +24,6 @@ pub fn extend_timeout(config: &mut ClientConfig) {
 
 /// Whether a line of librdkafka's log reports that requests timed out. It has no event for that,
 /// and logs one warning each time, after a notice for each request.
-#[doc(hidden)]
 pub fn is_request_timeout(level: RDKafkaLogLevel, facility: &str) -> bool {
     matches!(level, RDKafkaLogLevel::Warning) && facility == "REQTMOUT"
 }

@@ -40,7 +40,6 @@ pub struct RegistryClient {
 
 /// The table subjects of a topic, including deleted ones.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Subjects {
     /// Their names.
     pub names: BTreeSet<String>,
@@ -83,7 +82,6 @@ impl RegistryClient {
     }
 
     /// Like [`Self::new`], or `None` if no registry is configured.
-    #[doc(hidden)]
     pub fn open_optional(
         config: &Registry,
         options: &RegistryOptions,
@@ -147,7 +145,6 @@ impl RegistryClient {
 
     /// Like [`Self::register`], in one request if the subject's compatibility level accepts the
     /// schema. The level is set to NONE only after a refusal.
-    #[doc(hidden)]
     pub async fn register_table(&self, subject: &str, schema: &str) -> Result<i32, Error> {
         match self.post_version(subject, schema).await {
             Ok(Registered { id }) => Ok(id),
@@ -206,7 +203,6 @@ impl RegistryClient {
     }
 
     /// Sets a subject's compatibility level.
-    #[doc(hidden)]
     pub async fn set_compatibility(&self, subject: &str, level: &str) -> Result<(), Error> {
         let path = format!("config/{}", self.segment(subject));
         let body = Some(json!({ "compatibility": level }));
@@ -217,7 +213,6 @@ impl RegistryClient {
 
     /// The compatibility level of a subject, or else that of its context or of the registry. An
     /// empty `subject` asks only for those defaults.
-    #[doc(hidden)]
     pub async fn read_compatibility(&self, subject: &str) -> Result<Option<String>, Error> {
         let mut scopes = vec![self.segment(subject), self.segment(""), String::new()];
         scopes.dedup();
@@ -261,7 +256,6 @@ impl RegistryClient {
     }
 
     /// The id and the schema of every version of a subject, oldest first.
-    #[doc(hidden)]
     pub async fn versions_of(&self, subject: &str) -> Result<Vec<(u32, String)>, Error> {
         let versions = self.read_versions(subject).await?.into_iter();
         Ok(Vec::from_iter(
@@ -364,7 +358,6 @@ impl RegistryClient {
     ///
     /// Any other registry may be Apicurio 2, where a permanent deletion also destroys the schemas
     /// that other clients are registering at that moment.
-    #[doc(hidden)]
     pub async fn purge_table_subjects(&self, removed: &[String]) {
         if !self.is_confluent_cloud {
             return;

@@ -8,7 +8,6 @@ use crate::auth::TokenSource;
 
 /// Authentication methods and the schema context. Files are read again for every request.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct RegistryOptions {
     /// A file with the password for basic authentication.
     pub password_file: Option<PathBuf>,
@@ -22,7 +21,6 @@ pub struct RegistryOptions {
     pub context: Option<String>,
     /// Whether a 404 without one of the registry's own error codes is a temporary failure, instead
     /// of a missing schema or subject. A proxy responds so while it has no route to the registry.
-    #[doc(hidden)]
     pub requires_error_codes: bool,
     pub(super) headers: HeaderMap,
 }

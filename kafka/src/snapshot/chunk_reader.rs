@@ -52,7 +52,6 @@ impl ChunkReader {
     }
 
     /// Like [`Self::open`], with the user's codec and fetch settings in `properties`.
-    #[doc(hidden)]
     pub async fn open_with(
         topics: &SideTopics,
         offsets: &[i64],

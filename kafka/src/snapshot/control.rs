@@ -40,7 +40,6 @@ impl Control {
     }
 
     /// Like [`Self::open`], but the ledger lacks the column types, which only the producer needs.
-    #[doc(hidden)]
     pub async fn open_for_subscriber(
         topics: &SideTopics,
         incarnation: Incarnation,

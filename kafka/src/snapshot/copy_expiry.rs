@@ -6,7 +6,6 @@ use super::topics::SideTopics;
 
 impl SideTopics {
     /// The error after a table's second expired copy. `reader` is "consumer" or "exporter".
-    #[doc(hidden)]
     pub fn describe_expiry(&self, reader: &str) -> Stop {
         let message = format!(
             "two copies have expired in topic \"{}\" before they were read",

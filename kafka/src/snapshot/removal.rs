@@ -9,7 +9,6 @@ use super::topics::{SideTopicAdmin, SideTopics, delete_if_present, until_propaga
 use crate::error::{Error, classify_call};
 
 /// The outcome of an attempt to delete a topic.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TopicRemoval {
     /// It is gone.
@@ -22,7 +21,6 @@ pub enum TopicRemoval {
 
 impl SideTopics {
     /// Deletes any topic of the stream, if Kafka permits that.
-    #[doc(hidden)]
     pub async fn remove_topic(&self, name: &str) -> Result<TopicRemoval, Error> {
         let admin = SideTopicAdmin::new(&self.config())?;
         if !visible(admin.replicas(name).await)? {
@@ -41,7 +39,6 @@ impl SideTopics {
     }
 
     /// Removes the control topic and the snapshot topic, and returns the outcome for each.
-    #[doc(hidden)]
     pub async fn remove(&self) -> Result<[(&str, TopicRemoval); 2], Error> {
         let control = self.remove_topic(self.control()).await?;
         // DELETE on the snapshot topic alone is granted for used chunks. Such a user usually could

@@ -25,7 +25,6 @@ use crate::topic::{ReadError, TopicSpec, WHOLE_PARTITION};
 
 /// A present or former subscriber.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct Subscriber {
     /// Identifies it for as long as it is set up.
     pub id: String,
@@ -42,20 +41,16 @@ pub struct Subscriber {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<(String, String)>,
     /// For a subscriber that began as a clone, the LSN at which it joined.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clone_lsn: Option<u64>,
     /// For a clone that applied transactions and has left, the next transaction ID that its server
     /// had then.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving_xid: Option<i64>,
     /// Whether it is an export that the teardown of its reverse stream has kept.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_kept: bool,
     /// Whether the stream came from another cluster, whose list may have had further entries.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_moved: bool,
 }
@@ -70,7 +65,6 @@ pub struct Roster {
 impl Roster {
     /// The schema and name under which the registry records that a stream is shared. No table of
     /// this schema is replicated.
-    #[doc(hidden)]
     pub const SHARED: (&str, &str) = (names::OWN_SCHEMA, "subscribers");
 
     /// The list for `topic`, reached with the user's librdkafka `properties`.
@@ -88,7 +82,6 @@ impl Roster {
     }
 
     /// The subject whose existence records that the stream is shared.
-    #[doc(hidden)]
     pub fn subject(&self) -> String {
         names::table_subject(&self.main, Self::SHARED.0, Self::SHARED.1)
     }
@@ -170,7 +163,6 @@ impl Roster {
     }
 
     /// Deletes the topic, or empties it if Kafka forbids that.
-    #[doc(hidden)]
     pub async fn remove(&self) -> Result<TopicRemoval, Error> {
         let removal = self.topics.remove_topic(&self.name).await?;
         if removal == TopicRemoval::Kept {
@@ -212,7 +204,6 @@ impl Roster {
 
     /// Whether a consumer group has a member that subscribes to the main topic. A group that is
     /// rebalancing does not show its subscriptions, and counts as having one.
-    #[doc(hidden)]
     pub async fn has_consumer(&self, group: &str) -> Result<bool, Error> {
         let probe = Client::<Probe>::new(self.topics.config().set("group.id", group))?;
         let group = group.to_owned();

@@ -159,7 +159,6 @@ impl SideTopics {
 
     /// Whether the ACLs let [`Self::empty_main_topic`] succeed. To find out, it deletes the records
     /// before the first one.
-    #[doc(hidden)]
     pub async fn may_empty_main_topic(&self) -> Result<bool, Error> {
         let held = Writer::for_control(self)?.offsets_of(&self.main).await?;
         if held.iter().all(|range| range.is_empty()) {

@@ -13,7 +13,6 @@ const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a topic was not created.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TopicRefusal {
     /// The error code.
     pub code: Code,
@@ -102,7 +101,6 @@ impl TopicSpec {
 
 /// The meaning of an error in a request for topics or partitions. Amazon MSK reports its partition
 /// limit as an invalid request, which elsewhere counts as temporary.
-#[doc(hidden)]
 pub fn normalize_refusal(code: Code) -> Code {
     match code {
         Code::InvalidRequest => Code::PolicyViolation,

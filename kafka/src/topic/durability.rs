@@ -15,7 +15,6 @@ const REQUEST_TOPICS_MAX: usize = 200;
 
 /// A topic's replication. A setting is `None` if the user may not read it.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct TopicDurability {
     /// The fewest replicas of any partition.
     pub replicas: usize,

@@ -18,7 +18,6 @@ pub async fn find_ids(
 }
 
 /// Those topics that exist, by name. It sends one request.
-#[doc(hidden)]
 pub async fn describe_all(
     admin: &Arc<impl Handle>,
     names: Vec<String>,

@@ -35,7 +35,6 @@ impl<T> TopicResponse<T> {
 
 /// A topic's partitions, and the size of its cluster.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct TopicLayout {
     /// The number of replicas of each partition.
     pub replicas: Vec<usize>,

@@ -82,7 +82,6 @@ impl SchemaScan {
 
     /// Searches near the record that needs a schema, and then near the partitions' ends. Returns
     /// every table seen on the way.
-    #[doc(hidden)]
     pub async fn find_for_record(
         &self,
         wanted: WantedSchema,

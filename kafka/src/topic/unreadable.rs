@@ -8,7 +8,6 @@ use walbraid_schemas::{Stop, StopKind, stop_text};
 
 /// The position of a batch that is damaged, or compressed with an unknown codec.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct UnreadableBatch {
     /// The partition.
     pub partition: i32,

@@ -9,7 +9,7 @@
 use std::hint::black_box;
 use std::time::Instant;
 
-use walbraid_decode::message::{ColumnBody, Framing, Message, RelationBody};
+use walbraid_decode::pgoutput::message::{ColumnBody, Framing, Message, RelationBody};
 use walbraid_decode::{
     Assembler, Datum, Decoder, Encoder, Event, LinkPart, Protocol, Streaming, Tuple,
 };

@@ -2,7 +2,7 @@
 //! decoder try captured streams that are damaged.
 
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
-use walbraid_decode::message::{Framing, Message};
+use walbraid_decode::pgoutput::message::{Framing, Message};
 use walbraid_decode::{Assembler, Decoder, Encoder, Event, Protocol, Streaming};
 use walbraid_schemas::{Lsn, TableRef};
 

@@ -28,7 +28,6 @@
 //! - A commit has the same LSN and time as its begin.
 
 pub(crate) mod event;
-#[doc(hidden)]
 pub mod kept;
 mod message;
 mod preview;
@@ -99,7 +98,6 @@ impl Assembler {
 
     /// Continues with a new reader of the slot, which sends unfinished transactions again. No link
     /// may be open. Table definitions keep their numbers.
-    #[doc(hidden)]
     pub fn restart(&mut self, confirmed: Lsn, streaming: Streaming) {
         self.decoder.restart(streaming);
         self.confirmed = confirmed;

@@ -83,7 +83,6 @@ impl Encoder {
     }
 
     /// Chooses whether the parts carry the LSN of each change.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_change_lsns(mut self, has_change_lsns: bool) -> Self {
         self.has_change_lsns = has_change_lsns;

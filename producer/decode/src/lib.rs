@@ -22,7 +22,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod assembler;
-mod compat;
 pub mod decoder;
 pub mod encoder;
 pub mod error;
@@ -34,7 +33,6 @@ pub use assembler::event::{
     Begin, Change, ChangeKind, Commit, Event, Events, Keep, LogicalMessage, Sealed, Settled,
 };
 pub use assembler::kept::Kept;
-pub use compat::*;
 pub use decoder::relation::Relation;
 pub use decoder::{Decoder, Protocol, Streaming};
 pub use encoder::{Encoder, LinkPart};

@@ -9,5 +9,4 @@ pub use crate::log::notice::read_remedy;
 pub use crate::source::catch_up::file_limit::file_limit_finding;
 pub use crate::source::committed::committed_lsn;
 pub use crate::source::heartbeat_request::request_heartbeat;
-#[doc(hidden)]
 pub use crate::source::lag::read_watermark;

@@ -8,7 +8,6 @@ use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::notice::LaneStop;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
 
-#[doc(hidden)]
 pub use self::around::{JoinPoint, NearbyCommit};
 use self::last_link::{LaneStart, find_last_link};
 use super::setup::first_record;
@@ -78,7 +77,6 @@ pub async fn start_positions(
 }
 
 /// Like [`start_positions`], and an error has its remedy.
-#[doc(hidden)]
 pub async fn start_positions_with_remedy(
     kafka: &Kafka,
     incarnation: Incarnation,

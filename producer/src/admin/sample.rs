@@ -113,7 +113,6 @@ impl Sample {
     }
 
     /// Checks that the topic has the table schemas of the records after `applied`.
-    #[doc(hidden)]
     pub async fn check_copies(&self, applied: Lsn) -> Finding {
         let tables = self.list_tables(applied);
         match self.require_copies(&tables).await {

@@ -53,7 +53,6 @@ pub async fn first_heartbeat_with_options(
 }
 
 /// Registers the schema of the first record, without writing that record.
-#[doc(hidden)]
 pub async fn register_envelope(config: &Config, options: &Options) -> Result<(), Stop> {
     let registry = SchemaRegistry::new(config, &options.registry)?;
     let version = choose_version(options.lane_count(&config.kafka));

@@ -40,7 +40,6 @@ pub async fn look_with_options(config: &Config, options: &Options) -> Result<Opt
 }
 
 /// Like [`look_with_options`], and a refusal has its remedy.
-#[doc(hidden)]
 pub async fn look_with_remedy(
     config: &Config,
     options: &Options,

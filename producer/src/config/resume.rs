@@ -10,7 +10,6 @@ use walbraid_schemas::{Incarnation, Lsn, Stop};
 
 /// What a subscriber has stored about a lane.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct ResumePoint {
     /// The stream's incarnation.
     pub incarnation: Incarnation,

@@ -6,7 +6,6 @@ use super::{Kafka, Options};
 
 /// The routing columns. A transaction goes to the lane of its first changed row.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Routing {
     /// The column whose value selects the lane. Empty to route by table.
     pub key: String,

@@ -58,7 +58,6 @@ pub(crate) async fn write(
 }
 
 /// Reads the remedy of `notice`, which is the record at `offset`.
-#[doc(hidden)]
 pub async fn read_remedy(kafka: &Kafka, offset: i64, notice: Notice) -> Result<Remedy, Stop> {
     let reader = LaneReader::new(kafka)?;
     let range = [(kafka.lane, offset..offset + 1)];

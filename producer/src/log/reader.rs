@@ -99,7 +99,6 @@ pub struct LaneEnd {
 
 impl LaneEnd {
     /// Whether the search for a position ended before the lane's start without finding one.
-    #[doc(hidden)]
     pub fn is_position_unknown(&self) -> bool {
         let [.., longest] = NEWEST_RECORDS;
         self.published_lsn.is_none() && self.offsets.end - self.offsets.start > longest
@@ -136,7 +135,6 @@ pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd
 }
 
 /// Like [`inspect`], and an error has its remedy.
-#[doc(hidden)]
 pub async fn inspect_with_remedy(kafka: &Kafka) -> Result<LaneEnd, LaneStop> {
     Ok(read_end(kafka, READ_TIMEOUT).await?)
 }

@@ -39,7 +39,6 @@ pub(super) const MESSAGE_BYTES: usize = 4 << 20;
 const MARGIN_PARTS: usize = 32;
 
 /// Seven days, which `init` writes. `check` warns of a shorter retention.
-#[doc(hidden)]
 pub const RECOMMENDED_RETENTION_MS: i64 = 604_800_000;
 
 /// A topic as it stands.
@@ -226,7 +225,6 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
 }
 
 /// Like [`create`]. With a configured record size, the topic keeps the brokers' size limit.
-#[doc(hidden)]
 pub async fn create_with_limits(kafka: &Kafka, limits: &Limits) -> Result<bool, Stop> {
     let admin = Arc::new(TopicAdmin::new(kafka)?);
     if metadata(&admin, kafka).await?.is_some() {
@@ -245,7 +243,6 @@ pub async fn create_with_limits(kafka: &Kafka, limits: &Limits) -> Result<bool, 
 }
 
 /// The partitions and settings of a new main topic.
-#[doc(hidden)]
 pub fn specify_main_topic(kafka: &Kafka, limits: &Limits) -> TopicSpec {
     let message_bytes = may_batch_more(kafka.partitions, limits).then_some(MESSAGE_BYTES);
     TopicSpec::for_main(

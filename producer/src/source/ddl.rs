@@ -60,7 +60,6 @@ const SCRIPT: &str = concat!(
 ///
 /// `former` is the last line of the comment on the table's row type. That follows a rename, ends
 /// with the table, survives a crash and the capture, and appears in no dump.
-#[doc(hidden)]
 pub const REPLICA_IDENTITIES: &str = include_str!("ddl/identities.sql");
 
 /// The end of a query that applies the CTE `rules (export, rule)` of `export.whole_rows` to the
@@ -78,7 +77,6 @@ pub const REPLICA_IDENTITIES: &str = include_str!("ddl/identities.sql");
 ///
 /// The record is a line of the comment on the table's row type, after that of a table without a
 /// key. It has the former identity and the exports. The table's facts read it too, to keep the key.
-#[doc(hidden)]
 pub const WHOLE_ROW_TABLES: &str = include_str!("ddl/whole_row_tables.sql");
 
 /// Selects the slots that [`record_standby_slot`] has recorded. It needs no privilege.
@@ -97,7 +95,6 @@ macro_rules! producer_application_name {
 }
 
 /// The default application name of a producer's sessions. [`SLOTS_OF_DATABASE`] looks for it.
-#[doc(hidden)]
 pub const PRODUCER_APPLICATION_NAME: &str = producer_application_name!();
 
 /// Selects the database's pgoutput slots, and those on standbys that the capture has recorded. The
@@ -107,7 +104,6 @@ pub const PRODUCER_APPLICATION_NAME: &str = producer_application_name!();
 /// for its slot while a producer is connected to the database. The primary has neither a slot nor
 /// a walsender of such a producer, so only the application name identifies it there. A producer
 /// whose URL sets another name is not recognized.
-#[doc(hidden)]
 pub const SLOTS_OF_DATABASE: &str = concat!(
     "SELECT slot_name FROM pg_replication_slots
     WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
@@ -132,7 +128,6 @@ DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;"
 }
 
 /// The first step of [`REMOVE_CAPTURE`]. It waits for no lock.
-#[doc(hidden)]
 pub const DROP_CAPTURE_TRIGGERS: &str = drop_triggers!();
 
 /// Removes the capture, for all streams of the database.
@@ -170,7 +165,6 @@ const NO_KEY: &str = "has no signing key, as in a restored database";
 
 /// The state of an installed capture.
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct CaptureStatus {
     /// Whether this build's script installed it.
     pub is_current: bool,
@@ -189,7 +183,6 @@ pub struct CaptureStatus {
     pub keyless_publications: Vec<String>,
     /// A JSON object with the rule of each export for which it keeps whole rows. `None` if the
     /// capture is too old, or the session's role may not ask.
-    #[doc(hidden)]
     pub whole_row_rules: Option<String>,
 }
 
@@ -308,7 +301,6 @@ pub(crate) async fn read_trails(sql: &Sql) -> Result<Vec<TableTrail>, Error> {
 
 /// Records on the primary that a slot is on a standby, or removes that record. This does nothing
 /// without a capture, with that of an earlier release, or for a role that may not use it.
-#[doc(hidden)]
 pub async fn record_standby_slot(sql: &Sql, slot: &str, is_present: bool) -> Result<(), Error> {
     if is_slot_recorded(sql, slot).await? != is_present
         && may_call(sql, "record_standby_slot").await?

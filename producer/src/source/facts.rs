@@ -104,7 +104,6 @@ impl Facts {
     }
 
     /// The warning of `check` and `setup` if those COMMITs would wait for the producer.
-    #[doc(hidden)]
     pub fn warn_of_awaited_producer(&self, settings: &config::Publisher) -> Option<Finding> {
         let [message, detail, hint] = AWAITED;
         let warning = Finding::warning("publisher: synchronous_standby_names", message, hint);
@@ -212,7 +211,6 @@ pub async fn refuse_stand_by(client: &Client) -> Result<(), Stop> {
 }
 
 /// Fails if the server cannot be a publisher with these settings.
-#[doc(hidden)]
 pub fn require_usable(facts: &Facts, settings: &config::Publisher) -> Result<(), Stop> {
     let found = unfit(facts).or_else(|| too_old(facts, settings));
     found.map_or(Ok(()), Err)

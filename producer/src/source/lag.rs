@@ -58,7 +58,6 @@ WHERE s.slot_name::text = $1 AND l.locktype = 'advisory' AND l.objsubid = 1
 
 /// The time, by the publisher's clock, up to which the slot's producer has written everything to
 /// Kafka. It is a few seconds old even if nothing waits. `None` if the producer reports none.
-#[doc(hidden)]
 pub async fn read_watermark(
     publisher: &Client,
     slot: &str,

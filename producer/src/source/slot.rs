@@ -28,7 +28,6 @@ use crate::source::standby_server::{self, StandbySession, replay};
 const PLUGIN: &str = "pgoutput";
 
 /// A `WITH` query with the entries of `synchronized_standby_slots`; empty before PostgreSQL 17.
-#[doc(hidden)]
 pub const AWAITED_SLOTS: &str = "awaited (name) as (
   select n[1] from pg_catalog.regexp_matches(pg_catalog.lower(
     pg_catalog.current_setting('synchronized_standby_slots', true)), '[a-z0-9_]+', 'g') n)";
@@ -105,7 +104,6 @@ fn select_reserver() -> String {
 }
 
 /// Whether a producer is catching up on the slot through SQL.
-#[doc(hidden)]
 pub async fn is_reserved(client: &Client, name: &str) -> Result<bool, Error> {
     let select = format!(
         "select from pg_catalog.pg_replication_slots s
@@ -142,7 +140,6 @@ exists (select from pg_catalog.pg_stat_activity a join pg_catalog.pg_roles r on 
          where r.rolsuper and a.application_name ~ '^Patroni( |$)')";
 
 /// Whether Patroni manages the server.
-#[doc(hidden)]
 pub async fn is_under_patroni(client: &Client) -> Result<bool, Error> {
     let select = format!("select where {HAS_PATRONI}");
     Ok(!client.query_typed(&select, &[]).await?.is_empty())
@@ -152,7 +149,6 @@ pub async fn is_under_patroni(client: &Client) -> Result<bool, Error> {
 ///
 /// The statistics prove that only if they cover the slot's whole life. They do not after a reset,
 /// or for a slot that is older than the server's last promotion or crash.
-#[doc(hidden)]
 pub async fn is_unclaimed(client: &Client, name: &str) -> Result<bool, Error> {
     let select = format!(
         "select from pg_catalog.pg_replication_slots s
@@ -475,7 +471,6 @@ const RELEASE_POLL: Duration = Duration::from_millis(100);
 
 /// Moves the slot on to a place up to which Kafka has everything, without reading what lies
 /// between: what it is told through its walsender otherwise.
-#[doc(hidden)]
 pub async fn advance(publisher: &Publisher, to: Lsn) -> Result<(), Error> {
     let sql = connect::open_slot_sql(publisher).await?;
     let (to, since) = (PgLsn::from(to.0), Instant::now());

@@ -9,7 +9,9 @@ use rdkafka::Message;
 use rdkafka::message::OwnedMessage;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_producer::{Config, Options, config, first_heartbeat_with_options, slot, topic};
+use walbraid_producer::{Config, Options, config, first_heartbeat_with_options};
+use walbraid_producer::source::slot;
+use walbraid_producer::log::topic;
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::{
     Body, Change, Envelope, Incarnation, LinkKind, Lsn, Part, Stop, envelope, frame,

@@ -1,6 +1,10 @@
 //! What a person must mend: each has a name of its own.
 
-use walbraid_producer::{Config, Finding, Standing, check, publisher, slot, standing, topic};
+use walbraid_producer::{Config, Finding, Standing};
+use walbraid_producer::admin::check;
+use walbraid_producer::source::{facts, slot};
+use walbraid_producer::claim::slot_position;
+use walbraid_producer::log::topic;
 use walbraid_schemas::{Body, Envelope, StopKind};
 use walbraid_tests::session::with_database;
 use walbraid_tests::wait::{PATIENCE, until};
@@ -150,10 +154,10 @@ async fn a_role_that_may_replicate_by_membership_is_let_through() {
     let host = place.bed.publisher_url.split_once('@').unwrap().1;
     let options = connect(&format!("postgres://{role}:right@{host}"));
     let sql = walbraid_wire::sql(&options, &[]).await.unwrap();
-    assert!(!publisher::facts(&sql).await.unwrap().may_replicate);
+    assert!(!facts::facts(&sql).await.unwrap().may_replicate);
     let grant = format!("GRANT rds_replication TO {role}");
     publisher.run(&grant).await;
-    assert!(publisher::facts(&sql).await.unwrap().may_replicate);
+    assert!(facts::facts(&sql).await.unwrap().may_replicate);
     sql.close().await.unwrap();
     let drop = format!("DROP ROLE {role}; DROP ROLE rds_replication");
     publisher.run(&drop).await;
@@ -180,7 +184,7 @@ async fn a_slot_that_was_advanced_is_ahead_of_the_log() {
     place.holds(&xids).await;
     producer.end().await.unwrap();
     publisher.until_free(&place.config.publisher.slot).await;
-    assert_eq!(standing::look(&place.config).await.unwrap(), None);
+    assert_eq!(slot_position::look(&place.config).await.unwrap(), None);
     insert(&publisher, "a", 5).await;
     let advance = format!(
         "SELECT pg_replication_slot_advance('{}', '{}')",
@@ -200,7 +204,7 @@ async fn a_slot_that_was_advanced_is_ahead_of_the_log() {
         Some("slot-ahead-of-log")
     );
     // Who asks before starting one hears the same.
-    let stop = standing::look(&place.config).await.unwrap().unwrap();
+    let stop = slot_position::look(&place.config).await.unwrap().unwrap();
     assert_eq!(stop.kind, StopKind::SlotAheadOfLog, "{stop}");
 }
 
@@ -245,7 +249,7 @@ async fn another_slot_than_the_streams_claims_nothing() {
     assert_eq!(last_word(&place).await, None);
     let mut config = place.config.clone();
     name_other(&mut config);
-    let stop = standing::look(&config).await.unwrap().unwrap();
+    let stop = slot_position::look(&config).await.unwrap().unwrap();
     assert!(stop.hint.unwrap().starts_with("Is \"publisher.slot\""));
 
     let producer = place.run();
@@ -331,7 +335,7 @@ async fn a_topic_that_was_emptied_is_a_log_that_is_gone() {
     place.bed.topic.delete_before(end).await;
     stops(&place, StopKind::LogTruncated, "is empty", |_| {}).await;
     // What `setup` says, which this stop sends nobody back to.
-    let stop = standing::look(&place.config).await.unwrap().unwrap();
+    let stop = slot_position::look(&place.config).await.unwrap().unwrap();
     assert_eq!(stop.kind, StopKind::LogTruncated);
     assert!(stop.hint.unwrap().contains("walbraid resync --all"));
 }

@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use walbraid_producer::{Standing, check};
+use walbraid_producer::Standing;
+use walbraid_producer::admin::check;
 use walbraid_schemas::{Body, LinkKind, Lsn};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
@@ -36,7 +37,7 @@ async fn place() -> Place {
 async fn set_up_anew(place: &mut Place) {
     let publisher = place.publisher().await;
     let name = &place.config.publisher.slot;
-    walbraid_producer::slot::drop(&publisher, name)
+    walbraid_producer::source::slot::drop(&publisher, name)
         .await
         .unwrap();
     place.bed.topic.delete().await;

@@ -43,7 +43,6 @@ pub struct Start {
 
 impl Start {
     /// The same start, for the chain's reader.
-    #[doc(hidden)]
     pub fn in_chain(self) -> chain::Start {
         if self.is_beginning {
             chain::Start::LogStart

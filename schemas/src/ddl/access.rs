@@ -7,7 +7,6 @@ use super::{ChangeSubject, is_default};
 /// The access rules and comments of one object and its parts.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct AccessChange {
     /// The object's kind, name and owner. For the kind `DEFAULT PRIVILEGES`, the name is a keyword
     /// such as `TABLES`, and the owner is the role whose future objects get them.
@@ -32,7 +31,6 @@ pub struct ObjectPart {
 /// The access rules of an object or part, before and after the command.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RuleChange {
     /// `None` for the object itself.
     #[serde(skip_serializing_if = "is_default")]
@@ -54,7 +52,6 @@ impl RuleChange {
 /// The owner, privileges and row-level security of an object or part.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct AccessRules {
     /// The unquoted owner; empty for a column and for default privileges.
     #[serde(skip_serializing_if = "is_default")]
@@ -76,7 +73,6 @@ pub struct AccessRules {
 /// One privilege of one role.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RoleGrant {
     /// The unquoted role; `None` for PUBLIC.
     #[serde(skip_serializing_if = "is_default")]
@@ -94,7 +90,6 @@ pub struct RoleGrant {
 /// The comment on an object or part.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ObjectComment {
     /// `None` for the object itself.
     #[serde(skip_serializing_if = "is_default")]

@@ -8,7 +8,6 @@ use crate::inventory::TableName;
 /// How one publication covers an object.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct PublicationCoverage {
     /// The publication's name.
     pub name: String,
@@ -26,7 +25,6 @@ pub struct PublicationCoverage {
 /// How an existing table's place in the stream changed.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum PublicationMove {
     /// It was not published before.
     Joins,

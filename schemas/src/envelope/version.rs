@@ -21,7 +21,6 @@ use crate::notice::{Stop, StopKind};
 
 /// A version of the envelope that this build can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Version {
     /// The first release. Its records need no version header.
     V1 = 1,

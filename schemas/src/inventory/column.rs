@@ -18,7 +18,6 @@ pub const COLUMN_KIND: &str = "CASE WHEN t.oid >= 16384 THEN 'user' \
 
 /// A published column that is not generated.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct MemberColumn {
     /// Its `attnum`.
     pub number: i16,
@@ -37,29 +36,24 @@ pub struct MemberColumn {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_table: bool,
     /// Whether its catalog row is as CREATE TABLE left it.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_original: bool,
     /// Whether it was added without a default, and the table has not been altered since.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_blank: bool,
     /// The OIDs of the enums and composite types that its values can contain.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub enums: Vec<u32>,
 }
 
 impl Member {
     /// Whether a rewrite since `was` may have computed new values for a column that existed then.
-    #[doc(hidden)]
     pub fn is_recomputed(&self, was: &Self, before: &MemberColumn, now: &MemberColumn) -> bool {
         let was_compacted = before.has_missing && now.follows_table && before.kind == now.kind;
         self.is_rewritten_since(was.file) && before.xid != now.xid && !was_compacted
     }
 
     /// Whether rows may have been carried from `file` into another one.
-    #[doc(hidden)]
     pub fn is_rewritten_since(&self, file: u32) -> bool {
         self.file != file && !matches!(self.storage, Storage::Emptied | Storage::Refilled)
     }

@@ -17,7 +17,6 @@ const SMALL_TABLES_MAX: usize = 16;
 
 /// The entries of an inventory that belong to some tables and types.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct InventoryScope {
     /// The OIDs of members and trails.
     pub tables: BTreeSet<u32>,
@@ -35,7 +34,6 @@ impl InventoryScope {
 
 /// Two inventories, reduced to the same scope. They have the same differences as the whole ones.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct InventoryDelta {
     /// The part of the earlier inventory.
     pub before: Inventory,
@@ -88,7 +86,6 @@ impl InventoryDelta {
     }
 
     /// Like [`Self::apply`], for a delta and an inventory that `map` has translated.
-    #[doc(hidden)]
     pub fn apply_renamed(&self, base: &mut Inventory, map: &SchemaMap) -> bool {
         base.replace(&self.scope(), self.after.clone());
         compute_checksum(base, map) == self.checksum
@@ -97,19 +94,16 @@ impl InventoryDelta {
 
 impl Inventory {
     /// Whether the inventory has too few tables for deltas.
-    #[doc(hidden)]
     pub fn is_small(&self) -> bool {
         self.count_tables() <= SMALL_TABLES_MAX
     }
 
     /// The tables that have an entry. Unpublished ones have a trail too.
-    #[doc(hidden)]
     pub fn count_tables(&self) -> usize {
         self.members.len().max(self.trails.len().saturating_sub(1))
     }
 
     /// A copy without the members, trails and labels outside `scope`.
-    #[doc(hidden)]
     pub fn select(&self, scope: &InventoryScope) -> Self {
         let tables = || scope.tables.iter().copied();
         let labels = self.labels.iter().copied();
@@ -132,7 +126,6 @@ impl Inventory {
     }
 
     /// Takes everything from `part`, except for the entries outside `scope`.
-    #[doc(hidden)]
     pub fn replace(&mut self, scope: &InventoryScope, part: Self) {
         let mut kept = std::mem::replace(self, part);
         kept.members.retain(|one| !scope.tables.contains(&one.oid));

@@ -7,7 +7,6 @@ use crate::mark_cause::MarkCause;
 
 /// A change on the publisher that may have left a subscriber's table out of sync.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Difference<'a> {
     /// The table or partition that changed. Its target is the affected table.
     pub member: &'a Member,
@@ -21,7 +20,6 @@ pub struct Difference<'a> {
 
 /// What the subscriber must do with its own copy of a member to match the publisher.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum Remedy {
     /// Drop, detach or rename it, so that it is no longer part of the affected table.
     Remove,

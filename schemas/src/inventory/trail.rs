@@ -57,20 +57,17 @@ impl Inventory {
     }
 
     /// Whether the topic has every command on table `oid` between this inventory and `next`.
-    #[doc(hidden)]
     pub fn is_table_captured_until(&self, next: &Self, oid: u32) -> bool {
         self.is_captured_until(next) && self.is_trail_unbroken(next, oid)
     }
 
     /// Makes this the inventory of a clone, and orders it before any other at that position.
-    #[doc(hidden)]
     pub fn date_as_clone(&mut self, timeline: u32, lsn: Lsn) {
         (self.taken, self.is_of_clone) = ((timeline, lsn.0, 0), true);
     }
 
     /// A clone has lost the capture's memory. If its inventory still lacks the trails, this takes
     /// them from an `earlier` one and returns true.
-    #[doc(hidden)]
     pub fn adopt_trails(&mut self, earlier: Self) -> bool {
         let lacks_trails = self.is_of_clone && self.capture != 0 && self.trails.is_empty();
         if lacks_trails {
@@ -80,7 +77,6 @@ impl Inventory {
     }
 
     /// Whether a trail has started again between this inventory and `next`.
-    #[doc(hidden)]
     pub fn has_restarted_trail(&self, next: &Self) -> bool {
         let has_restarted = |now: &TableTrail| {
             let was = self.find_trail(now.oid);
@@ -91,7 +87,6 @@ impl Inventory {
 
     /// The members whose columns changed unseen. A comparison of the schemas shows such a change
     /// only until a later command carries the new definition without the values.
-    #[doc(hidden)]
     pub fn find_unseen_columns<'a>(&self, next: &'a Self) -> Vec<Difference<'a>> {
         if self.has_same_memory(next) != Some(true) {
             return Vec::new();

@@ -17,7 +17,6 @@ const INCOMPLETE_CHUNKS_MAX: usize = 64;
 
 /// Describes a chunk.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct ChunkHeader {
     /// The request that it answers.
     pub request: Id,
@@ -100,7 +99,6 @@ impl PieceKey {
 }
 
 /// A complete chunk with a verified checksum.
-#[non_exhaustive]
 pub struct Chunk {
     /// Its header.
     pub header: ChunkHeader,

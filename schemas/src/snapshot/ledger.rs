@@ -11,7 +11,6 @@ use crate::inventory::TableName;
 
 /// A request for one table that has not been released.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Entry {
     /// The request's id.
     pub request: Id,
@@ -26,7 +25,6 @@ pub struct Entry {
     /// Why there is no current attempt.
     pub failure: Option<CopyFailure>,
     /// The subscriber's columns, if it accepts binary chunks.
-    #[doc(hidden)]
     pub binary_types: ColumnTypes,
 }
 

@@ -42,7 +42,6 @@ impl FromStr for Id {
 /// A record of the control topic.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Message {
     /// A subscriber asks for a copy of a table.
     Request {
@@ -99,7 +98,6 @@ pub enum Message {
         failure: CopyFailure,
     },
     /// The subscriber accepts binary chunks for a request, if the publisher has the same types.
-    #[doc(hidden)]
     AcceptBinary {
         #[serde(with = "text")]
         request: Id,
@@ -127,7 +125,6 @@ impl Message {
 
 /// One attempt to copy a table.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct TableCopy {
     /// Its id.
     #[serde(with = "text")]
@@ -170,7 +167,6 @@ impl TableCopy {
 
 /// The totals of a complete copy.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Manifest {
     /// The number of chunks.
     pub chunks: u64,
@@ -214,7 +210,6 @@ impl Manifest {
 
 /// A range of offsets in the snapshot topic. It can include records of other copies.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Span {
     /// The partition.
     pub partition: i32,
@@ -226,7 +221,6 @@ pub struct Span {
 
 /// Why a table has not been copied.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct CopyFailure {
     /// The class of the cause.
     pub kind: FailureKind,
@@ -238,7 +232,6 @@ pub struct CopyFailure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     is_stopped: Option<bool>,
     /// The snapshot in which the cause was found. Producers up to release 0.5.0 leave it out.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_lsn: Option<Lsn>,
 }
@@ -256,7 +249,6 @@ impl CopyFailure {
     }
 
     /// The same failure, which states whether the producer has stopped its attempts.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_stopped(mut self, is_stopped: bool) -> Self {
         self.is_stopped = Some(is_stopped);
@@ -264,7 +256,6 @@ impl CopyFailure {
     }
 
     /// Whether `earlier` is the same failure, in any snapshot.
-    #[doc(hidden)]
     pub fn repeats(&self, earlier: &Self) -> bool {
         let mut same = self.clone();
         same.snapshot_lsn = earlier.snapshot_lsn;
@@ -273,7 +264,6 @@ impl CopyFailure {
 
     /// Whether the producer makes no further attempt until it is restarted. An older producer
     /// states that only in its hint.
-    #[doc(hidden)]
     pub fn is_stopped(&self) -> bool {
         self.is_stopped
             .unwrap_or_else(|| self.hint.as_deref().is_some_and(is_copy_stopped))
@@ -283,7 +273,6 @@ impl CopyFailure {
 /// The class of a [`CopyFailure`].
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum FailureKind {
     /// The publications have no table of that name.
     NotPublished,

@@ -20,7 +20,6 @@ pub const QUERY: &str = include_str!("facts.sql");
 /// The facts of one table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TableFacts {
     /// The publisher's database.
     pub database: String,
@@ -28,7 +27,6 @@ pub struct TableFacts {
     pub oid: u32,
     /// Whether a publication can have its generated columns. Otherwise the producer omits
     /// `dropped_numbers`, `doubtful_numbers` and `has_other_columns`.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_publish_generated: bool,
     /// False if the table was no longer in the catalog. The members below are then empty.
@@ -42,31 +40,24 @@ pub struct TableFacts {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unique_key: Vec<String>,
     /// Whether that index is NULLS NOT DISTINCT.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_null_unique: bool,
     /// The columns of the index that would come first, but is deferrable or nullable.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ambiguous_key: Vec<String>,
     /// The schema and name of each table of which it is a partition, directly or not.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<(String, String)>,
     /// The `attnum` of each dropped column.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dropped_numbers: Vec<i16>,
     /// The `attnum` of each other column that is generated, or may have been.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub doubtful_numbers: Vec<i16>,
     /// Whether the catalog has columns that the table's rows lack.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_other_columns: bool,
     /// The sources of each stored generated column, also of one that is not published yet.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub derivations: BTreeMap<String, Vec<String>>,
     /// All columns, published or not.
@@ -77,12 +68,10 @@ pub struct TableFacts {
 /// The facts of one column.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ColumnFacts {
     /// The column's name.
     pub name: String,
     /// Its `attnum`, which a rename keeps. Earlier producers do not write it.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<i16>,
     /// Whether the column or its domain is NOT NULL.
@@ -93,7 +82,6 @@ pub struct ColumnFacts {
     pub default: Option<String>,
     /// For a stored generated column, the columns that it is computed from, published or not.
     /// Earlier producers do not write them.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub generated_from: Vec<String>,
     /// The column's type.
@@ -107,7 +95,6 @@ pub struct ColumnFacts {
 /// The facts of one type. Names are qualified and unquoted, as in [`Column`](super::Column).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TypeFacts {
     /// The type's name. For a domain, it is the name of the type below all domains.
     pub name: String,

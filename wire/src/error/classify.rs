@@ -20,7 +20,6 @@ const ROW_MEMORY_BYTES_MAX: u64 = 4 << 30;
 
 /// What a server was being used for when it failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ServerRole {
     /// Decoding changes.
     Publisher,
@@ -147,7 +146,6 @@ impl Error {
     }
 
     /// Like [`Self::to_stop`]. A hint calls the connection string `url`.
-    #[doc(hidden)]
     pub fn to_stop_with_url(&self, server: &str, url: &str, role: ServerRole) -> Stop {
         let stop = |kind| Stop {
             kind,

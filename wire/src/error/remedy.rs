@@ -16,7 +16,6 @@ use crate::error::{Error, NO_PASSWORD};
 
 /// The name of the server of `publisher.standby_url`, for [`Error::to_stop`] and
 /// [`Error::remedy`]. Those are released, and identify a server by its name.
-#[doc(hidden)]
 pub const STANDBY_SERVER: &str = "standby";
 
 /// The server's function that looks the role up.

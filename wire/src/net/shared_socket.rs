@@ -31,7 +31,6 @@ pub(crate) struct SharedSocket {
 pub(crate) struct SocketLender(Weak<Mutex<SocketState>>);
 
 /// While it exists, the client neither reads nor writes.
-#[doc(hidden)]
 pub struct ClientPause(SharedSocket);
 
 impl SharedSocket {

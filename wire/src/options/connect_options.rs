@@ -173,7 +173,6 @@ impl ConnectOptions {
     }
 
     /// The hosts, their ports and the database, as in a URL.
-    #[doc(hidden)]
     pub fn name_database(&self) -> String {
         let hosts = Vec::from_iter(self.hosts.iter().map(Host::to_string));
         format!("{}/{}", hosts.join(","), self.database)
@@ -223,7 +222,6 @@ impl ConnectOptions {
     }
 
     /// A salted SCRAM hash of the password for the first host, as `ALTER ROLE` accepts it.
-    #[doc(hidden)]
     pub fn hash_password(&self) -> Option<String> {
         let password = self.password_for(self.hosts.first()?)?;
         let hash = || postgres_protocol::password::scram_sha_256(password.as_bytes());
@@ -231,7 +229,6 @@ impl ConnectOptions {
     }
 
     /// Whether both name the same hosts and ports.
-    #[doc(hidden)]
     pub fn has_same_hosts(&self, other: &Self) -> bool {
         let address = |host: &Host| (host.name.clone(), host.address, host.port);
         let [own, others] = [self, other].map(|one| one.hosts.iter().map(address));

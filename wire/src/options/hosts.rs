@@ -21,7 +21,6 @@ impl HostMemory {
 
 impl ConnectOptions {
     /// Accepts no standby, even from a single address.
-    #[doc(hidden)]
     pub fn with_required_primary(mut self) -> ConnectOptions {
         if self.target != SessionTarget::ReadWrite {
             self.target = SessionTarget::Primary;
@@ -31,7 +30,6 @@ impl ConnectOptions {
 
     /// Takes `target_session_attrs=read-write` for `primary`, so that a database whose sessions are
     /// only read-only by default stays reachable.
-    #[doc(hidden)]
     pub fn with_primary_for_read_write(mut self) -> ConnectOptions {
         if self.target == SessionTarget::ReadWrite {
             self.target = SessionTarget::Primary;
@@ -40,7 +38,6 @@ impl ConnectOptions {
     }
 
     /// Each host's name and port, with options that connect to it alone, be it primary or standby.
-    #[doc(hidden)]
     pub fn split_hosts(&self) -> Vec<(String, ConnectOptions)> {
         let mut common = self.clone();
         if let Some(rotation) = common.rotation.take() {

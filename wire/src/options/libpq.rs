@@ -38,7 +38,6 @@ impl ConnectOptions {
     }
 
     /// The connection string without its password. `None` if the string itself has none.
-    #[doc(hidden)]
     pub fn omit_password(&self) -> Option<String> {
         let pairs = self.written.iter().filter(|(name, _)| name != "password");
         let pairs = Vec::from_iter(pairs.map(|(name, value)| (name.as_str(), value.as_str())));
@@ -47,7 +46,6 @@ impl ConnectOptions {
 
     /// The connection string for this database, with the role of `login` and the credentials that
     /// its own string has.
-    #[doc(hidden)]
     pub fn spell_with_login(&self, login: &Self) -> String {
         const CREDENTIALS: [&str; 5] = ["password", "passfile", "sslcert", "sslkey", "sslpassword"];
         let mut pairs = vec![("user", login.user()), ("dbname", self.database())];

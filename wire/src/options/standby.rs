@@ -12,7 +12,6 @@ pub(crate) struct StandbyOptions {
 
 impl ConnectOptions {
     /// Adds a standby for table copies. With `has_slot`, it also holds the stream's slot.
-    #[doc(hidden)]
     pub fn with_standby(mut self, mut options: ConnectOptions, has_slot: bool) -> ConnectOptions {
         options.standby = None;
         self.standby = Some(Arc::new(StandbyOptions { options, has_slot }));
@@ -20,13 +19,11 @@ impl ConnectOptions {
     }
 
     /// The standby that table copies read.
-    #[doc(hidden)]
     pub fn standby(&self) -> Option<&ConnectOptions> {
         self.standby.as_ref().map(|standby| &standby.options)
     }
 
     /// The standby, if it holds the stream's slot.
-    #[doc(hidden)]
     pub fn slot_standby(&self) -> Option<&ConnectOptions> {
         let standby = self.standby.as_ref().filter(|standby| standby.has_slot);
         standby.map(|standby| &standby.options)

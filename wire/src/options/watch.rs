@@ -60,7 +60,6 @@ impl FailoverWatch {
 impl ConnectOptions {
     /// Ends the sessions on a primary that no longer responds, as soon as these options lead to
     /// its promoted standby. They fail with a transient error.
-    #[doc(hidden)]
     pub fn with_failover_watch(mut self) -> ConnectOptions {
         self.watch = Some(FailoverWatch::default());
         self

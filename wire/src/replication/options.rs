@@ -99,7 +99,6 @@ impl ReplicationOptions {
     }
 
     /// The name and value of each option of pgoutput.
-    #[doc(hidden)]
     pub fn list_plugin_options(&self) -> Vec<(&'static str, String)> {
         let names: Vec<String> = self
             .publications

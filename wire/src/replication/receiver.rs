@@ -219,7 +219,6 @@ impl ReplicationReceiver {
     }
 
     /// The plugin's messages that have been read already. None is taken.
-    #[doc(hidden)]
     pub fn peek_data(&self) -> impl Iterator<Item = &[u8]> {
         // Two LSNs and a time precede the data.
         let bodies = self.receiver.peek_copy_data();

@@ -71,7 +71,6 @@ impl CopyOut<'_> {
     }
 
     /// The next row without a copy of it, if it is longer than `bytes_min`.
-    #[doc(hidden)]
     pub async fn read_large_row(
         &mut self,
         bytes_min: usize,
@@ -91,13 +90,11 @@ impl CopyOut<'_> {
     }
 
     /// Whether the last row has been read.
-    #[doc(hidden)]
     pub fn is_done(&self) -> bool {
         self.is_done
     }
 
     /// Whether the server has sent a warning so far.
-    #[doc(hidden)]
     pub fn has_warned(&self) -> bool {
         self.has_warned
     }

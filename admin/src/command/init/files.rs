@@ -13,7 +13,6 @@ use crate::config::file::replace_file;
 const REVERSALS_MAX: usize = 100;
 
 /// The configuration whose scripts have prepared a stream's servers.
-#[non_exhaustive]
 pub struct FirstConfig {
     pub path: PathBuf,
     pub request: Option<SqlRequest>,

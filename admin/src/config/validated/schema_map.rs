@@ -9,7 +9,6 @@ const KEY: &str = "subscriber.schemas";
 
 impl Config {
     /// The subscriber's names for the publisher's schemas.
-    #[doc(hidden)]
     pub fn schema_map(&self) -> &SchemaMap {
         &self.consumer_options.schema_map
     }

@@ -25,7 +25,6 @@ const KEYWORDS: &str = "SELECT word FROM pg_get_keywords() WHERE catcode <> 'U'"
 
 /// An object that differs, and that has no statement because its translation is not certain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UntranslatedObject {
     pub object: ObjectId,
     /// A clause that follows "because".

@@ -96,7 +96,6 @@ impl Failure {
     }
 
     /// The SQLSTATE, if the subscriber reported the failure.
-    #[doc(hidden)]
     pub fn sqlstate(&self) -> Option<&str> {
         match self {
             Self::Server { error, .. } => Some(&error.sqlstate),
@@ -265,7 +264,6 @@ const RIGHT_MISSING: &str = "The transaction was not applied. Give the role the 
 
 /// What helps where a function of the user's own names another without its schema: our statements
 /// name no function that may be missing.
-#[doc(hidden)]
 pub const FUNCTION_NOT_FOUND: &str = "Functions run with search_path = pg_catalog, as in native \
      replication. Schema-qualify the names in them, or use ALTER FUNCTION … SET search_path. If \
      the subscriber lacks the object, create it there. Then restart the consumer.";

@@ -16,7 +16,6 @@ use crate::transaction::unit::Unit;
 
 /// A record that is mapped to the subscriber's tables, with its information about other lanes.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct InputRecord {
     /// The record.
     pub record: Box<Record>,
@@ -35,7 +34,6 @@ impl From<Box<Record>> for InputRecord {
 
 /// An input of [`Engine::handle`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Input {
     /// An event.
     Event(Event),
@@ -68,13 +66,11 @@ impl From<Event> for Input {
 
 /// An output of [`Engine::handle`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Output {
     /// An action.
     Action(Action),
     /// The worker must detect and resolve unique violations. This output precedes the
     /// [`Action::Run`] that needs it, and occurs only after [`Engine::detect_conflicts`].
-    #[non_exhaustive]
     Examine {
         /// The worker.
         worker: WorkerId,
@@ -157,14 +153,12 @@ impl Engine {
     }
 
     /// Tells the engine whether round trips to the subscriber are long.
-    #[doc(hidden)]
     pub fn set_distant(&mut self, is_distant: bool) {
         self.unit_sizer.is_distant = is_distant;
     }
 
     /// Tells the engine whether each transaction needs its own unit. That is so if this stream
     /// compares commit times, and the subscriber has another stream.
-    #[doc(hidden)]
     pub fn set_refuses_groups(&mut self, refuses_groups: bool) {
         self.unit_sizer.refuses_groups = refuses_groups;
     }

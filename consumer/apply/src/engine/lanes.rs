@@ -31,7 +31,6 @@ pub const OTHER_SESSION: WorkerId = WorkerId(usize::MAX);
 
 /// How urgently an engine needs the progress of other engines' lanes, in rising order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Activity {
     /// The engine has committed everything that it has read, or does not share the stream.
     #[default]

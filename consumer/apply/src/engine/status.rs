@@ -86,7 +86,6 @@ impl Engine {
     }
 
     /// Whether everything that was read is committed, durable or not.
-    #[doc(hidden)]
     pub fn has_committed_all(&self) -> bool {
         self.is_applying()
             && self.window.is_empty()
@@ -116,14 +115,12 @@ impl Engine {
     }
 
     /// Whether the takeover must reread every table's definition, not only those known as changed.
-    #[doc(hidden)]
     pub fn distrusts_mappings(&self) -> bool {
         self.mapping_trust.distrusts_all()
     }
 
     /// Takes the last stop error that concerns a transaction, with the details, such as its xid,
     /// for which `Action::Stop` has no field.
-    #[doc(hidden)]
     pub fn take_located_stop(&mut self) -> Option<LaneStop> {
         self.located_stop.take()
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 /// Why a table, an index, or a whole transaction is serial.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum SerialReason {
     /// A table of the transaction cannot be applied to the subscriber.
     Unmapped,

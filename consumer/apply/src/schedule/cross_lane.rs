@@ -32,7 +32,6 @@ const RETRY_UNSETTLED_MS: u64 = 5_000;
 
 /// The progress that a lane reports to the engines of the other lanes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Watermark {
     /// The end LSN of the lane's newest applied link (a transaction, or another WAL event).
     pub applied: Lsn,

@@ -12,7 +12,6 @@ use walbraid_schemas::text::escape::{ElementToken, take_element};
 
 /// The places in a type where a former label can occur.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FormerLabels {
     /// An enum, with the present label for each former one.
     Enum(HashMap<String, String>),
@@ -26,7 +25,6 @@ pub enum FormerLabels {
 
 impl FormerLabels {
     /// The value with present labels; `None` if it has no former one, or is malformed.
-    #[doc(hidden)]
     pub fn replace(&self, text: &str) -> Option<String> {
         let (opening, delimiters): (&[char], &[u8]) = match self {
             Self::Enum(labels) => return labels.get(text).cloned(),

@@ -9,7 +9,6 @@ use walbraid_schemas::table::{Identity, Table};
 
 /// How a leaf partition, or an unpartitioned table, identifies its rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeafIdentity {
     /// The columns of its replica identity index, or else of its primary key.
     pub key: Vec<String>,

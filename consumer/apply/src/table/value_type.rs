@@ -18,7 +18,6 @@ const OBJECT_REFERENCES: [&str; 10] = [
 
 /// A type, down to the scalar values that it stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ValueType {
     /// A scalar type of `pg_catalog`: its `typname` and its modifier, or -1.
     Builtin(String, i32),
@@ -60,7 +59,6 @@ impl ValueType {
     }
 
     /// The types in this one whose values name objects, such as `regclass`.
-    #[doc(hidden)]
     pub fn list_object_references(&self) -> Vec<&'static str> {
         match self {
             Self::Builtin(name, _) => {

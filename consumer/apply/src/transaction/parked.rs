@@ -16,7 +16,6 @@ use crate::mapping::parking::ParkingKey;
 
 /// Changes that were set aside during a table copy: one row of `walbraid.parked`.
 #[derive(Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Parked {
     /// The publisher's transaction id.
     pub xid: u32,

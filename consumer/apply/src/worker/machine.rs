@@ -54,7 +54,6 @@ const DISTANT_US: u64 = 10_000;
 
 /// The server's reply to one statement.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Reply {
     /// The statement completed with this row count, or 0 if it has none.
     Completed(u64),
@@ -136,7 +135,6 @@ impl Worker {
     }
 
     /// Sets the shortest round-trip time to the server that has been measured so far.
-    #[doc(hidden)]
     pub fn set_round_trip(&mut self, round_trip_us: u64) {
         let is_distant = round_trip_us >= DISTANT_US;
         self.writer.set_round_trip(round_trip_us, is_distant);
@@ -144,7 +142,6 @@ impl Worker {
     }
 
     /// Makes the worker time a sample of its statements, for [`Peers::list_slow_tables`].
-    #[doc(hidden)]
     pub fn time_statements(&mut self) {
         self.pending.timer.is_enabled = true;
     }

@@ -22,7 +22,6 @@ const DESCRIBED_BYTES_MAX: usize = 4 << 20;
 
 /// A row that an UPDATE or DELETE without conflict detection did not find.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct MissingRow {
     /// `update_missing` or `delete_missing`.
     pub conflict: ConflictType,

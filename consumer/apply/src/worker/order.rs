@@ -8,7 +8,6 @@ use crate::transaction::unit::{Extension, Unit, UnitId};
 
 /// An engine action that is addressed to one worker.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Order {
     /// Apply a unit.
     Run {

@@ -18,7 +18,6 @@ pub struct Peers {
 
 impl Peers {
     /// Up to 20 tables that are slow to apply, the slowest first.
-    #[doc(hidden)]
     pub fn list_slow_tables(&self) -> Vec<TableSlowness> {
         self.lock_times().list_slow()
     }
@@ -28,7 +27,6 @@ impl Peers {
     }
 
     /// Whether a round trip to the subscriber takes 10 ms or more, as a worker last reported.
-    #[doc(hidden)]
     pub fn is_distant(&self) -> bool {
         self.is_distant.load(Relaxed)
     }

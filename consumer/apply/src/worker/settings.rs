@@ -5,7 +5,6 @@ use crate::schedule::scheduler::WorkerId;
 
 /// The settings of one worker and its session.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Settings {
     /// The worker's ID, which it includes in its events.
     pub id: WorkerId,

@@ -14,7 +14,6 @@ use crate::transaction::unit::{Ending, Unit, UnitId};
 
 /// A statement and the name under which the session has prepared it.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Prepared<'a> {
     /// The name on the session.
     pub name: &'a str,

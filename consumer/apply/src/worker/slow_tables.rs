@@ -37,7 +37,6 @@ const STATISTICS: &str = "Also run ANALYZE on the subscriber's table, because st
 
 /// A table that is slow to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TableSlowness {
     /// `schema.table`.
     pub table: String,

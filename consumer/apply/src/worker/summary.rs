@@ -13,7 +13,6 @@ use crate::transaction::unit::Transaction;
 
 /// The outcome of a unit's statements.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Summary {
     /// The publisher's transactions, in order.
     pub transactions: Vec<SourceCommit>,
@@ -31,7 +30,6 @@ pub struct Summary {
 
 /// Identifies one of the publisher's transactions in a unit.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct SourceCommit {
     /// The publisher's transaction id.
     pub xid: u32,
@@ -64,7 +62,6 @@ pub(super) enum CountedOperation {
 
 /// Rows that a unit wrote or did not find. Changes that were merged into one count separately.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct Counts {
     /// Rows inserted.
     pub inserts: u64,

@@ -1,9 +1,9 @@
 //! An engine that applies lane 0 of two, in dependency order.
 
-use walbraid_apply::action::{Action, TakeOver};
-use walbraid_apply::coordinator::Commit;
+use walbraid_apply::protocol::action::{Action, TakeOver};
+use walbraid_apply::schedule::commit_order::Commit;
 use walbraid_apply::engine::{Activity, Config, Watermark};
-use walbraid_apply::event::Event;
+use walbraid_apply::protocol::event::Event;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::lanes::{Cause, Dependency, LaneInfo, Layout};
 

@@ -1,8 +1,8 @@
 //! The inputs and outputs that only `Engine::handle` has.
 
-use walbraid_apply::action::Action;
+use walbraid_apply::protocol::action::Action;
 use walbraid_apply::engine::{Input, Output};
-use walbraid_apply::event::{CommitTag, Event};
+use walbraid_apply::protocol::event::{CommitTag, Event};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::lane::{Lane, WORKER, config, position, refusal, stop};

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_apply::action::{Action, TakeOver};
+use walbraid_apply::protocol::action::{Action, TakeOver};
 use walbraid_apply::engine::{Config, Engine};
-use walbraid_apply::event::{CommitTag, Event, Record};
-use walbraid_apply::failure::{Failure, Place, ServerFailure};
+use walbraid_apply::protocol::event::{CommitTag, Event};
+use walbraid_apply::transaction::record::Record;
+use walbraid_apply::change::failure::{Failure, Place, ServerFailure};
 use walbraid_apply::mapping::{Mapped, MappingError, Target};
-use walbraid_apply::relation::{Relation, RelationKind};
-use walbraid_apply::rule::BackOff;
-use walbraid_apply::scheduler::WorkerId;
-use walbraid_apply::unit::Unit;
+use walbraid_apply::table::relation::{Relation, RelationKind};
+use walbraid_apply::schedule::retry_rule::BackOff;
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lanes::LaneInfo;

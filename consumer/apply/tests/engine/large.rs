@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use walbraid_apply::action::{Action, Report, TakeOver};
-use walbraid_apply::event::Event;
-use walbraid_apply::failure::{Failure, ServerFailure};
-use walbraid_apply::rule::Cause;
+use walbraid_apply::protocol::action::{Action, Report, TakeOver};
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::change::failure::{Failure, ServerFailure};
+use walbraid_apply::schedule::retry_rule::Cause;
 use walbraid_schemas::StopKind;
 
 use crate::lane::{Lane, WORKER, config, mapped, position, refusal, stop, take_over};

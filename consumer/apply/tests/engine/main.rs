@@ -16,10 +16,10 @@ mod tables;
 mod tally;
 mod unit_size;
 
-use walbraid_apply::action::{Action, Report, TakeOver};
-use walbraid_apply::event::{CommitTag, Event};
-use walbraid_apply::rule::Cause;
-use walbraid_apply::unit::UnitId;
+use walbraid_apply::protocol::action::{Action, Report, TakeOver};
+use walbraid_apply::protocol::event::{CommitTag, Event};
+use walbraid_apply::schedule::retry_rule::Cause;
+use walbraid_apply::transaction::unit::UnitId;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use lane::{Lane, WORKER, config, mapped, position, stop, take_over, unmapped};

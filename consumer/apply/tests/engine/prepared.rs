@@ -1,8 +1,10 @@
 //! Prepared transactions: what is kept of them, what the store is asked, and what it does not know.
 
-use walbraid_apply::action::{Action, Report, TakeOver};
-use walbraid_apply::event::{Event, Record, Stored};
-use walbraid_apply::prepared::{StoreAct, Wanted};
+use walbraid_apply::protocol::action::{Action, Report, TakeOver};
+use walbraid_apply::protocol::event::{Event, Stored};
+use walbraid_apply::transaction::record::Record;
+use walbraid_apply::transaction::store_call::StoreAct;
+use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Part, StopKind};
 
@@ -82,7 +84,7 @@ fn unknown(lane: &mut Lane, wanted: &Wanted) -> Vec<Action> {
 
 /// Kind and number of changes of the units that were not answered.
 fn units(lane: &Lane) -> Vec<(LinkKind, usize)> {
-    let one = |(_, unit): &(u64, std::sync::Arc<walbraid_apply::unit::Unit>)| {
+    let one = |(_, unit): &(u64, std::sync::Arc<walbraid_apply::transaction::unit::Unit>)| {
         (unit.transactions[0].kind, unit.change_count())
     };
     lane.runs.iter().map(one).collect()

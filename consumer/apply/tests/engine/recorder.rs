@@ -1,8 +1,8 @@
 //! What becomes of transactions, recorded on request.
 
 use walbraid_apply::engine::{AttemptEnd, RecordedUnit, Recording};
-use walbraid_apply::event::Event;
-use walbraid_apply::scheduler::WorkerId;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::scheduler::WorkerId;
 
 use crate::lane::{Lane, config, position};
 use crate::pool::Pool;

@@ -5,14 +5,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_apply::conflict::Dependence;
+use walbraid_apply::dependency::analyzer::Dependence;
 use walbraid_apply::engine::Config;
-use walbraid_apply::event::Event;
-use walbraid_apply::footprint::old_row;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::dependency::footprint::old_row;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::pace::Workers;
-use walbraid_apply::relation::Relation;
-use walbraid_apply::resolver::{Cost, OldRow, query};
+use walbraid_apply::schedule::pace::Workers;
+use walbraid_apply::table::relation::Relation;
+use walbraid_apply::old_values::reads::Cost;
+use walbraid_apply::protocol::old_row::OldRow;
+use walbraid_apply::old_values::query::query;
 use walbraid_schemas::row::{self, Value};
 use walbraid_schemas::table::Carrier;
 use walbraid_schemas::{Change, OldKind, OldTuple, Table};

@@ -1,10 +1,10 @@
 //! What is counted of dependence: by table, by key, by reason; and what is not looked at.
 
-use walbraid_apply::conflict::Dependence;
+use walbraid_apply::dependency::analyzer::Dependence;
 use walbraid_apply::engine::{Config, Tally};
-use walbraid_apply::keys::Firing;
-use walbraid_apply::pace::Workers;
-use walbraid_apply::relation::Relation;
+use walbraid_apply::table::keys::Firing;
+use walbraid_apply::schedule::pace::Workers;
+use walbraid_apply::table::relation::Relation;
 
 use crate::lane::{Lane, config, mapped, position};
 use crate::pool::{self, Pool};

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use walbraid_apply::footprint::{self, NoOldValues, Scope, SpaceId};
-use walbraid_apply::keys::{Call, Firing};
+use walbraid_apply::dependency::footprint::{self, Scope, SpaceId};
+use walbraid_apply::keyplan::old::NoOldValues;
+use walbraid_apply::table::keys::{Call, Firing};
 use walbraid_apply::mapping::{MappingError, Target};
-use walbraid_apply::relation::{IdentityColumn, RelationKind};
+use walbraid_apply::table::relation::{IdentityColumn, RelationKind};
 use walbraid_schemas::Change;
 use walbraid_schemas::row::Value::{Int, NotSent, Null, Text};
 
@@ -341,10 +342,10 @@ fn another_shape_waits_for_the_one_before() {
     let mut by_u = table(1, "t", &["id:int4", "!u:int4"])
         .primary(11, &["id"])
         .unique(12, &["u"]);
-    by_u.relation.replica_identity = Some(walbraid_apply::relation::UniqueIndex {
-        columns: vec![walbraid_apply::relation::IndexColumn {
+    by_u.relation.replica_identity = Some(walbraid_apply::table::relation::UniqueIndex {
+        columns: vec![walbraid_apply::table::relation::IndexColumn {
             column: 1,
-            equality: walbraid_apply::relation::Operator::builtin("="),
+            equality: walbraid_apply::table::relation::Operator::builtin("="),
             collation: None,
         }],
     });

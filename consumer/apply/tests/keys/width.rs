@@ -1,6 +1,6 @@
 //! Keys that collide: fewer bits only ever make more transactions wait.
 
-use walbraid_apply::footprint::Access;
+use walbraid_apply::dependency::footprint::Access;
 use walbraid_schemas::row::Value::{Int, NotSent};
 
 use crate::tables::{Memory, Of, delete, insert, table, traced, transaction, update};

@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use walbraid_apply::footprint::{NewRow, Old, OldValues, SpaceId};
-use walbraid_apply::resolver::Overlay;
+use walbraid_apply::keyplan::old::{NewRow, Old, OldValues};
+use walbraid_apply::dependency::footprint::SpaceId;
+use walbraid_apply::old_values::overlay::Overlay;
 use walbraid_schemas::Lsn;
 
 const SPACE: SpaceId = SpaceId(7);

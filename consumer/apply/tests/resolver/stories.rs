@@ -1,7 +1,8 @@
 //! Interleavings of writes, reads and commits, step by step.
 
-use walbraid_apply::footprint::{NewRow, Old, OldValues, SpaceId};
-use walbraid_apply::resolver::Overlay;
+use walbraid_apply::keyplan::old::{NewRow, Old, OldValues};
+use walbraid_apply::dependency::footprint::SpaceId;
+use walbraid_apply::old_values::overlay::Overlay;
 use walbraid_schemas::Lsn;
 
 const SPACE: SpaceId = SpaceId(7);

@@ -3,18 +3,17 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use walbraid_apply::action::{Action, Report, TakeOver};
-use walbraid_apply::coordinator::OnMissing;
+use walbraid_apply::protocol::action::{Action, Report, TakeOver};
+use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::engine::{Config, Engine};
-use walbraid_apply::event::{Event, Record};
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::transaction::record::Record;
 use walbraid_apply::mapping::{MappingError, Target};
-use walbraid_apply::pace::Workers;
-use walbraid_apply::relation::{
-    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
-};
-use walbraid_apply::rule::BackOff;
-use walbraid_apply::scheduler::InFlightLimits;
-use walbraid_apply::window::GroupLimits;
+use walbraid_apply::schedule::pace::Workers;
+use walbraid_apply::table::relation::{Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex};
+use walbraid_apply::schedule::retry_rule::BackOff;
+use walbraid_apply::schedule::scheduler::InFlightLimits;
+use walbraid_apply::transaction::window::GroupLimits;
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::envelope::{Body, LinkKind};
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -213,7 +212,7 @@ impl Consumer {
                     self.tell(event);
                 }
                 self.tell(Event::SessionLost {
-                    worker: walbraid_apply::scheduler::WorkerId(0),
+                    worker: walbraid_apply::schedule::scheduler::WorkerId(0),
                 });
             }
             // The fetcher is put elsewhere.
@@ -232,7 +231,7 @@ impl Consumer {
         // What was reported before is read before.
         self.is_lost = true;
         self.events.push_back(Event::SessionLost {
-            worker: walbraid_apply::scheduler::WorkerId(0),
+            worker: walbraid_apply::schedule::scheduler::WorkerId(0),
         });
     }
 

@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use walbraid_apply::action::Action;
-use walbraid_apply::coordinator::OnMissing;
-use walbraid_apply::event::Event;
-use walbraid_apply::failure::Failure;
-use walbraid_apply::scheduler::WorkerId;
-use walbraid_apply::unit::Unit;
+use walbraid_apply::protocol::action::Action;
+use walbraid_apply::schedule::commit_order::OnMissing;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::change::failure::Failure;
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::transaction::unit::Unit;
 use walbraid_apply::worker::{Next, Order, Peers, Settings, Worker};
 
 use crate::random::Random;

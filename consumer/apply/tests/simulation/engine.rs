@@ -1,6 +1,6 @@
 //! Drives the engine through its entry point, as the consumer does.
 
-use walbraid_apply::action::Action;
+use walbraid_apply::protocol::action::Action;
 use walbraid_apply::engine::{Engine, Input, Output};
 
 /// The actions for one input. The simulations neither detect conflicts nor merge again.

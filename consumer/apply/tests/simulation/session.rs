@@ -6,9 +6,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use walbraid_apply::failure::ServerFailure;
-use walbraid_apply::prepared::StoreCall;
-use walbraid_apply::unit::{Ending, Unit};
+use walbraid_apply::change::failure::ServerFailure;
+use walbraid_apply::transaction::store_call::StoreCall;
+use walbraid_apply::transaction::unit::{Ending, Unit};
 use walbraid_apply::worker::{Reply, ServerError};
 
 use crate::random::Random;

@@ -1,7 +1,7 @@
 //! By what rows are found: which key, in which collation, and where a foreign key went before.
 
-use walbraid_apply::binding::{BuildError, Builder};
-use walbraid_apply::relation::{IndexColumn, Operator, UniqueIndex};
+use walbraid_apply::change::binding::{BuildError, Builder};
+use walbraid_apply::table::relation::{IndexColumn, Operator, UniqueIndex};
 use walbraid_schemas::row::Value;
 use walbraid_schemas::table::Identity;
 

@@ -1,7 +1,7 @@
 //! Tables under REPLICA IDENTITY FULL: how their rows are found, and what their old rows tell.
 
-use walbraid_apply::binding::{BuildError, Builder};
-use walbraid_apply::uproot;
+use walbraid_apply::change::binding::{BuildError, Builder};
+use walbraid_apply::change::referenced_key;
 use walbraid_schemas::envelope::{Change, OldKind, OldTuple};
 use walbraid_schemas::row::Value;
 use walbraid_schemas::table::Identity;
@@ -105,7 +105,7 @@ fn under_a_full_identity_only_another_key_uproots_what_refers_to_it() {
             }),
             new: tuple(&table, new),
         };
-        uproot::uproots(&change, &mapped(&table, relation).unwrap())
+        referenced_key::uproots(&change, &mapped(&table, relation).unwrap())
     };
     assert!(uproots(vec![7], &[Int(3), Int(2)]));
     assert!(!uproots(vec![7], &[Int(1), Int(3)]));

@@ -10,7 +10,6 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// How conflicts are detected, resolved and recorded.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Conflicts {
     /// The rules for all tables.
     pub rules: Rules,

@@ -2,7 +2,6 @@
 
 /// The order in which the transactions of different lanes are committed.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum LaneOrder {
     /// The publisher's commit order. One member applies all lanes.
     #[default]
@@ -29,7 +28,6 @@ impl LaneOrder {
 
 /// The lanes that one engine applies, merged by LSN.
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct Bundle {
     /// The lanes, in ascending order. There is at least one.
     pub lanes: Vec<u32>,
@@ -40,7 +38,6 @@ pub struct Bundle {
 }
 
 impl Bundle {
-    #[doc(hidden)]
     pub fn new(lanes: Vec<u32>, lane_count: u32, order: LaneOrder) -> Self {
         Self {
             lanes,

@@ -12,7 +12,6 @@ use super::pattern::Pattern;
 
 /// Optional settings of a consumer. Start from [`Options::default`] and set fields.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// Further settings for the schema registry.
     pub registry: RegistryOptions,
@@ -49,7 +48,6 @@ pub struct Options {
     /// How long after its commit a transaction is applied. Not for two-way replication.
     pub delay: Duration,
     /// The subscriber's names for the publisher's schemas. The other settings use those names.
-    #[doc(hidden)]
     pub schema_map: SchemaMap,
 }
 
@@ -72,21 +70,18 @@ impl Options {
 
     /// Whether the subscriber's own writes may be replicated to the publisher. A stream that only
     /// filters by origin looks the same. Ask this before overwriting local rows.
-    #[doc(hidden)]
     pub fn may_be_two_way(&self) -> bool {
         self.require_origins || !self.conflicts.feedback_slots.is_empty()
     }
 
     /// Whether the conflict settings confirm [`Self::may_be_two_way`]. Ask this before doing work
     /// that only two-way replication needs.
-    #[doc(hidden)]
     pub fn is_two_way(&self) -> bool {
         let settings = &self.conflicts;
         self.may_be_two_way() && (!settings.feedback_slots.is_empty() || settings.reads_origins())
     }
 
     /// Whether the stream has the table's local deletes tracked.
-    #[doc(hidden)]
     pub fn tracks_deletes(&self, schema: &str, table: &str) -> bool {
         !self.excludes(schema, table) && self.conflicts.rules_for(schema, table).tracks_deletes()
     }

@@ -39,7 +39,6 @@ const FETCH_BYTES_MAX: usize = 32 * 1024 * 1024;
 const WIDE_FACTOR: usize = 4;
 
 /// The default for a member's `session.timeout.ms`.
-#[doc(hidden)]
 pub const SESSION_TIMEOUT_MS: u64 = 10_000;
 
 /// What both clients are built from.
@@ -175,7 +174,6 @@ pub struct ReaderContext {
 
 impl ReaderContext {
     /// The context for a consumer that is past its startup, and so retries a refused login.
-    #[doc(hidden)]
     pub fn running() -> Self {
         Self {
             retries_login: true,
@@ -194,7 +192,6 @@ impl ReaderContext {
     }
 
     /// What an error comes to that a call or a poll ended with.
-    #[doc(hidden)]
     pub fn failure(&self, error: KafkaError) -> Failure {
         let refused = self.refusal().take();
         let error = refused.unwrap_or_else(|| classify_call(&error, None));

@@ -30,7 +30,6 @@ use walbraid_kafka::topic::{
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Envelope, Incarnation};
 
-#[doc(hidden)]
 pub use self::decisions::CommitDecision;
 use self::partition::PartitionSource;
 use self::switch::ClientSwitch;
@@ -124,7 +123,6 @@ impl Reader {
     }
 
     /// Like [`Self::open`], for a running consumer: a refused login is a transient failure.
-    #[doc(hidden)]
     pub fn open_running(clients: &Clients, topic: &str, partition: i32) -> Result<Self, Failure> {
         Self::with_context(clients, topic, partition, ReaderContext::running())
     }
@@ -147,7 +145,6 @@ impl Reader {
     }
 
     /// Makes its fetches note the facts of their stops and notices in `stops`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_stops(mut self, stops: KnownStops) -> Self {
         self.stops = stops;
@@ -155,7 +152,6 @@ impl Reader {
     }
 
     /// Fetches the records of one incarnation from `offset`, until the stream has several lanes.
-    #[doc(hidden)]
     pub fn fetch(&self, incarnation: Incarnation, offset: i64) -> Result<Fetch, Failure> {
         self.fetch_partition(Some(incarnation), offset)
     }
@@ -189,7 +185,6 @@ impl Reader {
     }
 
     /// The offset that the consumer group has committed for the partition.
-    #[doc(hidden)]
     pub async fn find_committed(&self) -> Result<Option<i64>, Failure> {
         let mut asked = TopicPartitionList::new();
         asked.add_partition(&self.topic, self.partition);
@@ -266,7 +261,6 @@ impl Reader {
     }
 
     /// Whether the topic exists and has a link or a heartbeat of this incarnation.
-    #[doc(hidden)]
     pub async fn holds(&self, incarnation: Incarnation) -> Result<bool, Failure> {
         if self.partitions().await? == 0 {
             return Ok(false);

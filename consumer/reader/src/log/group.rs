@@ -154,7 +154,6 @@ impl Group {
     }
 
     /// Commits the offsets of several partitions, which need not be assigned to this member.
-    #[doc(hidden)]
     pub async fn commit_all(&self, offsets: &[(i32, i64)]) -> KafkaResult<()> {
         let mut list = TopicPartitionList::new();
         for &(partition, offset) in offsets {
@@ -173,7 +172,6 @@ impl Group {
     }
 
     /// Those of the partitions that have a committed offset, with that offset.
-    #[doc(hidden)]
     pub async fn committed_all(
         &self,
         partitions: &[i32],
@@ -202,7 +200,6 @@ impl Group {
 
     /// Whether a connection was lost while the member joined, or its session timed out. A request
     /// can then still arrive, which the group takes for another process with the same instance id.
-    #[doc(hidden)]
     pub fn may_have_stray_request(&self) -> bool {
         self.consumer
             .context()

@@ -70,7 +70,6 @@ impl Tables {
     }
 
     /// An empty cache that falls back on `copies`, and names the tables by `schema_map`.
-    #[doc(hidden)]
     pub fn with_options(
         config: &Registry,
         options: &RegistryOptions,
@@ -102,7 +101,6 @@ impl Tables {
     }
 
     /// Notes which part is being resolved. Stored prepared transactions have no position.
-    #[doc(hidden)]
     pub fn set_position(&mut self, position: Option<PartPosition>) {
         self.position = position;
     }
@@ -146,7 +144,6 @@ impl Tables {
 
     /// Resolves the tables that are cached, that are in `copies`, or that the registry returns at
     /// the first attempt. The others, and all errors, are left to [`Self::get`].
-    #[doc(hidden)]
     pub async fn resolve_available(
         &mut self,
         wanted: &[TableRef],

@@ -10,7 +10,6 @@
 mod lane;
 mod partition;
 mod position;
-#[doc(hidden)]
 pub mod survey;
 
 use std::sync::Arc;
@@ -48,7 +47,6 @@ const FOLLOW_POLL: Duration = Duration::from_millis(20);
 
 /// Where reading starts.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Start {
     /// At the first retained transaction that ends at or after this LSN.
     Lsn(Lsn),
@@ -63,7 +61,6 @@ pub enum Start {
 /// A transaction or a piece of one. If a piece with number 0 follows an unfinished transaction,
 /// the producer was restarted and the unfinished one is void.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Piece {
     /// The partition.
     pub lane: u32,
@@ -74,10 +71,8 @@ pub struct Piece {
     /// The definitions of `part.tables`, with the publisher's names.
     pub tables: Vec<Arc<Table>>,
     /// The facts of those tables for which the topic has them instead of a registry.
-    #[doc(hidden)]
     pub facts: Vec<(TableRef, Arc<TableFacts>)>,
     /// The LSNs of the transaction's next row changes, if the producer serves an export.
-    #[doc(hidden)]
     pub change_lsns: Vec<Lsn>,
 }
 
@@ -114,7 +109,6 @@ fn build_clients(config: &Config) -> Clients {
 
 /// For a topic without transactions and heartbeats. Fails temporarily if retention has removed
 /// them, because only the producer's next record shows whether a reader has missed any.
-#[doc(hidden)]
 pub async fn refuse_expired_topic(config: &Config) -> Result<(), Failure> {
     let topic = &config.kafka.topic;
     let partition = PartitionReader::open(&build_clients(config), topic, 0).await?;
@@ -213,7 +207,6 @@ impl TransactionReader {
     }
 
     /// Gives a reader that has just been opened the inventory that the next deltas apply to.
-    #[doc(hidden)]
     pub fn set_inventory(&mut self, inventory: &Inventory) {
         if let Some(lane) = self.lanes.first_mut() {
             let read = lane.base.take().filter(|one| one.taken >= inventory.taken);
@@ -222,7 +215,6 @@ impl TransactionReader {
     }
 
     /// Whether the deltas have stopped adding up to inventories since the previous call.
-    #[doc(hidden)]
     pub fn take_inventory_gap(&mut self) -> bool {
         let first = self.lanes.first_mut();
         first.is_some_and(|lane| std::mem::take(&mut lane.has_inventory_gap))

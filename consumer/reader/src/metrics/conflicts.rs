@@ -19,7 +19,6 @@ metric_set! {
 
 impl LaneMetrics {
     /// The lane's counter for one type of conflict.
-    #[doc(hidden)]
     pub fn conflicts(&self, conflict: ConflictType) -> Counter {
         self.families.conflicts.conflicts.get_or_create_owned(&vec![
             ("stream", self.labels.stream.clone()),
@@ -28,7 +27,6 @@ impl LaneMetrics {
         ])
     }
 
-    #[doc(hidden)]
     pub fn tombstones(&self) -> Gauge {
         self.families
             .conflicts

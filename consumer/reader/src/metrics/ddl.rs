@@ -54,7 +54,6 @@ pub struct DdlMetrics {
 }
 
 impl Metrics {
-    #[doc(hidden)]
     pub fn index_builds(&self) -> IndexBuildMetrics {
         let count = |outcome| {
             let stream = self.stream.clone();
@@ -72,7 +71,6 @@ impl Metrics {
 }
 
 impl LaneMetrics {
-    #[doc(hidden)]
     pub fn ddl(&self) -> DdlMetrics {
         DdlMetrics {
             changes: self.families.ddl.changes.get_or_create_owned(&self.labels),

@@ -91,7 +91,6 @@ impl DependenceMetrics {
     }
 
     /// Counts the engine's new dependencies on other lanes.
-    #[doc(hidden)]
     pub fn count_lanes(&mut self, engine: &Engine) {
         let reported = &mut self.told.cross_lane;
         self.families
@@ -100,13 +99,11 @@ impl DependenceMetrics {
     }
 
     /// Sets how long the engine has been waiting for another lane.
-    #[doc(hidden)]
     pub fn set_blocked(&self, ms: u64) {
         self.families.cross_lane.set_blocked(&self.labels, ms);
     }
 
     /// Counts what is new.
-    #[doc(hidden)]
     pub fn count(&mut self, tally: &Tally) {
         let Self {
             families,

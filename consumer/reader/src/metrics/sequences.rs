@@ -17,7 +17,6 @@ metric_set! {
 }
 
 impl LaneMetrics {
-    #[doc(hidden)]
     pub fn sequence_updates(&self) -> Counter {
         self.families
             .sequences
@@ -25,7 +24,6 @@ impl LaneMetrics {
             .get_or_create_owned(&self.labels)
     }
 
-    #[doc(hidden)]
     pub fn sequences_pending(&self) -> Gauge {
         self.families
             .sequences

@@ -70,7 +70,6 @@ impl ConflictInbox {
     }
 
     /// Whether the stream compares commit times, and the side session last saw another stream.
-    #[doc(hidden)]
     pub fn refuses_groups(&self) -> bool {
         self.lock().refuses_groups
     }

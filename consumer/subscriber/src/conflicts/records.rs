@@ -15,7 +15,6 @@ const MATCHES: &str = "stream = $1 AND coalesce(conflict_type = $2, true) \
 
 /// Selects conflict records. The default selects all.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Filter {
     /// Only conflicts of this type.
     pub conflict: Option<ConflictType>,

@@ -23,7 +23,6 @@ pub const USER_ROWS: &str = "(
 
 /// A table that is a member of an extension.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ExtensionTable {
     pub oid: Oid,
     pub extension: String,

@@ -61,7 +61,6 @@ use crate::database::origin::LaneOrigins;
 pub const LOCK_CLASS: i32 = 0x7761_6c62;
 
 /// The epoch of an ended stream's lanes. Only a caller whose last epoch is this takes them.
-#[doc(hidden)]
 pub const PROMOTED_EPOCH: i64 = i64::MAX;
 
 /// The longest pause between two rounds of ending the sessions of the previous owner. The first

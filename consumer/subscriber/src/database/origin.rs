@@ -57,7 +57,6 @@ const SYSTEM_IDENTIFIER: &str = "walbraid.read_system_identifier()";
 const VERSION_XMIN: &str = "(SELECT xmin::text::int8 FROM walbraid.version)";
 
 /// Whether the origin with this name belongs to the stream with this incarnation.
-#[doc(hidden)]
 pub fn is_of_incarnation(name: &str, incarnation: Incarnation) -> bool {
     name.contains(&format!("_{incarnation}_"))
 }
@@ -93,26 +92,22 @@ impl LaneOrigins {
     }
 
     /// The name of the origin under which table copies are loaded.
-    #[doc(hidden)]
     pub fn loader(&self) -> String {
         format!("{}copy", self.prefix())
     }
 
     /// The name of the origin under which schema changes are applied.
-    #[doc(hidden)]
     pub fn schema_changes(&self) -> String {
         format!("{}ddl", self.prefix())
     }
 
     /// The name of the origin under which indexes are built beside the stream.
-    #[doc(hidden)]
     pub fn index_builds(&self) -> String {
         format!("{}index", self.prefix())
     }
 
     /// Reserves the lowest-numbered free origin until the session ends. All engines of a stream use
     /// the origins of lane 0, so a rebalance leaves none behind.
-    #[doc(hidden)]
     pub async fn reserve(
         &self,
         connection: &mut Connection,
@@ -189,7 +184,6 @@ impl LaneOrigins {
     ///
     /// `pg_upgrade` loses the origin and time of every commit. After one, this fails if the stream
     /// `needs_commit_history`.
-    #[doc(hidden)]
     pub async fn renew_anchor(
         &self,
         client: &Client,
@@ -264,7 +258,6 @@ impl LaneOrigins {
     /// Drops the origins of workers that this owner of the lane does not begin with. Nobody else
     /// can take them: whoever takes the lane ends this session first. The subscriber may leave each
     /// question without an answer for `limit`.
-    #[doc(hidden)]
     pub async fn drop_beyond(
         &self,
         client: &Client,

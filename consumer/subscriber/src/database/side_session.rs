@@ -19,7 +19,6 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// Ends a long statement when this process dies. Some server platforms refuse the setting.
-#[doc(hidden)]
 pub const CHECK_CLIENT: &str = "SET client_connection_check_interval = 1000";
 
 /// Opens a side session.

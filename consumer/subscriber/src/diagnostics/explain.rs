@@ -124,7 +124,6 @@ pub struct Serial {
 
 impl Explained {
     /// What the engine has counted; `resolver` as it is configured.
-    #[doc(hidden)]
     pub fn of(engine: &Engine, resolver: bool) -> Self {
         let (status, tally) = (engine.status(), engine.tally());
         let (tables, serial) = tables(tally, resolver);

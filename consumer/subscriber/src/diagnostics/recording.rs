@@ -97,7 +97,6 @@ pub struct Attempt {
 
 impl Recording {
     /// What the engine recorded, up to now.
-    #[doc(hidden)]
     pub fn of(recorded: &engine::Recording, now_ms: u64) -> Self {
         let began_ms = recorded.began_ms;
         let since = |ms: u64| ms.saturating_sub(began_ms);

@@ -125,19 +125,15 @@ pub(super) fn list_operations(row: &Row) -> Vec<&'static str> {
 /// A table of the stream's publications.
 #[derive(Clone, Debug)]
 pub struct Published {
-    #[doc(hidden)]
     pub table: Arc<Table>,
-    #[doc(hidden)]
     pub columns: Vec<PublishedColumn>,
     /// The published statements: `INSERT`, `UPDATE`, `DELETE`, `TRUNCATE`.
     pub(super) operations: Vec<&'static str>,
     /// The columns that UPDATE and DELETE identify a row by; empty if neither is published.
-    #[doc(hidden)]
     pub key: Vec<String>,
     /// INSERT, UPDATE and DELETE are published for every partition and every inserted row.
     is_mirrored: bool,
     /// A row filter applies.
-    #[doc(hidden)]
     pub is_filtered: bool,
     /// The row filters of the publications that have one, joined with OR.
     row_filters: Option<String>,
@@ -175,7 +171,6 @@ impl PublishedColumn {
 
 impl Published {
     /// Like [`Self::read`], with the subscriber's names.
-    #[doc(hidden)]
     pub async fn read_renamed(
         publisher: &Client,
         publications: &[String],
@@ -273,7 +268,6 @@ impl Published {
     }
 
     /// Whether a publication has this statement, such as `DELETE`, for the table or a partition.
-    #[doc(hidden)]
     pub fn publishes(&self, operation: &str) -> bool {
         self.operations.contains(&operation)
     }
@@ -296,25 +290,21 @@ impl Published {
     }
 
     /// `schema.table`, for messages.
-    #[doc(hidden)]
     pub fn name(&self) -> String {
         format!("{}.{}", self.table.schema, self.table.name)
     }
 
     /// The quoted name, for SQL.
-    #[doc(hidden)]
     pub fn sql(&self) -> String {
         quote::qualified(&self.table.schema, &self.table.name)
     }
 
     /// The table's name on the publisher.
-    #[doc(hidden)]
     pub fn publisher_name(&self) -> &OnPublisher<TableName> {
         &self.publisher_name
     }
 
     /// The quoted name, for SQL on the publisher.
-    #[doc(hidden)]
     pub fn publisher_sql(&self) -> OnPublisher<String> {
         let name = self.publisher_name.publisher_names();
         OnPublisher::new(quote::qualified(&name.schema, &name.name))
@@ -328,13 +318,11 @@ impl Published {
         }
     }
 
-    #[doc(hidden)]
     pub fn subject(&self) -> String {
         format!("subscriber: table {}", self.name())
     }
 
     /// A warning about this table, grouped with others under `summary`.
-    #[doc(hidden)]
     pub fn warning(&self, summary: &str, message: String, hint: &str) -> Finding {
         Finding::warning(&self.subject(), message, hint).grouped(TABLES, summary, self.name())
     }

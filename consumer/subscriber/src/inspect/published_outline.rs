@@ -18,7 +18,6 @@ ORDER BY 1, 2";
 
 /// The part of [`Published`](super::Published) that a comparison of rows needs.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PublishedOutline {
     /// The name on the subscriber.
     pub name: TableName,

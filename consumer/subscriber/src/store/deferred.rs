@@ -233,7 +233,6 @@ pub async fn insert_all(
 
 /// The facts by which a validation finds its foreign key.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct KeyIdentity {
     /// The constraint's OID.
     pub oid: u32,

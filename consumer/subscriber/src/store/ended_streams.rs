@@ -33,7 +33,6 @@ ON CONFLICT (stream) DO UPDATE SET (stream_end, ended_at, last_lsn, successor, t
 
 /// How and when a stream ended.
 #[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub struct EndRecord {
     pub end: StreamEnd,
     /// Releases before schema version 7 did not store the time.
@@ -126,7 +125,6 @@ pub async fn delete(client: &Client, stream: &str) -> Result<bool, Failure> {
 }
 
 /// Records that only the export remains of the stream's successor.
-#[doc(hidden)]
 pub async fn forget_successor(client: &Client, stream: &str) -> Result<(), Failure> {
     if is_readable(client).await? && read(client, stream).await?.is_some() {
         let update = "UPDATE walbraid.ended_streams SET successor = NULL WHERE stream = $1";
@@ -136,7 +134,6 @@ pub async fn forget_successor(client: &Client, stream: &str) -> Result<(), Failu
 }
 
 /// A PL/pgSQL statement that runs `statement` if the stream's record names a successor.
-#[doc(hidden)]
 pub fn build_if_replaced(stream: &str, statement: &str) -> String {
     format!(
         "IF to_regclass('walbraid.ended_streams') IS NULL THEN

@@ -27,7 +27,6 @@ pub async fn announce(client: &Client, stream: &Stream) -> Result<String, Failur
 }
 
 /// Like [`announce`], with the checks of [`streams::announce_mapped`].
-#[doc(hidden)]
 pub async fn announce_mapped(
     client: &Client,
     stream: &Stream,

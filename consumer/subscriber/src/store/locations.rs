@@ -24,7 +24,6 @@ const VALUES: &str = "(here.server, here.started_at, here.database, here.databas
 
 /// A database on a server.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct DatabaseLocation {
     /// The server's own address and port.
     pub server: String,

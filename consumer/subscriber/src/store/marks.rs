@@ -68,7 +68,6 @@ pub async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure>
 }
 
 /// Like [`insert`], in one statement. Marks that have the same key must be equal.
-#[doc(hidden)]
 pub async fn insert_all(sql: &Sql, stream: &str, marks: &[Mark]) -> Result<(), Failure> {
     let insert = "
         INSERT INTO walbraid.out_of_sync_writer AS m

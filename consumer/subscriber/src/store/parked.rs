@@ -150,7 +150,6 @@ pub fn finish_unit_sql(
 
 /// Like [`finish_unit_sql`]. With `is_catching_up`, it also fails once the copy has started again.
 /// An automatic copy keeps its parked rows then, but they may no longer fit the table of this name.
-#[doc(hidden)]
 pub fn compose_unit_end(
     encoding: &str,
     stream: &str,

@@ -13,7 +13,6 @@ use crate::database::fence::LOCK_CLASS;
 
 /// A lane's stored position. A field is `None` if nothing has been stored for it yet.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct StoredPosition {
     /// The end LSN of the newest applied transaction.
     pub applied_lsn: Option<Lsn>,

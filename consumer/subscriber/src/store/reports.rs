@@ -30,7 +30,6 @@ const OBJECT_CHARS_MAX: usize = 500;
 
 /// A command of the publisher, or a part of one, that was not carried to the subscriber; or drift.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct DdlReport {
     /// The command tag, such as `CREATE POLICY`.
     pub command: String,
@@ -52,7 +51,6 @@ pub struct DdlReport {
     has_stored_subject: bool,
 }
 
-#[doc(hidden)]
 impl DdlReport {
     /// A report of the command that has this tag in the topic.
     pub fn new(command: &str, object: &str, reason: &str, commit_lsn: Lsn) -> Self {
@@ -153,7 +151,6 @@ impl DdlReport {
 }
 
 /// Drift: a difference between the schemas that replicated DDL does not explain.
-#[doc(hidden)]
 impl DdlReport {
     /// `reason` is the predicate of a sentence about the object.
     pub fn of_drift(object: &str, reason: &str) -> Self {

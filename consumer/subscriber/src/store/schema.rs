@@ -8,7 +8,6 @@
 //! only read also accept older ones. A consumer of the previous release may keep running during an
 //! upgrade. It stops when it is restarted.
 
-#[doc(hidden)]
 pub mod state_role;
 
 use tokio_postgres::{Client, Error};

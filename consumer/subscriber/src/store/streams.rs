@@ -78,7 +78,6 @@ pub async fn announce(client: &Client, stream: &Stream) -> Result<Announced, Fai
 
 /// Like [`announce`], and stores the stream's schema map. Fails if the stream has another map, or
 /// if its schemas conflict with another stream's.
-#[doc(hidden)]
 pub async fn announce_mapped(
     client: &Client,
     stream: &Stream,
@@ -217,7 +216,6 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<Stream>, Failure
 }
 
 /// Like [`find_any`], for a database that may lack the schema.
-#[doc(hidden)]
 pub async fn find_if_installed(
     client: &Client,
     name: &str,
@@ -298,7 +296,6 @@ pub async fn mark_copy(client: &Client, name: &str, start: Lsn) -> Result<(), Fa
 }
 
 /// Records that `setup` has created the schema which the publisher had at `lsn`.
-#[doc(hidden)]
 pub async fn set_schema_lsn(client: &Client, name: &str, lsn: Lsn) -> Result<(), Failure> {
     let update = "UPDATE walbraid.streams SET schema_lsn = $2 WHERE stream = $1";
     client
@@ -308,7 +305,6 @@ pub async fn set_schema_lsn(client: &Client, name: &str, lsn: Lsn) -> Result<(),
 }
 
 /// The position that [`set_schema_lsn`] has recorded.
-#[doc(hidden)]
 pub async fn read_schema_lsn(client: &Client, name: &str) -> Result<Option<Lsn>, Failure> {
     let select = "SELECT schema_lsn FROM walbraid.streams WHERE stream = $1";
     let row = client.query_one(select, &[&name]).await?;

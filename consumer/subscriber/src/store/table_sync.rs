@@ -29,7 +29,6 @@ use crate::database::extensions::omit_scheduler_tables;
 
 /// Why a table is copied.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum Reason {
     /// The first copy. It is loaded directly into the table, which must be empty.
     Initial,
@@ -60,7 +59,6 @@ impl Reason {
 
 /// The stage that a table's copy has reached.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-#[non_exhaustive]
 pub enum State {
     /// The copy has not started.
     Pending,

@@ -17,7 +17,6 @@ const CLAIM_PREFIX: &str = "walbraid.own_write";
 
 /// A watch that has begun.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct WatchRecord {
     pub slot: String,
     pub checked_lsn: PgLsn,
@@ -27,7 +26,6 @@ pub struct WatchRecord {
 }
 
 /// The foreign writes in a part of the WAL.
-#[non_exhaustive]
 pub struct ForeignWrites {
     pub end_lsn: PgLsn,
     /// `None` stands for a table that has been renamed or dropped since.

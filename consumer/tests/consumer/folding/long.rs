@@ -1,7 +1,7 @@
 //! Folds of tables that need statements of their own.
 
 use prometheus_client::registry::Registry;
-use walbraid_consumer::metrics::Metrics;
+use walbraid_reader::metrics::Metrics;
 use walbraid_reader::config::{ConflictType, Options, Pattern, Resolution, Rules};
 use walbraid_schemas::{Change, Identity, OldKind, OldTuple, StopKind, Table, Value};
 

@@ -1,8 +1,8 @@
 //! No role gains a privilege through the `walbraid` schema, whether it is new or upgraded.
 
 use tokio_postgres::error::SqlState;
-use walbraid_consumer::inspect::trust;
-use walbraid_consumer::schema::{self, STEPS};
+use walbraid_subscriber::inspect::trust;
+use walbraid_subscriber::store::schema::{self, STEPS};
 use walbraid_schemas::finding::Statement;
 
 use super::Place;

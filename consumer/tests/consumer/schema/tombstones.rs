@@ -1,6 +1,6 @@
 //! Tombstones: their keys, the triggers that write them, and the periods without any.
 
-use walbraid_consumer::schema::{self, STEPS};
+use walbraid_subscriber::store::schema::{self, STEPS};
 
 use super::Place;
 use super::privileges::STREAM;

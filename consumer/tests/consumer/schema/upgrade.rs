@@ -1,6 +1,6 @@
 //! The upgrade to version 6, beside the sessions of a running consumer.
 
-use walbraid_consumer::schema::{self, Installed, STEPS, VERSION};
+use walbraid_subscriber::store::schema::{self, Installed, STEPS, VERSION};
 use walbraid_subscriber::store::streams;
 
 use super::Place;

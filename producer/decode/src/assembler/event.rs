@@ -129,7 +129,6 @@ pub struct Sealed {
 impl Sealed {
     /// Whether a block had a logical message whose outcome is unknown. pgoutput does not name a
     /// message's subtransaction, and does not report every rollback.
-    #[doc(hidden)]
     pub fn has_uncertain_message(&self) -> bool {
         self.doubts.has_message
     }
@@ -137,7 +136,6 @@ impl Sealed {
     /// Whether the publisher may have withheld a committed logical message. A message has the LSN
     /// of the next WAL record, so it can be sorted after the first row of the next savepoint. If
     /// the publisher notices at that row that the savepoint was rolled back, it discards both.
-    #[doc(hidden)]
     pub fn may_lack_message(&self) -> bool {
         self.doubts.has_rollback
     }

@@ -12,7 +12,6 @@ use crate::pgoutput::message::{Framing, Message};
 
 impl Assembler {
     /// Whether the next message describes a table as no previewed message has, outside a block.
-    #[doc(hidden)]
     #[inline]
     pub fn needs_preview(&self, bytes: &[u8]) -> bool {
         bytes.starts_with(b"R")
@@ -23,7 +22,6 @@ impl Assembler {
     /// The tables that `messages` describe and then change, with their OIDs. A partition that is
     /// published via its root is only described. The list ends at a name's second definition, and
     /// at a block, whose transaction may still abort.
-    #[doc(hidden)]
     pub fn preview_tables<'a>(
         &mut self,
         messages: impl Iterator<Item = &'a [u8]>,

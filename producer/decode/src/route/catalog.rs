@@ -2,7 +2,6 @@
 
 /// The keys of one table. Columns are identified by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TableKeys {
     /// The schema and name of the root of its partition tree. Partitions share their keys.
     pub root: Option<(String, String)>,
@@ -22,7 +21,6 @@ pub struct TableKeys {
 
 /// Columns that are equal in any two rows that violate a constraint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UniqueKey {
     /// The plain columns that the index compares with `=`. It may have none.
     pub columns: Vec<String>,
@@ -32,7 +30,6 @@ pub struct UniqueKey {
 
 /// A foreign key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ForeignKey {
     /// The schema and name of the referenced table, or of the root of its partition tree.
     pub parent: (String, String),

@@ -26,7 +26,6 @@ use crate::pgoutput::tuple::{Datum, OldTuple, Tuple};
 
 /// The result of [`Router::replay`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReplaySummary {
     /// The number of links whose keys are in the history.
     pub links: usize,

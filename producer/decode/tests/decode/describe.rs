@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use walbraid_decode::message::{Message, Prepare, RelationBody};
+use walbraid_decode::pgoutput::message::{Message, Prepare, RelationBody};
 use walbraid_decode::{Datum, OldTuple, Tuple};
 
 /// Longer values are cut off, and the number of bytes that is not shown follows.

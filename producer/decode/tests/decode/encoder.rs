@@ -3,7 +3,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
-use walbraid_decode::message::{ColumnBody, Message, Oids, RelationBody};
+use walbraid_decode::pgoutput::message::{ColumnBody, Message, Oids, RelationBody};
 use walbraid_decode::{Datum, LinkPart, OldTuple, Tuple, Undecodable};
 use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Stop, envelope, frame};
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
-use walbraid_decode::message::{Framing, Message};
+use walbraid_decode::pgoutput::message::{Framing, Message};
 use walbraid_decode::{Decoder, Protocol, Streaming};
 use walbraid_schemas::Lsn;
 

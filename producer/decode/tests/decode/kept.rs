@@ -1,6 +1,6 @@
 //! Streamed and prepared transactions: what is kept, cut, thrown away and given back.
 
-use walbraid_decode::message::{ColumnBody, Framing, Message, Prepare, RelationBody};
+use walbraid_decode::pgoutput::message::{ColumnBody, Framing, Message, Prepare, RelationBody};
 use walbraid_decode::{Datum, Tuple};
 use walbraid_schemas::Lsn;
 

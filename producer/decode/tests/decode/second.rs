@@ -1,8 +1,7 @@
 //! Against a second decoder: pg_walstream, over what servers sent and over what we build.
 
-use pg_walstream::{ColumnData, LogicalReplicationMessage as Other, TupleData};
-use pg_walstream::{LogicalReplicationParser, StreamingReplicationMessage};
-use walbraid_decode::message::{Abort, ColumnBody, Message, Oids, Prepare, RelationBody};
+use pg_walstream::{ColumnData, LogicalReplicationMessage as Other, TupleData, LogicalReplicationParser, StreamingReplicationMessage};
+use walbraid_decode::pgoutput::message::{Abort, ColumnBody, Message, Oids, Prepare, RelationBody};
 use walbraid_decode::{Datum, Decoder, OldTuple, Tuple};
 use walbraid_schemas::Lsn;
 

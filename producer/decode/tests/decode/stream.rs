@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_decode::message::{Framing, Message};
+use walbraid_decode::pgoutput::message::{Framing, Message};
 use walbraid_decode::{
     Assembler, Decoder, Encoder, Event, Keep, Kept, LinkPart, Protocol, Relation, Sealed,
     Streaming, Undecodable,

@@ -45,7 +45,6 @@ pub(super) async fn can_limit(sql: &Sql) -> Result<bool, Error> {
 
 /// Reports a role that cannot catch up through SQL for lack of a limit. That is slower but safe, so
 /// the finding is no warning. Other checks report a publisher that does not answer.
-#[doc(hidden)]
 pub async fn file_limit_finding(publisher: &Publisher) -> Option<Finding> {
     let sql = connect::open_slot_sql(publisher).await.ok()?;
     let facts = facts::facts(&sql).await.ok()?;

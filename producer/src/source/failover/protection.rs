@@ -30,7 +30,6 @@ const DECLARE: &str = "Unless it is listed there, add the slot to \"slots\" in P
 
 /// The answer to "would the stream survive a failover now?".
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-#[non_exhaustive]
 pub enum FailoverState {
     /// Nothing shows that the publisher has a standby.
     NoStandby,

@@ -31,7 +31,6 @@ pub async fn take_inventory(settings: &Publisher) -> Result<Inventory, Error> {
 }
 
 /// Like [`take_inventory`], for a command. The stop names the server that failed.
-#[doc(hidden)]
 pub async fn take_inventory_or_stop(settings: &Publisher) -> Result<Inventory, Stop> {
     let describe = |server: &str, error: Error| error.to_stop(server, ServerRole::Administered);
     take_once(settings, describe).await

@@ -57,7 +57,6 @@ const PUBLISHED_SCHEMAS: &str = "OR n.oid IN (
 
 /// A sequence that belongs to a stream.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PublishedSequence {
     /// Its name and owner.
     pub name: SequenceName,

@@ -1,6 +1,7 @@
 //! Restarts with other rules or more lanes, after crashes that leave the lanes uneven.
 
-use walbraid_producer::{lane, standing};
+use walbraid_producer::log::reader;
+use walbraid_producer::claim::slot_position;
 use walbraid_schemas::{Body, LinkKind};
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -74,7 +75,7 @@ async fn uneven_lanes_are_completed_with_the_old_publications_and_key() {
 
     producer.crash().await;
     rewind_slot(&stream).await;
-    assert_eq!(standing::look(&stream.place.config).await, Ok(None));
+    assert_eq!(slot_position::look(&stream.place.config).await, Ok(None));
     let producer = stream.run().await;
     xids.extend(write(8..10).await);
     stream.holds(&xids).await;
@@ -116,7 +117,7 @@ async fn prepared_transactions_keep_their_lane_when_a_stream_grows_to_64() {
     stream.place.config.kafka.partitions = 1;
     let producer = stream.run().await;
     assert_eq!(producer.metric("lanes"), 64);
-    let ends = lane::inspect_all(&stream.place.config.kafka, PATIENCE).await;
+    let ends = reader::inspect_all(&stream.place.config.kafka, PATIENCE).await;
     assert_eq!(ends.unwrap().len(), 64);
     producer.end().await.unwrap();
 }

@@ -15,7 +15,6 @@ pub(super) const RETRY: &str = "retry";
 
 /// Why a transaction depends on another lane.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct WaitReason {
     /// The table that causes the dependency, as `schema.table`, if a single table does.
     pub table: Option<Arc<str>>,
@@ -40,7 +39,6 @@ impl fmt::Display for WaitReason {
 
 /// A wait for another lane that leaves an engine with nothing to apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LaneWait {
     /// The commit LSN of the transaction that waits.
     pub commit_lsn: Lsn,
@@ -56,7 +54,6 @@ pub struct LaneWait {
 
 /// The totals for one [`WaitReason`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WaitCount {
     /// The transactions with this dependency, even if they did not wait. `floor` is rarely counted.
     pub transactions: u64,

@@ -14,7 +14,6 @@ use crate::transaction::unit::{Ending, Transaction};
 
 /// Changes that were set aside during a table copy, with the table that they are applied to.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ParkedRecord {
     /// The commit LSN of its transaction.
     pub commit_lsn: Lsn,

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use walbraid_apply::action::{Action, TakeOver};
+use walbraid_apply::protocol::action::{Action, TakeOver};
 use walbraid_apply::engine::{Engine, Input, InputRecord, OTHER_SESSION};
-use walbraid_apply::event::{Event, Record, Stored};
-use walbraid_apply::footprint::old_row;
+use walbraid_apply::protocol::event::{Event, Stored};
+use walbraid_apply::transaction::record::Record;
+use walbraid_apply::dependency::footprint::old_row;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::resolver::OldRow;
-use walbraid_apply::scheduler::WorkerId;
-use walbraid_apply::unit::Unit;
+use walbraid_apply::protocol::old_row::OldRow;
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::Merge;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use walbraid_apply::mapping::Target;
 use walbraid_decode::encoder::LinkPart;
-use walbraid_decode::event::{Begin, Change, ChangeKind, Commit, Event, Settled};
-use walbraid_decode::relation::Relation;
+use walbraid_decode::assembler::event::{Begin, Change, ChangeKind, Commit, Event, Settled};
+use walbraid_decode::decoder::relation::Relation;
 use walbraid_decode::route::{ForeignKey, Router, TableKeys, UniqueKey};
-use walbraid_decode::tuple::{Datum, OldTuple, Tuple};
+use walbraid_decode::pgoutput::tuple::{Datum, OldTuple, Tuple};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, LinkKind, Lsn, Part, TableRef};
 

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use walbraid_apply::coordinator::Commit;
-use walbraid_apply::event::{CommitTag, Event};
-use walbraid_apply::failure::{Failure, ServerFailure};
-use walbraid_apply::scheduler::WorkerId;
-use walbraid_apply::unit::Unit;
+use walbraid_apply::schedule::commit_order::Commit;
+use walbraid_apply::protocol::event::{CommitTag, Event};
+use walbraid_apply::change::failure::{Failure, ServerFailure};
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::transaction::unit::Unit;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Lsn, StopKind};
 

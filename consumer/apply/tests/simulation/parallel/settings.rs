@@ -1,11 +1,11 @@
 //! What differs from run to run besides the history.
 
-use walbraid_apply::coordinator::OnMissing;
+use walbraid_apply::schedule::commit_order::OnMissing;
 use walbraid_apply::engine::Config;
-use walbraid_apply::pace::Workers;
-use walbraid_apply::rule::BackOff;
-use walbraid_apply::scheduler::InFlightLimits;
-use walbraid_apply::window::GroupLimits;
+use walbraid_apply::schedule::pace::Workers;
+use walbraid_apply::schedule::retry_rule::BackOff;
+use walbraid_apply::schedule::scheduler::InFlightLimits;
+use walbraid_apply::transaction::window::GroupLimits;
 
 use super::schema::TABLES;
 use super::world::World;

@@ -2,7 +2,7 @@
 //! not be flushed.
 
 use bytes::Bytes;
-use walbraid_apply::unit::Ending;
+use walbraid_apply::transaction::unit::Ending;
 use walbraid_schemas::chain::Position;
 
 use super::heap::{Heap, Undo};

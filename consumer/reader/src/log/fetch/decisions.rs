@@ -44,7 +44,6 @@ impl CommitDecision {
 
 impl Fetch {
     /// Delivers the decisions after `position`, the start of the ledger's merged chain.
-    #[doc(hidden)]
     pub fn of_decisions(
         decisions: &[CommitDecision],
         position: Position,

@@ -73,7 +73,6 @@ impl LaneStart {
 
 impl Reader {
     /// A client for these lanes.
-    #[doc(hidden)]
     pub fn open_merged(clients: &Clients, topic: &str, lanes: &[u32]) -> Result<Self, Failure> {
         let config = clients.merged_reader(lanes.len());
         Ok(Self {
@@ -86,7 +85,6 @@ impl Reader {
     }
 
     /// Finds where to start each lane of the ledger. `hints` are partitions and their offsets.
-    #[doc(hidden)]
     pub async fn seek_merged(
         &self,
         ledger: &LaneProgressMap,
@@ -148,7 +146,6 @@ impl Reader {
     }
 
     /// Starts the thread that merges. `lane_count` is the number of lanes that the subscriber has.
-    #[doc(hidden)]
     pub fn fetch_merged(
         &self,
         starts: Vec<LaneStart>,

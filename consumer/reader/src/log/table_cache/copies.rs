@@ -25,7 +25,6 @@ const LOST_HINT: &str = "If the table is unchanged since, restart the producer, 
 
 impl Tables {
     /// Takes the copies out of a record, unless its schemas are read from the registry.
-    #[doc(hidden)]
     pub fn collect_copies(&mut self, record: &mut FetchedRecord) {
         let is_stored = record.offset < 0;
         if self.registry.is_none() || record.is_unregistered() || is_stored {
@@ -40,7 +39,6 @@ impl Tables {
     }
 
     /// The schemas of those `tables` for which no registry is asked, with the publisher's names.
-    #[doc(hidden)]
     pub async fn write_copies(
         &mut self,
         tables: &[TableRef],

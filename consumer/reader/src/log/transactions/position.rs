@@ -15,14 +15,10 @@ const START_AGAIN: &str = "Start again without the position, from a new copy of 
 /// A place between two transactions. It holds no offsets, so it is also valid in a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadPosition {
-    #[doc(hidden)]
     pub incarnation: Incarnation,
     /// The LSN at which the first reader was opened.
-    #[doc(hidden)]
     pub start_lsn: Lsn,
-    #[doc(hidden)]
     pub end_lsn: Lsn,
-    #[doc(hidden)]
     pub lanes: Vec<LanePosition>,
 }
 

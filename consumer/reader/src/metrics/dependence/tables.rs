@@ -40,7 +40,6 @@ impl TableSeries {
 
 impl LaneMetrics {
     /// The stream's tables that have series, each as `schema.table`.
-    #[doc(hidden)]
     pub fn list_table_labels(&self) -> Vec<Arc<str>> {
         let series = self.families.dependence.tables.lock();
         let own = series
@@ -50,7 +49,6 @@ impl LaneMetrics {
     }
 
     /// Removes the series of these tables, in all lanes.
-    #[doc(hidden)]
     pub fn forget_tables(&self, tables: &[Arc<str>]) {
         let families = &self.families.dependence;
         for table in tables {

@@ -120,7 +120,6 @@ impl Session {
         let _ = self.sql.close().await;
     }
 
-    #[doc(hidden)]
     pub async fn query(
         &self,
         query: &'static str,
@@ -130,7 +129,6 @@ impl Session {
         Ok(self.sql.query(&statement, parameters).await?)
     }
 
-    #[doc(hidden)]
     pub async fn query_one(
         &self,
         query: &'static str,
@@ -140,7 +138,6 @@ impl Session {
         Ok(self.sql.query_one(&statement, parameters).await?)
     }
 
-    #[doc(hidden)]
     pub async fn statement(&self, query: &'static str) -> Result<Statement, Failure> {
         self.prepare_once(query, QueryForm::Plain).await
     }

@@ -10,7 +10,6 @@ use super::Explained;
 
 /// Transactions that depended on other lanes for one reason.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct CrossLaneWait {
     /// `schema.table`, if one table causes it.
     pub table: Option<String>,
@@ -26,7 +25,6 @@ pub struct CrossLaneWait {
 
 /// Transactions that went to a lane because of their first row in a table.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Routed {
     /// The lane.
     pub lane: u32,
@@ -38,7 +36,6 @@ pub struct Routed {
 
 /// A table that is slow to apply.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct SlowTable {
     /// `schema.table`, of the subscriber.
     pub table: String,
@@ -52,7 +49,6 @@ pub struct SlowTable {
 
 /// One engine's counts about lanes.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct LaneCounts {
     /// Dependencies on other lanes.
     pub waits: Vec<CrossLaneWait>,
@@ -65,7 +61,6 @@ pub struct LaneCounts {
 
 /// A lane's part of the stream.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct LaneShare {
     /// The lane.
     pub lane: u32,

@@ -69,7 +69,6 @@ impl LaneState {
 
     /// Writes the state alone into the row of the lane that this owner has raised the epoch of.
     /// `since` stays if the row has that state and reason already.
-    #[doc(hidden)]
     pub async fn write(
         &self,
         sql: &Sql,
@@ -137,7 +136,6 @@ impl LaneRow {
     }
 
     /// Like [`Self::write`], with the facts of a stop. Needs version 6 of the schema.
-    #[doc(hidden)]
     pub async fn write_with_facts(
         &self,
         sql: &Sql,

@@ -61,7 +61,6 @@ pub struct Mark {
     pub since: SystemTime,
     /// Why an automatic copy could delete rows that the stream did not write.
     pub withheld: Option<String>,
-    #[doc(hidden)]
     pub until: Option<ClearCondition>,
     /// For a new mark, a publisher LSN at which its cause had occurred.
     pub(crate) seen_lsn: Option<Lsn>,
@@ -92,13 +91,11 @@ impl Mark {
     }
 
     /// Like [`Self::new`], with a typed cause.
-    #[doc(hidden)]
     pub fn with_cause(table: TableName, cause: MarkCause, reason: impl Into<String>) -> Self {
         Self::new(table, cause.name(), reason)
     }
 
     /// The typed form of [`Self::cause`].
-    #[doc(hidden)]
     pub fn kind(&self) -> MarkCause {
         MarkCause::from_name(&self.cause)
     }
@@ -111,14 +108,12 @@ impl Mark {
     }
 
     /// The same mark, whose cause had occurred at this LSN of the publisher.
-    #[doc(hidden)]
     pub fn seen_at(mut self, lsn: Lsn) -> Self {
         self.seen_lsn = Some(lsn);
         self
     }
 
     /// The same mark, which ends when the subscriber's `relation` is no longer part of the table.
-    #[doc(hidden)]
     pub fn until_removed(mut self, relation: u32) -> Self {
         self.until = Some(ClearCondition {
             relation,
@@ -128,13 +123,11 @@ impl Mark {
     }
 
     /// Whether DDL on the subscriber can clear the mark.
-    #[doc(hidden)]
     pub fn awaits_ddl(&self) -> bool {
         self.until.is_some()
     }
 
     /// The advice for this mark.
-    #[doc(hidden)]
     pub fn hint(&self) -> &'static str {
         if self.kind() == MarkCause::UnprovenClone {
             CLONE_HINT
@@ -155,7 +148,6 @@ impl Mark {
     }
 
     /// The advice that suits all `marks`; `None` if there are none.
-    #[doc(hidden)]
     pub fn choose_hint<'a>(marks: impl IntoIterator<Item = &'a Self>) -> Option<&'static str> {
         let marks = Vec::from_iter(marks);
         if let Some(withheld) = marks.iter().find(|one| one.kind() == MarkCause::Withheld) {
@@ -167,7 +159,6 @@ impl Mark {
 
     /// The log lines for `marks`, each with a mark that has its cause and hint. A clone can have a
     /// mark on each of thousands of tables, so most of those share one line.
-    #[doc(hidden)]
     pub fn describe_briefly<'a>(
         marks: impl IntoIterator<Item = &'a Self>,
     ) -> Vec<(&'a Self, String)> {
@@ -188,7 +179,6 @@ impl Mark {
     }
 
     /// A stream has at most one mark for each key.
-    #[doc(hidden)]
     pub fn key(&self) -> (&TableName, &str, &str) {
         (&self.table, &self.cause, &self.subject)
     }

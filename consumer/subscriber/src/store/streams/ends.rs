@@ -44,7 +44,6 @@ pub enum StreamEnd {
 
 impl StreamEnd {
     /// The stored name.
-    #[doc(hidden)]
     pub fn name(self) -> &'static str {
         match self {
             Self::Promoted => "promoted",
@@ -133,7 +132,6 @@ pub async fn record_end(client: &Client, stream: &str, end: StreamEnd) -> Result
 
 /// Like [`record_end`], just before the fence, and with the time. A repeated fence keeps the first
 /// one's time. The schema must be up to date.
-#[doc(hidden)]
 pub async fn record_fence(client: &Client, stream: &str, end: StreamEnd) -> Result<(), Failure> {
     let update = format!(
         "UPDATE walbraid.streams SET stream_end = $3,
@@ -152,7 +150,6 @@ pub async fn read_end(client: &Client, stream: &str) -> Result<Option<StreamEnd>
 }
 
 /// Like [`read_end`], with the time.
-#[doc(hidden)]
 pub async fn read_end_record(client: &Client, stream: &str) -> Result<Option<EndRecord>, Failure> {
     let select = format!(
         "SELECT r.* FROM walbraid.streams s,

@@ -14,7 +14,6 @@ use crate::database::encoding::escaped;
 
 /// The ways in which a table's rows can differ from its copy, apart from its parked changes.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct CopyCause {
     /// The table has missed no INSERT or DELETE.
     pub is_only_values: bool,
@@ -105,7 +104,6 @@ impl CopyCause {
 
 /// The columns of a [`CopyCause`], by their unquoted names.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct ChangedColumns {
     pub unknown: Vec<String>,
     pub cast: Vec<String>,

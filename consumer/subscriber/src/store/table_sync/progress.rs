@@ -15,7 +15,6 @@ use crate::store::schema::{self, SchemaFeature};
 
 /// The latest copy of one table.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Progress {
     /// The table.
     pub table: TableName,
@@ -42,7 +41,6 @@ pub struct Progress {
     /// The number of failed attempts.
     pub failures: u32,
     /// Whether the producer makes no further attempt until it is restarted.
-    #[doc(hidden)]
     pub is_stopped: bool,
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_apply::rule::Cause;
+use walbraid_apply::schedule::retry_rule::Cause;
 
 use super::super::schema::{Lie, MAIL, STAMPED, TABLES};
 use super::Run;
